@@ -26,7 +26,7 @@ from dwd.meta.core.tx import Tx
 
 OLDEST = 1
 """What new groups begin at. It rises only in a release that no longer opens older groups."""
-NEWEST = 13
+NEWEST = 14
 """No release has versions above 1 yet: what they do may still change, and then clusters that run them, of development
 trees, are made anew.
 """
@@ -70,6 +70,10 @@ def _recovery(tx: Tx) -> None:
     vigils.upgrade(tx)
 
 
+def _speed(tx: Tx) -> None:
+    """Version 14 makes small requests cheaper."""
+
+
 UPGRADES: Mapping[int, Upgrade] = {
     2: authorities.add_table,
     3: holdings.upgrade,
@@ -83,6 +87,7 @@ UPGRADES: Mapping[int, Upgrade] = {
     classes.DEPOTS_VERSION: classes.add_restores,
     shared_shard.VERSION: _regions,
     records.VERSION: _recovery,
+    14: _speed,
 }
 
 
