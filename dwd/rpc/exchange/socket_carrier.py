@@ -1,0 +1,160 @@
+"""A socket as a carrier: TCP, TLS or Unix.
+
+    frame      [length u32][message of that length], big-endian
+    the end    [0xFFFFFFFF]: TLS cannot close one direction alone
+
+A large message is received straight into a buffer of its own. Readers may keep views of every message.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import struct
+from collections import deque
+from typing import cast
+
+from dwd.base.errors import Corrupt, DwError, Unavailable
+from dwd.base.limits import MESSAGE_BYTES_MAX
+from dwd.base.units import KIB
+from dwd.runtime.files import Buffer
+
+INTAKE_BYTES = 80 * KIB
+"""Frames up to this size are received many at once. It holds a page of a fragment with its heads."""
+SLICE_BYTES = 272 * KIB
+"""Written at a time. OpenSSL keeps buffers as large as the largest write, and a slice stays in the processor's cache."""
+UNREAD_BYTES_MAX = 256 * KIB
+"""Once so much waits for a reader that is busy elsewhere, the socket is not read on."""
+
+_LENGTH = struct.Struct(">I")
+_END = 0xFFFFFFFF
+
+
+class SocketCarrier(asyncio.BufferedProtocol):
+    """Implements `Opened[Buffer]` at either end. A peer that sends more than `message_bytes_max` at once is cut off."""
+
+    def __init__(self, message_bytes_max: int = MESSAGE_BYTES_MAX) -> None:
+        self.message_bytes_max = message_bytes_max
+        self.transport: asyncio.Transport
+        self._intake = self._filling = memoryview(bytearray(INTAKE_BYTES))
+        self._filled = 0
+        self._unread: deque[Buffer] = deque()
+        self._unread_bytes = 0
+        self._arrival: asyncio.Future[None] | None = None
+        self._paused = self._finished = self._peer_finished = False
+        self._writable = asyncio.Event()
+        self._writable.set()
+        self._broken: DwError | None = None
+        self._loop = asyncio.get_running_loop()
+
+    @classmethod
+    async def over(cls, connected: socket.socket) -> SocketCarrier:
+        """Take a connected socket over. `cut` closes it."""
+        _, carrier = await asyncio.get_running_loop().connect_accepted_socket(cls, connected)
+        return carrier
+
+    async def read(self) -> Buffer | None:
+        while not self._unread:
+            if self._peer_finished:
+                return None
+            if self._broken is not None:
+                raise self._broken
+            self._arrival = self._loop.create_future()
+            if self._paused:
+                self._paused = False
+                self.transport.resume_reading()
+            await self._arrival
+        message = self._unread.popleft()
+        self._unread_bytes -= _LENGTH.size + len(message)
+        return message
+
+    async def write(self, message: Buffer) -> None:
+        head, view = _LENGTH.pack(len(message)), memoryview(message)
+        try:
+            await self._send((head + view,) if len(view) < INTAKE_BYTES else (head, view[:SLICE_BYTES]))
+            for start in range(SLICE_BYTES, len(view), SLICE_BYTES):
+                await self._send((view[start : start + SLICE_BYTES],))
+        except asyncio.CancelledError:
+            self.cut()  # half a frame may have left
+            raise
+
+    async def finish(self) -> None:
+        await self._send((_LENGTH.pack(_END),))
+        self._finished = True
+
+    def cut(self) -> None:
+        self._break(Unavailable("exchange.cut", "the connection was cut"))
+
+    async def _send(self, pieces: tuple[Buffer, ...]) -> None:
+        await self._writable.wait()
+        if self._broken is not None or self._finished or self.transport.is_closing():
+            raise Unavailable("exchange.over", "the connection takes no more messages")
+        self.transport.writelines(pieces)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast("asyncio.Transport", transport)
+        self.transport.set_write_buffer_limits(high=2 * SLICE_BYTES, low=SLICE_BYTES)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._break(Unavailable("exchange.lost", f"the connection broke: {exc or 'the peer closed it'}"))
+
+    def pause_writing(self) -> None:
+        if self._broken is None:
+            self._writable.clear()
+
+    def resume_writing(self) -> None:
+        self._writable.set()
+
+    def get_buffer(self, sizehint: int) -> memoryview:  # noqa: ARG002 - the frame says how much is to come
+        return self._filling[self._filled :]
+
+    def buffer_updated(self, nbytes: int) -> None:
+        if self._broken is not None:
+            return
+        self._filled += nbytes
+        if self._filling is self._intake:
+            self._split()
+        elif self._filled == len(self._filling):
+            self._deliver(self._filling)
+            self._filling, self._filled = self._intake, 0
+
+    def _split(self) -> None:
+        """Deliver the whole frames of the intake, and prepare for the rest of the last."""
+        rest = self._intake[: self._filled]
+        while len(rest) >= _LENGTH.size:
+            (length,) = _LENGTH.unpack_from(rest)
+            rest = rest[_LENGTH.size :]
+            if self._peer_finished or self.message_bytes_max < length < _END:
+                self._filled = 0
+                self._break(Corrupt("exchange.bad_frame", "the peer sent a message too large, or one after its last"))
+                return
+            if length == _END:
+                self._peer_finished = True
+                self._wake_reader()
+            elif length <= len(rest):
+                self._deliver(bytes(rest[:length]))
+                rest = rest[length:]
+            else:
+                self._filling = memoryview(bytearray(length))
+                break
+        self._filled = len(rest)
+        self._filling[: self._filled] = rest
+
+    def _deliver(self, message: Buffer) -> None:
+        if self._unread_bytes >= UNREAD_BYTES_MAX and not self._paused:
+            self._paused = True
+            self.transport.pause_reading()
+        self._unread.append(message)
+        self._unread_bytes += _LENGTH.size + len(message)
+        self._wake_reader()
+
+    def _wake_reader(self) -> None:
+        if self._arrival is not None and not self._arrival.done():
+            self._arrival.set_result(None)
+
+    def _break(self, reason: DwError) -> None:
+        if self._broken is None:
+            self._broken = reason
+            self.transport.abort()
+            self._writable.set()
+            self._wake_reader()
