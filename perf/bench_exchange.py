@@ -26,6 +26,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 import grpc
 import uvloop
 
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, ClusterId, DeviceId, LayoutEpoch, NodeId
 from dwd.base.units import KIB
@@ -37,7 +38,6 @@ from dwd.devices.fragments import PutFragment
 from dwd.devices.marker import format_device, read_marker
 from dwd.devices.service import LocalFragments
 from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.journal.checksum import crc32c
 from dwd.placement.core.profiles import parse_scheme
 from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.asker import Asker

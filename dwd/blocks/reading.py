@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 
 from dwd.base.balance import Balancer
 from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, NotFound, Unavailable
 from dwd.base.ids import DeviceId
@@ -23,7 +24,6 @@ from dwd.blocks.latency import Latencies
 from dwd.blocks.reports import Reports
 from dwd.devices.fragments import Fetched, Fragments
 from dwd.devices.volumes.fragment import FragmentHead, FragmentKey
-from dwd.journal.checksum import crc32c
 from dwd.observability import metrics
 from dwd.placement.core.profiles import Kind, Profile, parse_scheme
 from dwd.placement.topology import DeviceHealth, Topology

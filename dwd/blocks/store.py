@@ -11,6 +11,7 @@ import structlog
 
 from dwd.base.balance import Balancer, Strategy
 from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Busy, DwError, InvalidArgument, NoSpace, Unavailable
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, hex_id, stamp_of
@@ -27,7 +28,6 @@ from dwd.blocks.setbacks import Setback
 from dwd.blocks.writing import NO_PLACEMENT, BlockWriter, Encoded, Leftovers, NoPlacement, Terms
 from dwd.devices.fragments import Fragments, Purpose
 from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.journal.checksum import crc32c
 from dwd.observability import metrics
 from dwd.placement.core.choice import TIER_DEFAULT, Choice, choose, in_place_of, shortfall, stand_ins, validate, weaker
 from dwd.placement.core.depots import is_depot

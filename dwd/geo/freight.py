@@ -15,11 +15,11 @@ from functools import partial
 from typing import TypeVar
 
 from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.ids import Stamp
 from dwd.base.limits import INLINE_BYTES_MAX, PACKED_BLOCK_BYTES_MAX
 from dwd.geo.messages import Offered, Piece
-from dwd.journal.checksum import crc32c
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.put import INLINE_SEALING_BYTES_MAX
 from dwd.meta.core.shard.rows import PlacedBlock

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from dwd.base.blocks import Owner
+from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Corrupt, DwError, NotFound
 from dwd.base.ids import BlockId, GroupId
@@ -22,7 +23,6 @@ from dwd.blocks.reports import Reports
 from dwd.blocks.store import memory_of
 from dwd.devices.fragments import Fragments, Purpose
 from dwd.devices.volumes.fragment import FragmentKey
-from dwd.journal.checksum import crc32c
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock

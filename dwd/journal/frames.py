@@ -24,9 +24,9 @@ import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from dwd.base.checksum import crc32c
 from dwd.base.errors import InvariantViolation
 from dwd.base.units import MIB
-from dwd.journal.checksum import crc32c
 from dwd.runtime.files import Buffer
 
 BATCH_ALIGNMENT = 512

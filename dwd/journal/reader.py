@@ -8,8 +8,8 @@ from collections import OrderedDict
 from collections.abc import Callable
 from pathlib import Path
 
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, StorageFailed
-from dwd.journal.checksum import crc32c
 from dwd.journal.frames import Position
 from dwd.runtime.files import File, Files
 

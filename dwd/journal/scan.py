@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from dwd.base.checksum import crc32c
 from dwd.base.units import MIB
-from dwd.journal.checksum import crc32c
 from dwd.journal.frames import (
     BATCH_ALIGNMENT,
     BATCH_HEADER_BYTES,

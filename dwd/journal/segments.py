@@ -18,8 +18,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
-from dwd.journal.checksum import crc32c
 from dwd.journal.frames import Frame
 from dwd.runtime.files import Buffer
 

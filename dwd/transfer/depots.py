@@ -15,11 +15,11 @@ from contextlib import aclosing, asynccontextmanager
 import structlog
 
 from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, NotFound, Unavailable
 from dwd.base.ids import BlockId, ClusterId
 from dwd.blocks.depots import AWAY, LOST
-from dwd.journal.checksum import crc32c
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.ids import BlockId, LayoutEpoch, stamp_of
 from dwd.base.policy import AUTO, Policy
-from dwd.journal.checksum import crc32c
 from dwd.placement.core.profiles import parse_profile
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Buffer

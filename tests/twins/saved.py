@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from dwd.base.checksum import crc32c
 from dwd.dr.core.saved import SavedBlock, SavedChange, SavedVersion, Scope, VersionName
 from dwd.dr.repository.core.segments import Segment
 from dwd.dr.repository.identities import Identity
 from dwd.dr.repository.repository import create_repository
 from dwd.dr.repository.writer import open_writer
-from dwd.journal.checksum import crc32c
 from dwd.meta.core.shard.shared.rows import Content
 
 IDENTITY = Identity(secret=bytes(range(32)))

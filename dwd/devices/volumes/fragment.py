@@ -23,10 +23,10 @@ from dataclasses import dataclass, field
 from sys import byteorder
 
 from dwd.base.blocks import Owner
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, LayoutEpoch
 from dwd.base.units import KIB
-from dwd.journal.checksum import crc32c
 from dwd.placement.core.profiles import Kind, Profile
 from dwd.runtime.files import Buffer
 

@@ -6,6 +6,7 @@ import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncIterator
 
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DwError
 from dwd.base.ids import Stamp
 from dwd.dr.core.saved import SavedBlock, SavedVersion, Scope, VersionName
@@ -17,7 +18,6 @@ from dwd.dr.repository.core.values import Manifest, Page, Tree
 from dwd.dr.repository.merging import merged
 from dwd.dr.repository.repository import Repository
 from dwd.dr.repository.spool import END, Spool
-from dwd.journal.checksum import crc32c
 
 PAGES_KEPT_MAX = 4
 EVERYTHING = Scope()

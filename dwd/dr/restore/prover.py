@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DwError, NotFound, Unavailable
 from dwd.dr.core.saved import SavedBlock, SavedVersion
 from dwd.dr.repository.core.content_root import content_root
@@ -15,7 +16,6 @@ from dwd.dr.restore.placer import BLOCK_SECONDS, BLOCKS_AT_ONCE, ROOM_SECONDS, V
 from dwd.dr.restore.source import Source
 from dwd.geo import freight
 from dwd.jobs.kinds import RunningJob
-from dwd.journal.checksum import crc32c
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.placing.commands import InspectedVersion, SoughtVersion
 from dwd.meta.core.shard.queries import GetObject

@@ -14,10 +14,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from dwd.base.checksum import crc32c
 from dwd.base.clock import Rng
 from dwd.base.ids import GroupId
 from dwd.journal.appender import Appender, Tail
-from dwd.journal.checksum import crc32c
 from dwd.journal.recovery import Damage, Recovery, cut, remove_durably, settle
 from dwd.journal.segments import HEADER_BYTES, JOURNAL_ID_BYTES
 from dwd.raft.log.bounds import LogSegments, parse_segment_name

@@ -24,11 +24,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, InvalidArgument, InvariantViolation
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Stamp, Term
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.base.units import KIB, MIB
-from dwd.journal.checksum import crc32c
 from dwd.journal.frames import FRAME_BYTES_MAX, Frame
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.types import Entry, EntryKind, HardState, SnapshotMeta

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from dwd.base.blocks import Owner
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, NoSpace, NotFound, StorageFailed, Unavailable
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, LayoutEpoch, NodeId
 from dwd.base.policy import Policy
@@ -22,7 +23,6 @@ from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.device import Device
 from dwd.devices.fragments import FragmentRouter, Purpose, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.journal.checksum import crc32c
 from dwd.placement.core.profiles import parse_scheme
 from dwd.rpc.channels import Channels
 from dwd.rpc.exchange.core.bundles import Bundles

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from dwd.base.blocks import StoredBlock
+from dwd.base.checksum import crc32c
 from dwd.base.ids import BlockId, DeviceId, GroupId, NodeId
 from dwd.base.policy import Tier
 from dwd.base.units import DAY_MS
@@ -27,7 +28,6 @@ from dwd.devices.volumes.fragment import FragmentKey
 from dwd.devices.volumes.index import IndexDamaged
 from dwd.healing.findings_worker import FindingWorker
 from dwd.healing.sample import odd_fragments
-from dwd.journal.checksum import crc32c
 from dwd.meta.core.shard.queries import BlockPageAnswer, FindBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.placement.core.profiles import parse_profile

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from dwd.base.blocks import Owner
+from dwd.base.checksum import crc32c
 from dwd.base.errors import DwError, NoSpace, NotFound
 from dwd.base.ids import BlockId, LayoutEpoch
 from dwd.base.units import GIB, MIB
@@ -22,7 +23,6 @@ from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksum
 from dwd.devices.volumes.index import FragmentIndex
 from dwd.devices.volumes.sizes import LIVE_SHARE, LIVE_SHARE_SHORT, live_share_min, sizes_of
 from dwd.devices.volumes.volumes import Volumes
-from dwd.journal.checksum import crc32c
 from dwd.placement.core.profiles import parse_profile
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress

@@ -5,11 +5,11 @@ from __future__ import annotations
 from functools import lru_cache
 
 from dwd.base.blocks import StoredBlock
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt
 from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, stamp_of
 from dwd.base.policy import Policy
 from dwd.healing.profile_job import ProfileKind
-from dwd.journal.checksum import crc32c
 from dwd.meta.core.control.commands import CreateBucket, CreateUser
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.shard.answer import answer

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from dwd.base.checksum import PIECE_BYTES, crc32c
 from dwd.base.errors import Corrupt, VersionRefused
-from dwd.journal.checksum import PIECE_BYTES, crc32c
 from dwd.journal.frames import (
     BATCH_ALIGNMENT,
     BATCH_HEADER_BYTES,

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from dwd.base.checksum import crc32c
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
-from dwd.journal.checksum import crc32c
 from dwd.journal.frames import BatchHead, Frame, FrameHeader, Position
 from dwd.journal.recovery import Damage, SegmentBegun, Verdict
 from dwd.journal.scan import ScannedBatch
