@@ -1,12 +1,15 @@
 """Metric definitions: counters, histograms and gauges, declared at module level beside the code that feeds them.
 
-Recording costs well under a microsecond (a dict look-up and an addition under a lock), where the instruments of the
+Recording costs well under a microsecond (a dict look-up and an addition, with no lock), where the instruments of the
 OpenTelemetry SDK cost above ten: a PUT crosses dozens of them. So values are kept here, and `dwd.observability.export`
 hands them out in OpenTelemetry's data model when somebody asks. Definitions work before anything is exported.
 
 Invariants:
 * counters and histograms are cumulative since the process started, and never lose an addition between threads;
 * a metric holds at most `LABEL_SETS_MAX` label sets; what comes after falls into `{overflow="true"}`.
+
+Hazard: additions take no lock. CPython changes threads only at a call or a jump backwards, and `+=` on a number in a
+slot or a list has neither. An interpreter without the GIL would lose some.
 """
 
 from __future__ import annotations
@@ -59,8 +62,16 @@ class Distribution:
     """What a histogram knows of one label set. `counts` has one more element than the bounds."""
 
     counts: list[int]
-    count: int = 0
     total: float = 0.0
+
+    @property
+    def count(self) -> int:
+        return sum(self.counts)
+
+
+@dataclass(slots=True)
+class _Sum:
+    total: float = 0
 
 
 class Instrument:
@@ -78,25 +89,26 @@ class Counter(Instrument):
 
     def __init__(self, name: str, description: str, unit: str) -> None:
         super().__init__(name, description, unit)
-        self._values: dict[Key, float] = {}
+        self._values: dict[Key, _Sum] = {}
 
     def add(self, amount: float = 1, /, **labels: Label) -> None:
         """Label names are few and fixed, their values from a small set: never a key, an address or a request's id."""
-        key = tuple(labels.items())
-        with self._lock:
-            values = self._values
-            if key not in values and len(values) >= LABEL_SETS_MAX:
-                key = OVERFLOW
-            values[key] = values.get(key, 0) + amount
+        key = tuple(labels.items()) if labels else ()
+        cell = self._values.get(key) or self._cell(key)
+        cell.total += amount
 
     def values(self) -> dict[Key, float]:
         """The sums by sorted label set."""
         with self._lock:
             items = list(self._values.items())
         merged: dict[Key, float] = {}
-        for key, value in items:
-            merged[canonical(key)] = merged.get(canonical(key), 0) + value
+        for key, cell in items:
+            merged[canonical(key)] = merged.get(canonical(key), 0) + cell.total
         return merged
+
+    def _cell(self, key: Key) -> _Sum:
+        with self._lock:
+            return self._values.setdefault(key if len(self._values) < LABEL_SETS_MAX else OVERFLOW, _Sum())
 
 
 class Histogram(Instrument):
@@ -111,14 +123,10 @@ class Histogram(Instrument):
 
     def record(self, value: float, /, **labels: Label) -> None:
         """The same rule for labels as for `Counter.add`."""
-        key = tuple(labels.items())
-        with self._lock:
-            cell = self._values.get(key)
-            if cell is None:
-                cell = self._cell(key)
-            cell.counts[bisect_left(self.bounds, value)] += 1
-            cell.count += 1
-            cell.total += value
+        key = tuple(labels.items()) if labels else ()
+        cell = self._values.get(key) or self._cell(key)
+        cell.counts[bisect_left(self.bounds, value)] += 1
+        cell.total += value
 
     def values(self) -> dict[Key, Distribution]:
         """A copy of the distributions by sorted label set."""
@@ -127,14 +135,13 @@ class Histogram(Instrument):
             for key, cell in self._values.items():
                 into = merged.setdefault(canonical(key), Distribution([0] * len(cell.counts)))
                 into.counts = [left + right for left, right in zip(into.counts, cell.counts, strict=True)]
-                into.count += cell.count
                 into.total += cell.total
         return merged
 
     def _cell(self, key: Key) -> Distribution:
-        if len(self._values) >= LABEL_SETS_MAX:
-            key = OVERFLOW
-        return self._values.setdefault(key, Distribution([0] * (len(self.bounds) + 1)))
+        empty = Distribution([0] * (len(self.bounds) + 1))
+        with self._lock:
+            return self._values.setdefault(key if len(self._values) < LABEL_SETS_MAX else OVERFLOW, empty)
 
 
 class Gauge(Instrument):
