@@ -18,39 +18,41 @@ from dwd.base.version import VERSION
 INTERRUPTED = 130
 """As shells say it: 128 and the number of SIGINT."""
 GROUPS = {
-    "cluster": "dwctl.commands.cluster",
-    "node": "dwctl.commands.node",
-    "device": "dwctl.commands.device",
-    "layout": "dwctl.commands.layout",
-    "heal": "dwctl.commands.heal",
-    "scrub": "dwctl.commands.scrub",
-    "job": "dwctl.commands.job",
-    "raft": "dwctl.commands.raft",
-    "bucket": "dwctl.commands.bucket",
-    "access": "dwctl.commands.access",
-    "profile": "dwctl.commands.profile",
-    "object": "dwctl.commands.object_",
-    "lifecycle": "dwctl.commands.lifecycle",
-    "region": "dwctl.commands.region",
-    "failover": "dwctl.commands.failover",
-    "drill": "dwctl.commands.dr.drill",
-    "geo": "dwctl.commands.geo",
-    "backup": "dwctl.commands.dr.backup",
-    "runbook": "dwctl.commands.dr.runbook",
-    "remote": "dwctl.commands.remote",
-    "storage-class": "dwctl.commands.storage_class",
-    "user": "dwctl.commands.user",
-    "key": "dwctl.commands.key",
-    "keyring": "dwctl.commands.keyring",
-    "operator": "dwctl.commands.operator",
-    "token": "dwctl.commands.token",
-    "worker": "dwctl.commands.worker",
-    "config": "dwctl.commands.config",
-    "validate": "dwctl.commands.validate",
-    "context": "dwctl.commands.context",
-    "dev": "dwctl.dev.commands",
+    "cluster": ("dwctl.commands.cluster", "The cluster as a whole: status, verify, recover."),
+    "node": ("dwctl.commands.node", "Nodes: list, show, let in, drain, replace, remove."),
+    "device": ("dwctl.commands.device", "Devices: list, show, drain, undrain, retire."),
+    "layout": ("dwctl.commands.layout", "Which devices hold what: show, plan, apply, revert, auto."),
+    "heal": ("dwctl.commands.heal", "Repair and rebalance: status, list, retry, pace."),
+    "scrub": ("dwctl.commands.scrub", "Verifying what is stored: start, status, period."),
+    "job": ("dwctl.commands.job", "Long work: list, start, show, watch, cancel, pause, resume."),
+    "raft": ("dwctl.commands.raft", "The consensus groups: status, member, transfer, compact."),
+    "bucket": ("dwctl.commands.bucket", "Buckets: create, list, show, change, delete."),
+    "access": ("dwctl.commands.access", "Who may do what with buckets and objects: explain, show, new-buckets."),
+    "profile": ("dwctl.commands.profile", "How data survives losses: profiles, and which is chosen."),
+    "object": ("dwctl.commands.object_", "Objects: put, get, list, stat, delete."),
+    "lifecycle": ("dwctl.commands.lifecycle", "Lifecycle rules of buckets: show, set-day."),
+    "region": ("dwctl.commands.region", "Regions: found a federation, join it, change it."),
+    "failover": ("dwctl.commands.failover", "Move the clients of a region to another, and back."),
+    "drill": ("dwctl.commands.dr.drill", "Rehearse disasters, and measure the recovery."),
+    "geo": ("dwctl.commands.geo", "Replication between regions: watch it, prove it, steer it."),
+    "backup": ("dwctl.commands.dr.backup", "Backups: repositories, policies, runs, verification."),
+    "runbook": ("dwctl.commands.dr.runbook", "Rehearse and run procedures, with approvals and undo."),
+    "remote": ("dwctl.commands.remote", "Other S3 servers: add, list, remove."),
+    "storage-class": ("dwctl.commands.storage_class", "Storage classes of S3: list, set."),
+    "user": ("dwctl.commands.user", "Users of the object API: create, list, enable, disable, delete."),
+    "key": ("dwctl.commands.key", "Access keys for S3: create, enable, disable, delete."),
+    "keyring": ("dwctl.commands.keyring", "Keys of data at rest: status, rotate, named keys, defaults."),
+    "operator": ("dwctl.commands.operator", "Operators and their certificates: add, list, show, renew, revoke."),
+    "token": ("dwctl.commands.token", "Tokens of the REST API: create, list, show, revoke."),
+    "worker": ("dwctl.commands.worker", "Background work (repair, collection, layout): list, set."),
+    "config": ("dwctl.commands.config", "Settings of the running nodes: show."),
+    "validate": ("dwctl.commands.validate", "What is accepted from outside: explain, test."),
+    "context": ("dwctl.commands.context", "Which cluster dwctl talks to: list, use, login, show, find, forget, trust."),
+    "dev": ("dwctl.dev.commands", "A development cluster on this machine: run it, watch it, break it."),
 }
-"""The module whose `app` is each group of verbs, in the order of the help."""
+"""The module whose `app` is each group of verbs, and what the group is for, in the order of the help."""
+OVERVIEW = {"--help", "-h"}
+"""These first words only list the groups. None is loaded for that, and neither is rich."""
 UsageError: type[Any] = typer.BadParameter.__bases__[0]
 """What wrong options raise; typer does not export it by name. Only with --json it gets here, else typer prints it."""
 VersionFlag = Annotated[
@@ -81,18 +83,21 @@ def command_tree(first_word: str = "") -> typer.Typer:
         no_args_is_help=True,
         add_completion=False,
         pretty_exceptions_enable=False,
-        rich_markup_mode="rich",
-        context_settings={"help_option_names": ["-h", "--help"]},
+        rich_markup_mode=None if first_word in OVERVIEW else "rich",
+        context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120},
     )
     app.callback()(options)
     if first_word in GROUPS:
-        app.add_typer(import_module(GROUPS[first_word]).app)
+        module, purpose = GROUPS[first_word]
+        app.add_typer(import_module(module).app, name=first_word, help=purpose)
         return app
     from dwctl.commands import cluster, job, wait
     from dwctl.commands.dr import restore
 
-    for module in GROUPS.values() if first_word not in {"why", "wait", "restore", "status", "--version"} else ():
-        app.add_typer(import_module(module).app)
+    named_only = first_word in {"why", "wait", "restore", "status", "--version", *OVERVIEW}
+    for name, (module, purpose) in GROUPS.items():
+        group = typer.Typer() if named_only else import_module(module).app
+        app.add_typer(group, name=name, help=purpose, short_help=purpose)
     app.command(epilog="Example: dwctl why j142; dwctl why n2; dwctl why cluster")(job.why)
     app.command(epilog="Example: dwctl wait node/n3=up heal=done --timeout 1h")(wait.wait)
     app.command(epilog=restore.EXAMPLE)(restore.restore)

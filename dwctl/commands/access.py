@@ -11,9 +11,7 @@ from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 
-app = typer.Typer(
-    name="access", help="Who may do what with buckets and objects: explain, show, new-buckets.", no_args_is_help=True
-)
+app = typer.Typer(no_args_is_help=True)
 UNSIGNED = "-"
 
 

@@ -22,7 +22,7 @@ from dwd.base.units import format_bytes
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2, lifecycle_pb2
 
-app = typer.Typer(name="bucket", help="Buckets: create, list, show, change, delete.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 app.add_typer(bucket_rules.app)
 EncryptionOption = Annotated[
     str, typer.Option(help="Encrypt what is stored: on, off; default as the cluster has it (`dwctl keyring`).")

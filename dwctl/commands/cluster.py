@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from dwd.pb.admin.v1 import admin_pb2
 
-app = typer.Typer(name="cluster", help="The cluster as a whole: status, verify, recover.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 app.add_typer(recover.app)
 app.add_typer(authority.app)
 

@@ -9,7 +9,7 @@ import typer
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
 
-app = typer.Typer(name="config", help="Settings of the running nodes: show.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 
 
 @app.command(epilog="Example: dwctl config show n2 --changed")

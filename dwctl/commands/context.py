@@ -18,11 +18,7 @@ from dwctl.trust import trust_file
 from dwd.base.errors import DwError, NotFound
 from dwd.base.units import DAY_SECONDS, time_left
 
-app = typer.Typer(
-    name="context",
-    help="Which cluster dwctl talks to: list, use, login, show, find, forget, trust.",
-    no_args_is_help=True,
-)
+app = typer.Typer(no_args_is_help=True)
 
 
 @app.command("list", epilog="Example: dwctl context list")

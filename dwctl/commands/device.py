@@ -16,7 +16,7 @@ from dwd.base.units import format_bytes
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import devices_pb2
 
-app = typer.Typer(name="device", help="Devices: list, show, drain, undrain, retire.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 
 DeviceArgument = Annotated[
     str, typer.Argument(metavar="DEVICE", help="Its id, or so much of it that no other begins alike.")

@@ -16,7 +16,7 @@ from dwd.base.units import format_duration
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import failover_pb2
 
-app = typer.Typer(name="failover", help="Move the clients of a region to another, and back.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 ToOption = Annotated[str, typer.Option(help="The region that takes the clients; else the one of highest priority.")]
 ReasonOption = Annotated[str, typer.Option(help="Why, for the record.")]
 AFTER_SECONDS_MAX = 86_400

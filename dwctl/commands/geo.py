@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import geo_pb2
 
-app = typer.Typer(name="geo", help="Replication between regions: watch it, prove it, steer it.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 dead_letters = typer.Typer(name="dead-letters", help="Changes that another region has refused.", no_args_is_help=True)
 app.add_typer(geo_conflict.app)
 app.add_typer(dead_letters)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import heal_pb2
 
-app = typer.Typer(name="heal", help="Repair and rebalance: status, list, retry, pace.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 
 BLOCK_CHARS = 32
 """How long a block's whole id is; a shorter one is looked up among the parked blocks that the status shows."""

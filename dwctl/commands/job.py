@@ -17,7 +17,7 @@ from dwd.base.units import format_duration
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import jobs_pb2
 
-app = typer.Typer(name="job", help="Long work: list, start, show, watch, cancel, pause, resume.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 JobArgument = Annotated[str, typer.Argument(help="The job, as `dwctl job list` names it: j142.")]
 
 

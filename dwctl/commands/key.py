@@ -9,7 +9,7 @@ import typer
 from dwctl.output import confirm
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 
-app = typer.Typer(name="key", help="Access keys for S3: create, enable, disable, delete.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 IdArgument = Annotated[str, typer.Argument(help="The access key id.")]
 
 

@@ -14,9 +14,7 @@ from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
 
-app = typer.Typer(
-    name="keyring", help="Keys of data at rest: status, rotate, named keys, defaults.", no_args_is_help=True
-)
+app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The key's name, which clients send as the id of a KMS key.")]
 
 

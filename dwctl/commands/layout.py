@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import layout_pb2
 
-app = typer.Typer(name="layout", help="Which devices hold what: show, plan, apply, revert, auto.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 PLAN_SECONDS = 300.0
 """A thousand nodes of ten devices take minutes."""
 HASH_CHARACTERS_MIN = 8

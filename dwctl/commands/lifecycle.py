@@ -15,7 +15,7 @@ from dwd.base.units import DAY_SECONDS, format_bytes
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import lifecycle_pb2
 
-app = typer.Typer(name="lifecycle", help="Lifecycle rules of buckets: show, set-day.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 
 
 @app.command(epilog="Example: dwctl lifecycle show photos --dry-run")

@@ -17,7 +17,7 @@ from dwd.base.units import format_bytes, format_duration
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2
 
-app = typer.Typer(name="node", help="Nodes: list, show, let in, drain, replace, remove.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 
 GROUPS_NAMED_MAX = 12
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Its name or id.")]

@@ -22,7 +22,7 @@ from dwd.base.units import format_bytes
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2
 
-app = typer.Typer(name="object", help="Objects: put, get, list, stat, delete.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 BucketArgument = Annotated[str, typer.Argument(help="The bucket.")]
 KeyArgument = Annotated[str, typer.Argument(help="The object's key.")]
 

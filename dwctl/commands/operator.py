@@ -23,9 +23,7 @@ from dwd.base.units import DAY_MS, time_left
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import operators_pb2
 
-app = typer.Typer(
-    name="operator", help="Operators and their certificates: add, list, show, renew, revoke.", no_args_is_help=True
-)
+app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The operator's name.")]
 RENEW_SECONDS = 30.0
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 DOMAINS_MAX = 1_000_000
 
-app = typer.Typer(name="profile", help="How data survives losses: profiles, and which is chosen.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 
 TierOption = Annotated[
     str,

@@ -14,7 +14,7 @@ from dwctl.tables import Column, table
 from dwd.base.errors import DwError
 from dwd.base.units import format_bytes
 
-app = typer.Typer(name="raft", help="The consensus groups: status, member, transfer, compact.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 app.add_typer(raft_member.app)
 GroupsArgument = Annotated[
     list[int] | None,

@@ -20,7 +20,7 @@ from dwd.base.units import format_duration
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import regions_pb2
 
-app = typer.Typer(name="region", help="Regions: found a federation, join it, change it.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 PRIORITY_MAX = 1_000_000
 EndpointsOption = Annotated[
     list[str] | None,

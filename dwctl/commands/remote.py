@@ -17,7 +17,7 @@ from dwd.base.errors import InvalidArgument, NotFound
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import remotes_pb2
 
-app = typer.Typer(name="remote", help="Other S3 servers: add, list, remove.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="What to call it here.")]
 EndpointOption = Annotated[
     str, typer.Option(help="Its address, like https://minio.example.com:9000; default: as known, else AWS.")

@@ -16,7 +16,7 @@ from dwd.base.units import format_bytes
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import devices_pb2
 
-app = typer.Typer(name="scrub", help="Verifying what is stored: start, status, period.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 
 
 @app.command(epilog="Example: dwctl scrub start --node n2")

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 DEFAULT = "default"
 REMOTE = "remote"
 """In the place of a profile: the class's data is kept on another S3 server."""
-app = typer.Typer(name="storage-class", help="Storage classes of S3: list, set.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 
 
 @app.command("list", epilog="Example: dwctl storage-class list")

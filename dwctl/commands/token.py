@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import tokens_pb2
 
-app = typer.Typer(name="token", help="Tokens of the REST API: create, list, show, revoke.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 IdArgument = Annotated[str, typer.Argument(metavar="ID", help="The token's id, as `dwctl token list` shows it.")]
 ACCESSES = ("read", "write")
 

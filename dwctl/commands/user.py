@@ -13,9 +13,7 @@ from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import NotFound
 
-app = typer.Typer(
-    name="user", help="Users of the object API: create, list, enable, disable, delete.", no_args_is_help=True
-)
+app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The user's name.")]
 
 

@@ -11,7 +11,7 @@ from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import table
 from dwd.base.exits import Exit
 
-app = typer.Typer(name="validate", help="What is accepted from outside: explain, test.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 
 
 @app.command(epilog="Example: dwctl validate explain bucket.name")

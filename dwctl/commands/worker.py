@@ -12,7 +12,7 @@ from dwctl.text import natural
 from dwd.base.errors import InvalidArgument
 from dwd.base.short_ids import chosen_id
 
-app = typer.Typer(name="worker", help="Background work (repair, collection, layout): list, set.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 
 
 @app.command("list", epilog="Example: dwctl worker list --node n2")

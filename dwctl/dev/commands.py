@@ -25,9 +25,7 @@ from dwctl.session import ContextOption, JsonFlag, output
 from dwctl.tables import Column, table
 from dwd.base.errors import Busy, DwError, InvalidArgument
 
-app = typer.Typer(
-    name="dev", help="A development cluster on this machine: run it, watch it, break it.", no_args_is_help=True
-)
+app = typer.Typer(no_args_is_help=True)
 app.add_typer(link_commands.app)
 NodeArgument = Annotated[
     str, typer.Argument(help="A node: its name (n2), id, or number. In a federation: a region (us), or us/n2.")

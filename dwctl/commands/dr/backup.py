@@ -17,7 +17,7 @@ from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.units import counted, format_bytes, format_duration, format_instant
 
-app = typer.Typer(name="backup", help="Backups: repositories, policies, runs, verification.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 app.add_typer(repo.app)
 app.add_typer(policy.app)
 app.command(epilog="Example: dwctl backup run nightly")(policy.run)

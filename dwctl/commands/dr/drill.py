@@ -22,7 +22,7 @@ from dwd.base.units import DAY_SECONDS, MIB, format_duration, parse_duration
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
 
-app = typer.Typer(name="drill", help="Rehearse disasters, and measure the recovery.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 KIND = "drill.run"
 FILE_BYTES_MAX = MIB
 ScenarioArgument = Annotated[str, typer.Argument(help="One of those in `dwctl drill list`.")]

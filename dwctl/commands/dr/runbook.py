@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
-app = typer.Typer(name="runbook", help="Rehearse and run procedures, with approvals and undo.", no_args_is_help=True)
+app = typer.Typer(no_args_is_help=True)
 BookArgument = Annotated[str, typer.Argument(help="The name of a shipped runbook, or a YAML file.")]
 PairsArgument = Annotated[list[str] | None, typer.Argument(help="Its parameters, each as NAME=VALUE.")]
 RunArgument = Annotated[str, typer.Argument(help="The run's job, like j142.")]
