@@ -16,7 +16,7 @@ from dwd.config.values import Address, Label, Name, RegionProxy, Size
 
 
 class Section(BaseModel):
-    model_config = ConfigDict(frozen=True, extra="forbid", validate_default=True)
+    model_config = ConfigDict(frozen=True, extra="forbid", validate_default=True, defer_build=True)
 
 
 def _host_name() -> str:

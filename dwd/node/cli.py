@@ -6,7 +6,6 @@ Heavy parts are imported by the command that needs them.
 from __future__ import annotations
 
 import asyncio
-import gc
 import json
 import os
 import resource
@@ -19,6 +18,7 @@ import typer
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit, exit_code, report
 from dwd.base.version import VERSION
+from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
     from dwd.node.initialise import Initialised
@@ -72,9 +72,10 @@ def init(
     as_json: JsonFlag = False,
 ) -> None:
     """Create a cluster: its id, certificate authority, first operator and first access key. Starts nothing."""
-    from dwd.config.load import load
-    from dwd.node.initialise import initialise
-    from dwd.runtime.clock import SystemClock, SystemRng
+    with importing():
+        from dwd.config.load import load
+        from dwd.node.initialise import initialise
+        from dwd.runtime.clock import SystemClock, SystemRng
 
     settings = load(config, os.environ)
     folder = operator_dir or settings.node.identity_dir.parent / "operator"
@@ -126,10 +127,11 @@ def join(
     as_json: JsonFlag = False,
 ) -> None:
     """Make this machine a node of the cluster that issued the token. Starts nothing; repeating it is safe."""
-    from dwd.base.ids import hex_id
-    from dwd.config.load import load
-    from dwd.node.joining import join as join_cluster
-    from dwd.runtime.clock import SystemClock, SystemRng
+    with importing():
+        from dwd.base.ids import hex_id
+        from dwd.config.load import load
+        from dwd.node.joining import join as join_cluster
+        from dwd.runtime.clock import SystemClock, SystemRng
 
     settings = load(config, os.environ)
     text = sys.stdin.readline().strip() if token == "-" else token  # noqa: S105 - the conventional name of stdin
@@ -147,9 +149,9 @@ def join(
 @app.command()
 def run(config: ConfigOption = None) -> None:
     """Run the daemon in the foreground until SIGTERM or SIGINT."""
-    gc.disable()  # what is imported stays: collections would look through it for a tenth of the start and find nothing
-    from dwd.config.load import load
-    from dwd.node.main import run_daemon
+    with importing():
+        from dwd.config.load import load
+        from dwd.node.main import run_daemon
 
     sys.exit(run_daemon(load(config, os.environ)))
 

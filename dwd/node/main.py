@@ -66,7 +66,6 @@ def _say_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
 
 async def _serve(settings: Settings, ports: Ports) -> int:
     gc.set_threshold(*GC_THRESHOLDS)
-    gc.enable()
     stopping = asyncio.Event()
     notifier = notifier_from(os.environ)
     loop = asyncio.get_running_loop()

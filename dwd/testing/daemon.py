@@ -16,6 +16,7 @@ from typing import Annotated
 import typer
 
 from dwd.node.cli import ConfigOption, main
+from dwd.runtime.importing import importing
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, no_args_is_help=True)
 
@@ -37,10 +38,11 @@ def run(
     faults: Annotated[Path | None, typer.Option(help="On loopback only: rules of faults to inject.")] = None,
 ) -> None:
     """Run the daemon in the foreground until SIGTERM or SIGINT."""
-    from dwd.config.load import load
-    from dwd.node.main import run_daemon
-    from dwd.node.ports import Ports
-    from dwd.testing.ports import faulty_ports, recording_disk
+    with importing():
+        from dwd.config.load import load
+        from dwd.node.main import run_daemon
+        from dwd.node.ports import Ports
+        from dwd.testing.ports import faulty_ports, recording_disk
 
     settings = load(config, os.environ)
     ports = Ports()
