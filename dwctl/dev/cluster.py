@@ -27,7 +27,7 @@ SHARD_SECONDS = 1.0
 """More of either for each shard: a loaded machine takes so long to make a group's replica on each node."""
 POLL_SECONDS = 0.15
 SETTLE_POLL_SECONDS = 0.25
-JOINS_AT_ONCE = 4
+JOINS_AT_ONCE = 5
 """Each is a process that imports for most of its time: more than a machine's cores only take turns."""
 TOKEN_MINUTES = 10
 VOTERS_MAX = 5

@@ -27,9 +27,9 @@ STEP_SECONDS = 10.0
 REACHABLE_SECONDS = 3.0
 REFUSED_SECONDS_MIN = 0.5
 REFUSED_SECONDS_MAX = 10.0
-"""A node that could not be given a replica, or told to drop one, is passed over for so long: twice as long each time,
-since a node that was just admitted is about to start, and one that is gone is not.
-"""
+"""A node that could not be given a replica, or told to drop one, is passed over for so long."""
+STARTING_SECONDS = 10.0
+"""A node that was just admitted is about to start. Only after so long does each rest last twice as long as the last."""
 GROUPS_AT_ONCE = 8
 LEAVING_MAX = 256
 """Removed replicas whose nodes are still to be told; past it the oldest is left to be found when its node is needed."""
@@ -52,6 +52,8 @@ class Membership(Protocol):
     def groups(self) -> tuple[GroupId, ...]: ...
 
     def status(self, group: GroupId) -> GroupStatus: ...
+
+    def leads(self, group: GroupId) -> bool: ...
 
     def hibernates(self, group: GroupId) -> bool: ...
 
@@ -97,7 +99,8 @@ class MembershipWorker:
 
     async def work(self) -> Progress:
         """A step for each group, some side by side: a step is mostly waiting for commits and for other nodes."""
-        groups, steps, trouble = iter(self._host.groups()), list[GroupId](), list[DwError]()
+        led = [group for group in self._host.groups() if self._needs_a_look(group)]
+        groups, steps, trouble = iter(led), list[GroupId](), list[DwError]()
 
         async def reconcile() -> None:
             for group in groups:
@@ -108,16 +111,18 @@ class MembershipWorker:
                     trouble.append(error)
 
         async with asyncio.TaskGroup() as tasks:
-            for _ in range(GROUPS_AT_ONCE):
+            for _ in range(min(len(led), GROUPS_AT_ONCE)):
                 tasks.create_task(reconcile())
         await self._dismiss()
         if trouble:
             raise trouble[0]
         return Progress.BUSY if steps else Progress.IDLE
 
+    def _needs_a_look(self, group: GroupId) -> bool:
+        resting = self._host.hibernates(group) and self._settled.get(group) is self._view.topology()
+        return not resting and self._host.leads(group)
+
     async def _reconcile(self, group: GroupId) -> bool:
-        if self._host.hibernates(group) and self._settled.get(group) is self._view.topology():
-            return False
         status = self._host.status(group)
         if status.failed is not None or status.leader == 0 or status.leader != status.replica:
             return False
@@ -186,7 +191,7 @@ class MembershipWorker:
             for change in step.changes:
                 member = await self._member(status, change)
                 if member is None:
-                    return False
+                    return True  # its node is passed over now, so the next one can be asked at once
                 changes.append(ConfigurationChange(kind=change.kind, member=member))
             wish = changes[0] if len(changes) == 1 else JointChange(changes=tuple(changes))
             await self._host.change(group, wish, deadline=deadline)
@@ -233,16 +238,21 @@ class Refusals:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._until: dict[NodeId, tuple[float, float]] = {}
-        """The end of its rest, and how long the rest is."""
+        self._until: dict[NodeId, tuple[float, float, float]] = {}
+        """The end of its rest, how long the rest is, and when the node first refused."""
 
     def lasts(self, node: NodeId) -> bool:
         return node in self._until and self._clock.monotonic() < self._until[node][0]
 
     def note(self, node: NodeId) -> None:
-        _, before = self._until.get(node, (0.0, REFUSED_SECONDS_MIN / 2))
-        rest = min(2 * before, REFUSED_SECONDS_MAX)
-        self._until[node] = (self._clock.monotonic() + rest, rest)
+        """Begins a rest. Groups that ask side by side are refused together, which counts once."""
+        if self.lasts(node):
+            return
+        now = self._clock.monotonic()
+        _, rest, first = self._until.get(node, (now, REFUSED_SECONDS_MIN, now))
+        if now - first >= STARTING_SECONDS:
+            rest = min(2 * rest, REFUSED_SECONDS_MAX)
+        self._until[node] = (now + rest, rest, first)
 
     def forget(self, node: NodeId) -> None:
         self._until.pop(node, None)

@@ -14,7 +14,13 @@ from dwd.base.errors import Busy, Conflict, Corrupt, DwError, OutcomeUnknown, Un
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId, Stamp
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses, NodeRow
 from dwd.meta.core.pins import Pin, encode_pin, setting_of
-from dwd.meta.workers.membership import REFUSED_SECONDS_MAX, REFUSED_SECONDS_MIN, MembershipWorker
+from dwd.meta.workers.membership import (
+    REFUSED_SECONDS_MAX,
+    REFUSED_SECONDS_MIN,
+    STARTING_SECONDS,
+    MembershipWorker,
+    Refusals,
+)
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, JointChange, Member, MemberRole
 from dwd.raft.transport import Absence
 from dwd.runtime.clock import SystemRng
@@ -74,6 +80,9 @@ class Cluster:
 
     def groups(self) -> tuple[GroupId, ...]:
         return tuple(self.configurations)
+
+    def leads(self, group: GroupId) -> bool:
+        return True
 
     def hibernates(self, group: GroupId) -> bool:
         return False
@@ -194,14 +203,14 @@ async def test_other_groups_go_on_when_one_takes_long() -> None:
 async def test_node_is_passed_over_for_a_while_when_it_refused_a_replica() -> None:
     cluster = Cluster({ONE: voters(1)}, [row(n) for n in (1, 2, 3)])
     cluster.errors["create"] = [Conflict("raft.replica_in_use", "in use")]
-    assert await cluster.worker.work() is Progress.IDLE
+    assert await cluster.worker.work() is Progress.BUSY
     await cluster.worker.work()
     assert cluster.done == [("create", ONE, 3), (ChangeKind.ADD_LEARNER, ONE, 3)]
 
 
 async def test_node_that_did_not_answer_is_tried_again_soon_and_then_ever_later() -> None:
     cluster = Cluster({CONTROL_GROUP: voters(1)}, [row(n) for n in (1, 2)])
-    cluster.errors["create"] = [Unavailable("t.u", "down") for _ in range(8)]
+    cluster.errors["create"] = [Unavailable("t.u", "down") for _ in range(27)]
     tries = []
     for step in range(100):
         left = len(cluster.errors["create"])
@@ -209,7 +218,19 @@ async def test_node_that_did_not_answer_is_tried_again_soon_and_then_ever_later(
         tries += [step] * (left - len(cluster.errors["create"]))
         cluster.clock.advance(REFUSED_SECONDS_MIN)
     rests = [(b - a) * REFUSED_SECONDS_MIN for a, b in pairwise(tries)]
-    assert rests == [0.5, 1, 2, 4, 8, REFUSED_SECONDS_MAX, REFUSED_SECONDS_MAX]
+    assert rests == [0.5] * 20 + [1, 2, 4, 8, REFUSED_SECONDS_MAX, REFUSED_SECONDS_MAX]
+
+
+def test_rest_doubles_once_when_many_groups_are_refused_together() -> None:
+    clock, node = ManualClock(), NodeId(2)
+    refusals = Refusals(clock)
+    refusals.note(node)
+    clock.advance(STARTING_SECONDS)
+    for _ in range(8):
+        refusals.note(node)
+    assert refusals.lasts(node)
+    clock.advance(2 * REFUSED_SECONDS_MIN)
+    assert not refusals.lasts(node)
 
 
 async def test_operator_s_pin_is_worked_towards_and_not_undone() -> None:
