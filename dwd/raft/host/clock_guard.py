@@ -1,6 +1,6 @@
 """Whether this node's clock can be believed, and what time its leaders put into the log.
 
-Every voter of this node's groups is asked for its clock about once a second (`dwd.raft.host.clocks`). An answer is kept
+Every voter of this node's groups is asked for its clock every few seconds (`dwd.raft.host.clocks`). An answer is kept
 as the difference between that clock and this node's *monotonic* clock, so a jump of the own wall clock is seen at the
 very next look, without asking anybody.
 
@@ -30,6 +30,8 @@ _log = structlog.get_logger("dwd.raft")
 
 SAMPLE_SECONDS = 10.0
 """An answer older than this tells nothing any more."""
+RENEW_SECONDS = 5.0
+"""While this node's clock is right, an answer is good for so long before its node is asked again."""
 ERROR_MS_MAX = 200.0
 """Half the round trip: slower answers tell too little."""
 RIGHT_SECONDS = 3.0
@@ -100,6 +102,12 @@ class ClockGuard:
         elif self._jumped_at is not None:
             ahead = self._believed_ms
         return int(ahead + self._clock.monotonic() * 1000)
+
+    def wants(self, node: NodeId) -> bool:
+        """Says whether to ask the node now: always, unless the own clock is beyond doubt and the answer recent."""
+        sample = self._samples.get(node)
+        sure = not self.off and self._jumped_at is None and self._opinion is not None and self._opinion.right
+        return not sure or sample is None or self._clock.monotonic() - sample.asked_at >= RENEW_SECONDS
 
     def heard(self, node: NodeId, unix_ms: int, *, asked_at: float, answered_at: float) -> None:
         """A node's clock said `unix_ms` at some moment between the two (seconds, monotonic)."""

@@ -1,4 +1,4 @@
-"""Asks the other voters of this node's groups what time it is, about once a second, has the guard judge, and hands the
+"""Asks the other voters of this node's groups what time it is, has the guard judge once a second, and hands the
 groups over that are led here when the own clock turns out to be wrong.
 
 Cheap: one small call to each of at most PEERS_MAX nodes; of more voters those with the lowest ids are asked, the same
@@ -67,10 +67,11 @@ class ClockProbe:
             self._hurry.clear()
             nodes = self._voters()
             self._judge(nodes)
-            async with asyncio.TaskGroup() as asking:
-                for node in nodes:
-                    _ = asking.create_task(self._ask(node))
-            self._judge(nodes)
+            if wanted := [node for node in nodes if self._guard.wants(node)]:
+                async with asyncio.TaskGroup() as asking:
+                    for node in wanted:
+                        _ = asking.create_task(self._ask(node))
+                self._judge(nodes)
             haste = bool(nodes) and self._guard.status().offset_seconds is None
             try:
                 async with asyncio.timeout(HASTE_SECONDS if haste else PROBE_SECONDS):

@@ -11,6 +11,7 @@ from dwd.raft.host.clock_guard import (
     ERROR_MS_MAX,
     HANDOVER_SECONDS,
     JUMP_SECONDS,
+    RENEW_SECONDS,
     RIGHT_SECONDS,
     SAMPLE_SECONDS,
     ClockGuard,
@@ -180,3 +181,18 @@ def test_clock_is_right_again_only_when_it_was_so_for_a_while(bench: Bench) -> N
     bench.ask(A, B)
     assert not bench.guard.off
     assert bench.guard.unix_ms() == bench.truth_ms()
+
+
+def test_node_is_not_asked_again_when_its_answer_is_recent_and_the_clock_right(bench: Bench) -> None:
+    bench.ask(A)
+    assert (bench.guard.wants(A), bench.guard.wants(B)) == (False, True)
+    bench.clock.advance(RENEW_SECONDS)
+    assert bench.guard.wants(A)
+
+
+@pytest.mark.parametrize("milliseconds", [300, DAY_MS])
+def test_node_is_asked_every_time_when_the_own_clock_is_in_doubt(bench: Bench, milliseconds: int) -> None:
+    bench.ask(A, B)
+    bench.skew(milliseconds)
+    bench.ask(A, B)
+    assert bench.guard.wants(A)
