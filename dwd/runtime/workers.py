@@ -9,7 +9,6 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from dataclasses import dataclass, field
 from enum import Enum
 
@@ -29,6 +28,8 @@ from dwd.runtime.pacing import PACE_DEFAULT, Pacer
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress, Worker
 
+TIMER_GRAIN_SECONDS = 0.0015
+"""uvloop counts whole milliseconds, so a timer may fire this much early. A worker would then spin through the rest."""
 THROTTLED_SECONDS = 1.0
 BACKOFF_SECONDS_MIN = 0.5
 BACKOFF_SECONDS_MAX = 60.0
@@ -196,15 +197,19 @@ class WorkerRunner:
         """Until `seconds` are over, the worker is paused, or (when idle) woken. Yields to the loop in any case."""
         run.state = state
         until = self._clock.monotonic() + seconds
-        await asyncio.sleep(0)
+        rested = False
         while not run.paused and not (run.woken and state is WorkerState.IDLE):
             left = until - self._clock.monotonic()
-            if left <= 0:
-                return
+            if left <= (TIMER_GRAIN_SECONDS if rested else 0):
+                break
             run.signal.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(left):
-                    await run.signal.wait()
+            timer = asyncio.get_running_loop().call_later(left, run.signal.set)
+            try:
+                rested = await run.signal.wait()
+            finally:
+                timer.cancel()
+        if not rested:
+            await asyncio.sleep(0)
 
 
 def _passes(error: DwError) -> bool:
