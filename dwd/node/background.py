@@ -14,7 +14,7 @@ from dwd.addresses.finder import Finder
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
-from dwd.blocks.store import ErasureBlockStore, StoreOptions
+from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.findings import Findings
 from dwd.devices.fragments import FragmentRouter
 from dwd.devices.scrub_worker import ScrubWorker
@@ -57,13 +57,12 @@ from dwd.node.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.object_workers import object_workers
-from dwd.node.objects import open_objects
+from dwd.node.objects import block_store, open_objects
 from dwd.node.regions import NodeRegions
 from dwd.node.removal import ASK_SECONDS, RemovalWorker, write_removed
 from dwd.node.renewal import certificate_worker
 from dwd.node.storage import Storage
 from dwd.objects.service import ObjectService
-from dwd.placement.policies import tier_of
 from dwd.raft.host.host import Host
 from dwd.raft.rpc.admin_client import create_replica, drop_replica
 from dwd.raft.rpc.clocks import GrpcClocks
@@ -144,9 +143,9 @@ class Background:
             remote = RemoteFragments(network.channels, essentials.clock)
             stack.push_async_callback(remote.close)
             router = FragmentRouter(topology, storage.fragments, remote)
-            remotes = await stack.enter_async_context(open_remotes(essentials, metadata))
-            depots = depots_on(essentials, metadata, remotes)
-            store = _store(essentials, metadata, topology, router, depots)
+            remotes = await stack.enter_async_context(open_remotes(essentials, metadata.client))
+            depots = depots_on(essentials, metadata.client, remotes)
+            store = block_store(essentials, metadata.client, topology, router, depots)
             stack.push_async_callback(store.close)
             catalogue = ClientCatalogue(metadata.client)
             healing = await stack.enter_async_context(
@@ -161,7 +160,7 @@ class Background:
                 topology=topology,
                 clock=essentials.clock,
             )
-            context = await stack.enter_async_context(open_objects(essentials, metadata, store))
+            context = await stack.enter_async_context(open_objects(essentials, metadata.client, store))
             objects, findings = ObjectService(context), Findings()
             tasks = await stack.enter_async_context(Tasks("workers", lambda _name, error: essentials.on_fatal(error)))
             workers = WorkerRunner(tasks, essentials.clock, essentials.rng)
@@ -362,23 +361,6 @@ class Background:
                 options=OrphanOptions(grace_seconds=settings.gc.orphan_grace_seconds),
             ),
         )
-
-
-def _store(
-    essentials: Essentials, metadata: Metadata, topology: ControlTopology, router: FragmentRouter, depots: RemoteDepots
-) -> ErasureBlockStore:
-    return ErasureBlockStore(
-        topology=topology,
-        fragments=router,
-        clock=essentials.clock,
-        rng=essentials.rng,
-        options=StoreOptions(
-            small_block_bytes=essentials.settings.blocks.small_block_bytes,
-            read_balance=essentials.settings.blocks.read_balance,
-            tier=lambda: tier_of(metadata.client.view.topology()),
-        ),
-        depots=depots,
-    )
 
 
 def _finder(essentials: Essentials, network: Network, host: Host) -> Finder:

@@ -5,29 +5,29 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from dwd.node.essentials import Essentials
-from dwd.node.metadata import Metadata
+from dwd.meta.client import MetaClient
+from dwd.node.essentials import Basics
 from dwd.objects.at_rest import ObjectKeys
 from dwd.transfer.depots import RemoteDepots
 from dwd.transfer.remotes import Remotes
 
 
 @asynccontextmanager
-async def open_remotes(essentials: Essentials, metadata: Metadata) -> AsyncIterator[Remotes]:
+async def open_remotes(basics: Basics, meta: MetaClient) -> AsyncIterator[Remotes]:
     """Connections are closed at the end."""
-    remotes = Remotes(meta=metadata.client, ring=essentials.keyring, clock=essentials.clock, rng=essentials.rng)
+    remotes = Remotes(meta=meta, ring=basics.keyring, clock=basics.clock, rng=basics.rng)
     try:
         yield remotes
     finally:
         await remotes.close()
 
 
-def depots_on(essentials: Essentials, metadata: Metadata, remotes: Remotes) -> RemoteDepots:
+def depots_on(basics: Basics, meta: MetaClient, remotes: Remotes) -> RemoteDepots:
     """Where blocks of some storage classes are kept."""
     return RemoteDepots(
         remotes=remotes,
-        meta=metadata.client,
-        keys=ObjectKeys(essentials.keyring, metadata.client.view),
-        cluster=essentials.identity.cluster_id,
-        clock=essentials.clock,
+        meta=meta,
+        keys=ObjectKeys(basics.keyring, meta.view),
+        cluster=basics.identity.cluster_id,
+        clock=basics.clock,
     )

@@ -24,8 +24,8 @@ from dwd.security.keyring import Keyring, open_keyring
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Essentials:
-    """`on_fatal` ends the node."""
+class Basics:
+    """What every process of a node has: the daemon, and each of its gateway workers."""
 
     settings: Settings
     paths: Paths
@@ -33,6 +33,12 @@ class Essentials:
     keyring: Keyring = field(repr=False)
     clock: Clock
     rng: Rng
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Essentials(Basics):
+    """What the daemon alone has. `on_fatal` ends the node."""
+
     files: Files
     vfs: str
     """The SQLite VFS of all databases, empty for the system's."""

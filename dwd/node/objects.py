@@ -8,39 +8,61 @@ from contextlib import asynccontextmanager
 import structlog
 
 from dwd.base.errors import DwError
-from dwd.blocks.store import ErasureBlockStore
-from dwd.node.essentials import Essentials
-from dwd.node.metadata import Metadata
+from dwd.blocks.store import ErasureBlockStore, StoreOptions
+from dwd.devices.fragments import FragmentRouter
+from dwd.meta.client import MetaClient
+from dwd.node.control_topology import ControlTopology
+from dwd.node.essentials import Basics
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys
 from dwd.objects.context import Context
 from dwd.objects.quotas import Quotas
 from dwd.objects.rooms import Rooms
+from dwd.placement.policies import tier_of
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.threads import started_pool
+from dwd.transfer.depots import RemoteDepots
 
 HASH_THREADS = 2
 _log = structlog.get_logger("dwd.node")
 
 
+def block_store(
+    basics: Basics, meta: MetaClient, topology: ControlTopology, router: FragmentRouter, depots: RemoteDepots
+) -> ErasureBlockStore:
+    """Make the block store as the settings say."""
+    return ErasureBlockStore(
+        topology=topology,
+        fragments=router,
+        clock=basics.clock,
+        rng=basics.rng,
+        options=StoreOptions(
+            small_block_bytes=basics.settings.blocks.small_block_bytes,
+            read_balance=basics.settings.blocks.read_balance,
+            tier=lambda: tier_of(meta.view.topology()),
+        ),
+        depots=depots,
+    )
+
+
 @asynccontextmanager
-async def open_objects(essentials: Essentials, metadata: Metadata, store: ErasureBlockStore) -> AsyncIterator[Context]:
+async def open_objects(basics: Basics, meta: MetaClient, store: ErasureBlockStore) -> AsyncIterator[Context]:
     """Put together what the object API of this node works with: requests and jobs share its memory."""
     hashing = started_pool(HASH_THREADS, "dwd-hash")
     try:
         async with Tasks("objects", _read_failed) as tasks:
             yield (
                 Context(
-                    meta=metadata.client,
+                    meta=meta,
                     blocks=store,
-                    keys=ObjectKeys(essentials.keyring, metadata.client.view),
-                    clock=essentials.clock,
+                    keys=ObjectKeys(basics.keyring, meta.view),
+                    clock=basics.clock,
                     hashing=hashing,
                     tasks=tasks,
-                    inline_bytes_max=essentials.settings.s3.inline_bytes_max,
-                    rooms=Rooms(essentials.clock),
-                    rules=Rules(metadata.client),
-                    quotas=Quotas(metadata.client, essentials.clock),
+                    inline_bytes_max=basics.settings.s3.inline_bytes_max,
+                    rooms=Rooms(basics.clock),
+                    rules=Rules(meta),
+                    quotas=Quotas(meta, basics.clock),
                 )
             )
     finally:
