@@ -15,13 +15,14 @@ import contextlib
 import errno
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import structlog
 
 from dwd.base.clock import Clock
 from dwd.connections.gate import Gate, Place
 from dwd.connections.protocol import GuardedProtocol
+from dwd.connections.sockets import listening_sockets
 from dwd.observability.metrics import counter, gauge
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.system_errors import Meaning, meaning
@@ -70,47 +71,47 @@ class Listener:
 
     async def start(self) -> int:
         """Listen; the port bound. Raises OSError."""
-        loop = asyncio.get_running_loop()
-        found = await loop.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        try:
-            for family, kind, protocol, _, address in dict.fromkeys(found):
-                made = socket.socket(family, kind, protocol)
-                self._sockets.append(made)
-                made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                if family == socket.AF_INET6:
-                    made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-                made.bind(address)
-                made.listen(self._backlog)
-                made.setblocking(False)
-        except OSError:
-            self._close_sockets()
-            raise
-        for made in self._sockets:
-            loop.add_reader(made, self._accept, made)
+        bound = await listening_sockets(self._host, self._port, self._backlog)
+        self.start_on(bound)
+        return int(bound[0].getsockname()[1])
+
+    def start_on(self, sockets: Sequence[socket.socket]) -> None:
+        """Start on sockets that listen already, in the place of `start`."""
+        self.take(sockets)
         labels = {"listener": self._gate.name}
         self._unwatch = [
             _open.watch(lambda: [(self._gate.count, labels)]),
             _head_bytes.watch(lambda: [(self._gate.head_bytes, labels)]),
         ]
         self._sweep_later()
-        return int(self._sockets[0].getsockname()[1])
+
+    def take(self, sockets: Sequence[socket.socket]) -> None:
+        """Accept on these listening sockets too. `close` closes them."""
+        for made in sockets:
+            if made not in self._sockets:
+                made.setblocking(False)
+                self._sockets.append(made)
+                asyncio.get_running_loop().add_reader(made, self._accept, made)
+
+    def give_back(self, sockets: Sequence[socket.socket]) -> None:
+        """Accept on these sockets no longer, and leave them open."""
+        for made in sockets:
+            if made in self._sockets:
+                self._sockets.remove(made)
+                asyncio.get_running_loop().remove_reader(made)
 
     async def close(self) -> None:
         """Accept nothing more; connections that are there go on."""
         loop = asyncio.get_running_loop()
         for made in self._sockets:
             loop.remove_reader(made)
-        self._close_sockets()
+            made.close()
+        self._sockets.clear()
         for unwatch in self._unwatch:
             unwatch()
         if self._sweep is not None:
             self._sweep.cancel()
         await self._tasks.close()
-
-    def _close_sockets(self) -> None:
-        for made in self._sockets:
-            made.close()
-        self._sockets.clear()
 
     def _sweep_later(self) -> None:
         self._gate.sweep()

@@ -84,11 +84,27 @@ class AccessLogs:
                 yield
 
     def _keep(self, access: Access) -> None:
-        found = line(access)
-        self._lines.setdefault(access.bucket, deque()).append(found)
-        self._due.setdefault(access.bucket, self._clock.monotonic() + self._keep_seconds)
+        self.keep_line(access.bucket, line(access))
+
+    def hand_over(self, size: int) -> list[tuple[str, bytes]]:
+        """Returns and forgets about so many bytes of lines, each with its bucket, for another process to put."""
+        taken, enough = list[tuple[str, bytes]](), self._kept - size
+        for bucket, waiting in list(self._lines.items()):
+            while waiting and self._kept > enough:
+                found = waiting.popleft()
+                taken.append((bucket, found))
+                self._kept -= len(found)
+                self._sizes[bucket] -= len(found)
+            if not waiting:
+                del self._lines[bucket], self._due[bucket], self._sizes[bucket]
+        return taken
+
+    def keep_line(self, bucket: str, found: bytes) -> None:
+        """Keeps a finished line for the bucket's next object."""
+        self._lines.setdefault(bucket, deque()).append(found)
+        self._due.setdefault(bucket, self._clock.monotonic() + self._keep_seconds)
         self._kept += len(found)
-        self._sizes[access.bucket] += len(found)
+        self._sizes[bucket] += len(found)
         while self._kept > KEPT_BYTES_MAX:
             ((largest, _),) = self._sizes.most_common(1)
             size = len(self._lines[largest].popleft())

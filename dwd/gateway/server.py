@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import socket
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
 from itertools import chain
@@ -23,9 +25,11 @@ from dwd.base.errors import Busy, DwError, InvalidArgument, Unavailable
 from dwd.connections.gate import Gate, grouped
 from dwd.connections.http import HttpLimits, HttpServer, can_be_kept, joined_headers, sender_of
 from dwd.connections.listener import Listener
+from dwd.connections.sockets import listening_sockets
 from dwd.gateway import native_crc64, telemetry
 from dwd.gateway.access_logs import AccessLogs
 from dwd.gateway.authentication import Authenticator
+from dwd.gateway.body import BodySource
 from dwd.gateway.core.access_lines import Access, operation_name
 from dwd.gateway.core.head import check_headers, parse_head
 from dwd.gateway.core.object_headers import check_offered
@@ -34,6 +38,7 @@ from dwd.gateway.cross_origin import preflight, told
 from dwd.gateway.errors import error_document, error_headers, s3_error
 from dwd.gateway.exchange import XML_TYPE, Exchange, Reply
 from dwd.gateway.options import GatewayOptions
+from dwd.gateway.principal import Principal
 from dwd.gateway.redirects import redirection
 from dwd.gateway.s3.table import HANDLERS
 from dwd.gateway.sending import send
@@ -61,7 +66,12 @@ class S3Server:
     """One listener. `start` and `stop` are called once each, on the same event loop."""
 
     def __init__(
-        self, objects: Objects, credentials: Credentials, clock: Clock, options: GatewayOptions | None = None
+        self,
+        objects: Objects,
+        credentials: Credentials,
+        clock: Clock,
+        options: GatewayOptions | None = None,
+        principal: Principal | None = None,
     ) -> None:
         native_crc64.install()
         self._objects = objects
@@ -77,6 +87,9 @@ class S3Server:
         places = self._options.requests_max
         self._places = ByteBudget(clock, places, name="requests in progress", waiting_max=places // 2)
         self._stopping = False
+        self._principal = principal
+        self.keeps_connections = True
+        """While this is false each answer ends its connection, so that the client comes back to another process."""
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
         self._gate = Gate("s3", self._options.gate, clock)
@@ -94,6 +107,12 @@ class S3Server:
 
     async def start(self) -> int:
         """Listen; the bound port. Raises Unavailable gateway.cannot_listen."""
+        sockets = await s3_sockets(self._options)
+        _ = self.start_on(sockets)
+        return int(sockets[0].getsockname()[1])
+
+    def start_on(self, sockets: Sequence[socket.socket]) -> Listener:
+        """Serve on sockets that listen already, in the place of `start`."""
         options = self._options
         limits = HttpLimits(
             keep_alive_seconds=options.keep_alive_seconds,
@@ -112,28 +131,22 @@ class S3Server:
             backlog=options.backlog,
             refusal=self._turned_away(),
         )
-        try:
-            port = await listener.start()
-        except OSError as error:
-            raise Unavailable(
-                "gateway.cannot_listen",
-                f"cannot listen on {options.host}:{options.port}: {error.strerror}",
-                hint="another process may use the port; set the S3 port in the configuration",
-            ) from error
+        listener.start_on(sockets)
         self._listener = listener
-        return port
+        return listener
 
     async def stop(self, grace_seconds: float = STOP_SECONDS) -> None:
         """Take no more connections and requests, let those in progress end within `grace_seconds`, then cut them."""
-        self._stopping = True
+        self._stopping, self.keeps_connections = True, False
         if self._listener is not None:
             await self._listener.close()
         if self._http is not None:
             self._http.pre_shutdown()
             await self._http.shutdown(grace_seconds)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(LAST_LOGS_SECONDS):
-                await self.logs.deliver()
+        if self._principal is None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LAST_LOGS_SECONDS):
+                    await self.logs.deliver()
         self._executor.shutdown(wait=False, cancel_futures=True)
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -151,7 +164,7 @@ class S3Server:
             reply = await self._reply(request, headers, body, record) if place else self._shed(request, record)
             if "origin" in headers:
                 reply = told(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
-            close = self._stopping or body.withheld or body.silent or not can_be_kept(request, headers)
+            close = not self.keeps_connections or body.withheld or body.silent or not can_be_kept(request, headers)
             record.status = reply.status
             return await send(request, reply, record, close=close, idle_seconds=self._options.idle_seconds)
         finally:
@@ -214,7 +227,7 @@ class S3Server:
         try:
             self._admit()
             _check_size(request, self._options)
-            return await self._handle(request, headers, body, record)
+            return await self._handle(request.raw_path, headers, body, record)
         except DwError as error:
             return self._refuse(error, request.raw_path, record)
         except Exception as error:  # noqa: BLE001  # whatever it is, this client gets an answer and others go on
@@ -225,19 +238,26 @@ class S3Server:
         if self._stopping:
             raise Unavailable("s3.stopping", "This node is shutting down. Please try another one.")
 
-    async def _handle(
-        self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
-    ) -> Reply:
-        head = parse_head(request.method, request.raw_path, headers, self._options.domains)
+    async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+        """Answer a request that a worker process has admitted. That process sends, counts and logs the answer."""
+        try:
+            return await self._handle(target, headers, body, record)
+        except DwError as error:
+            return self._refuse(error, target, record)
+
+    async def _handle(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+        head = parse_head(record.method, target, headers, self._options.domains)
         record.bucket, record.key = head.bucket[:64], head.key
         operation = route(head)
         record.head, record.operation = head, operation.value
+        if self._principal is not None and self._principal.is_needed(head, operation):
+            return await self._principal.carry_out(target, headers, body, record)
         if operation is Operation.PREFLIGHT:
             return preflight(self._objects, head)
         identity = await self._authenticator.authenticate(head, record.sender)
         record.caller, record.facts = identity.caller.user, identity.caller.facts
         if self._rates is not None:
-            self._keep_rate(self._rates, record)
+            await (self._principal or self).keep_rate(record.caller or f"from {grouped(record.sender.address)}")
         if head.bucket:
             _check_bucket_name(head.bucket)
         if head.key:
@@ -263,10 +283,9 @@ class S3Server:
                 raise
             raise onward from error
 
-    def _keep_rate(self, rates: Rates, record: AccessRecord) -> None:
+    async def keep_rate(self, caller: str) -> None:
         """Raises Busy. Comes after the signature is verified, so that nobody can use up the rate of another."""
-        caller = record.caller or f"from {grouped(record.sender.address)}"
-        if error := rates.refusal(caller, self._clock.monotonic(), "s3.slow_down"):
+        if self._rates is not None and (error := self._rates.refusal(caller, self._clock.monotonic(), "s3.slow_down")):
             telemetry.limited()
             raise error
 
@@ -320,3 +339,15 @@ def _check_size(request: web.BaseRequest, options: GatewayOptions) -> None:
         )
     if size > options.gate.head_bytes_max:
         raise InvalidArgument("s3.bad_http", "The head of the request is too large.")
+
+
+async def s3_sockets(options: GatewayOptions, *, copies: int = 1) -> list[socket.socket]:
+    """Listen as `listening_sockets` does. Raises Unavailable gateway.cannot_listen."""
+    try:
+        return await listening_sockets(options.host, options.port, options.backlog, copies=copies)
+    except OSError as error:
+        raise Unavailable(
+            "gateway.cannot_listen",
+            f"cannot listen on {options.host}:{options.port}: {error.strerror}",
+            hint="another process may use the port; set the S3 port in the configuration",
+        ) from error

@@ -1,0 +1,31 @@
+"""Binds listening TCP sockets, for one process or for several that share a port."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from contextlib import ExitStack
+
+
+async def listening_sockets(host: str, port: int, backlog: int, *, copies: int = 1) -> list[socket.socket]:
+    """Listen at every address of the host, with `copies` sockets in a row for each. Raises OSError.
+
+    The kernel spreads connections over the copies. The first is bound before it gets SO_REUSEPORT, so a port that
+    another process listens at is refused even where that process would share it.
+    """
+    found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    sockets: list[socket.socket] = []
+    with ExitStack() as failed:
+        for family, kind, protocol, _, address in dict.fromkeys(found):
+            for copy in range(copies):
+                made = failed.enter_context(socket.socket(family, kind, protocol))
+                made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                if family == socket.AF_INET6:
+                    made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+                made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copy > 0)
+                made.bind(sockets[-1].getsockname() if copy else address)
+                made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copies > 1)
+                made.listen(backlog)
+                sockets.append(made)
+        _ = failed.pop_all()
+    return sockets
