@@ -68,6 +68,10 @@ class ObjectReader(Protocol):
         """
         ...
 
+    def spans(self) -> AsyncGenerator[list[Buffer], None]:
+        """Yields what `chunks` does, with the pieces that came together in one list, which the caller may empty."""
+        ...
+
 
 class Objects(Uploads, Protocol):
     """The object API of a region. Every method raises Unavailable, Busy, DeadlineExceeded or OutcomeUnknown besides

@@ -14,10 +14,11 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
+from dataclasses import dataclass
 
 from dwd.access.actions import Action
 from dwd.base.blocks import Owner
-from dwd.base.errors import Busy, Corrupt, DwError, InvalidArgument, Unavailable
+from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, InvalidArgument, Unavailable
 from dwd.base.ids import LogIndex
 from dwd.base.units import KIB
 from dwd.blocks.depots import AWAY
@@ -118,28 +119,22 @@ async def open_object(
     return Reader(context, found, answer, span, unsealer, parse_checksum(part.checksum), replication=status)
 
 
+@dataclass(slots=True)
 class _Span:
     """Part of a block on its way. `end` it once, when its bytes are sent or nobody wants them."""
 
-    __slots__ = ("_lease", "_timer", "fetching")
-
-    def __init__(self, fetching: asyncio.Task[Sequence[Buffer]], lease: Lease | None) -> None:
-        self.fetching, self._lease = fetching, lease
-        self._timer = None
-        if lease is not None:
-            self._timer = asyncio.get_running_loop().call_later(LEND_SECONDS, lease.lend)
-            fetching.add_done_callback(self._fetched)
-
-    def _fetched(self, _: object) -> None:
-        """What is here and waits for its client is not lent."""
-        if self._timer is not None:
-            self._timer.cancel()
+    placed: PlacedBlock
+    position: int
+    length: int
+    lease: Lease | None
+    fetching: asyncio.Task[list[Buffer]] | None = None
 
     def end(self) -> None:
-        self.fetching.cancel()
-        self._fetched(None)
-        if self._lease is not None:
-            self._lease.give()
+        if self.fetching is not None:
+            self.fetching.cancel()
+            self.fetching = None
+        if self.lease is not None:
+            self.lease.give()
 
 
 class Reader:
@@ -203,15 +198,24 @@ class Reader:
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         """See ObjectReader."""
+        async with aclosing(self.spans()) as spans:
+            async for span in spans:
+                while span:
+                    yield span.pop(0)
+
+    def spans(self) -> AsyncGenerator[list[Buffer], None]:
+        """See ObjectReader."""
+        elsewhere = self._answer.inline is not None or isinstance(self._answer, LentAnswer)
+        return self._from_answer() if elsewhere else self._from_blocks()
+
+    async def _from_answer(self) -> AsyncGenerator[list[Buffer], None]:
+        """Yields the bytes that came with the row, or that its lender has."""
         if self._answer.inline is not None:
-            yield self._open_inline(self._answer.inline)
-        elif self._range.end > self._range.start:
-            lent = (
-                self._answer.loan.chunks(self._range, self._unsealer) if isinstance(self._answer, LentAnswer) else None
-            )
-            async with aclosing(lent or self._from_blocks()) as pieces:
+            yield [self._open_inline(self._answer.inline)]
+        elif isinstance(self._answer, LentAnswer) and self._range.end > self._range.start:
+            async with aclosing(self._answer.loan.chunks(self._range, self._unsealer)) as pieces:
                 async for piece in pieces:
-                    yield piece
+                    yield [piece]
 
     def _open_inline(self, sealed: bytes) -> Buffer:
         plain = self._unsealer.open_inline(sealed, self._row.size)
@@ -222,76 +226,68 @@ class Reader:
         whole = self._range.start == 0 and self._range.end == len(plain)
         return plain if whole else memoryview(plain)[self._range.start : self._range.end]
 
-    async def _from_blocks(self) -> AsyncGenerator[Buffer, None]:
-        """One span is fetched while the one before it is being sent, where the node has room to keep it."""
+    async def _from_blocks(self) -> AsyncGenerator[list[Buffer], None]:
+        """Fetches a span while the one before it is being sent, where the node has room. A lone one needs no task."""
         under_way: deque[_Span] = deque()
-        held, more = self._context.rooms.held, True
+        held, position, end = self._context.rooms.held, self._range.start, self._range.end
+        blocks, more = deque(self._answer.blocks), self._answer.more
         try:
-            with held.download():
-                async with aclosing(self._spans()) as spans:
-                    while True:
-                        while more and (not under_way or (len(under_way) < SPANS_MAX and held.has_room())):
-                            span = await anext(spans, None)
-                            if span is None:
-                                more = False
-                            else:
-                                under_way.append(span)
-                        if not under_way:
-                            return
-                        for piece in await under_way[0].fetching:
-                            yield piece
-                        under_way.popleft().end()
+            with held:
+                while under_way or position < end:
+                    while position < end and (not under_way or (len(under_way) < SPANS_MAX and held.has_room())):
+                        if more and not blocks:
+                            blocks, more = await self._blocks_from(position)
+                        span = await self._next_span(blocks, position)
+                        position += span.length
+                        under_way.append(span)
+                        if position < end or len(under_way) > 1:
+                            span.fetching = self._context.tasks.spawn(self._fetch(span), name="read")
+                    yield await (under_way[0].fetching or self._fetch(under_way[0]))
+                    under_way.popleft().end()
         finally:
             for span in under_way:
                 span.end()
 
-    async def _spans(self) -> AsyncGenerator[_Span, None]:
-        """What to send, piece by piece, each being fetched: as much as this reader's share is, narrow without room."""
-        context, held = self._context, self._context.rooms.held
-        async for placed, position in self._steps():
-            start, end = position, min(self._range.end, placed.end)
-            while start < end:
-                wide = held.span_bytes()
-                length = min(end - start, wide - (placed.start + start - placed.offset) % wide)
-                lease = None if length <= NARROW_BYTES else await held.take(length, line=self)
-                if lease is None:
-                    length = min(length, NARROW_BYTES)
-                yield _Span(context.tasks.spawn(self._fetch(placed, start, length), name="read"), lease)
-                start += length
-
-    async def _steps(self) -> AsyncGenerator[tuple[PlacedBlock, int], None]:
-        """The blocks of the range, each with the byte of the object from which it is wanted."""
-        position = self._range.start
-        async for placed in self._placed():
-            if placed.offset > position or position >= self._range.end:
-                break
-            yield placed, position
-            position = min(self._range.end, placed.end)
-        if position < self._range.end:
+    async def _next_span(self, blocks: deque[PlacedBlock], position: int) -> _Span:
+        """Cuts this reader's share, or a narrow span without room, from the first block; drops a block that is done."""
+        while blocks and blocks[0].end <= position:
+            blocks.popleft()
+        if not blocks or blocks[0].offset > position:
             name = f"{self._row.bucket}/{self._row.key}"
             raise Corrupt("objects.blocks_missing", f"{name}: metadata names no block at byte {position}")
+        placed, held, lease = blocks[0], self._context.rooms.held, None
+        length = min(self._range.end, placed.end) - position
+        if length > NARROW_BYTES and length > (wide := held.span_bytes()):
+            length = wide - (placed.start + position - placed.offset) % wide
+        if length > NARROW_BYTES and (lease := await held.take(length, line=self)) is None:
+            length = NARROW_BYTES
+        if position + length == placed.end:
+            blocks.popleft()
+        return _Span(placed, position, length, lease)
 
-    async def _placed(self) -> AsyncGenerator[PlacedBlock, None]:
-        """Blocks covering the range, in order, asking for more rows where the first answer ended."""
-        blocks, more = self._answer.blocks, self._answer.more
-        while True:
-            for placed in blocks:
-                yield placed
-            if not more or not blocks:
-                return
-            offset = blocks[-1].end
-            query = GetBlocks(
-                bucket=self._row.bucket,
-                key=self._row.key,
-                manifest=self._row.manifest,
-                offset=offset,
-                length=self._range.end - offset,
-                limit=BLOCKS_PER_LOOK,
-            )
-            answer = await self._context.meta.read(query, deadline=self._step())
-            blocks, more = answer.blocks, answer.more
+    async def _blocks_from(self, position: int) -> tuple[deque[PlacedBlock], bool]:
+        """Returns the next rows of the range, and whether more follow."""
+        query = GetBlocks(
+            bucket=self._row.bucket,
+            key=self._row.key,
+            manifest=self._row.manifest,
+            offset=position,
+            length=self._range.end - position,
+            limit=BLOCKS_PER_LOOK,
+        )
+        answer = await self._context.meta.read(query, deadline=self._step())
+        return deque(answer.blocks), answer.more
 
-    async def _fetch(self, placed: PlacedBlock, position: int, length: int) -> Sequence[Buffer]:
+    async def _fetch(self, span: _Span) -> list[Buffer]:
+        """Lends the span's room while its bytes are late. What is here and waits for its client is not lent."""
+        if span.lease is not None:
+            span.lease.lend_after(LEND_SECONDS)
+        pieces = await self._plain(span.placed, span.position, span.length)
+        if span.lease is not None:
+            span.lease.keep()
+        return list(pieces)
+
+    async def _plain(self, placed: PlacedBlock, position: int, length: int) -> Sequence[Buffer]:
         stored = placed.owned.stored
         start = placed.start + position - placed.offset
         end = start + length
@@ -321,16 +317,13 @@ class Reader:
         while True:
             stored = placed.owned.stored
             try:
-                async with (
-                    self._context.rooms.reading.holding(
-                        end - start, deadline=deadline, line=self, lend_after=LEND_SECONDS
-                    ),
-                    asyncio.timeout(deadline - self._context.clock.monotonic()),
+                async with self._context.rooms.reading.holding(
+                    end - start, deadline=deadline, line=self, lend_after=LEND_SECONDS
                 ):
                     return await self._context.blocks.read(
                         stored, owner=owner, offset=start, length=end - start, deadline=deadline
                     )
-            except TimeoutError:
+            except DeadlineExceeded:
                 raise Unavailable("objects.read_stalled", "the bytes of an object did not come in time") from None
             except (Busy, Unavailable, Corrupt) as error:
                 moved = None if isinstance(error, Busy) else await self._moved(placed, deadline)

@@ -6,8 +6,7 @@ Counted are the bytes of the objects' blocks, not requests: eight blocks of 4 Mi
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator
-from contextlib import contextmanager
+from collections.abc import Hashable
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
@@ -47,27 +46,20 @@ class DownloadRoom:
 
     def __init__(self, clock: Clock, limit: int = HELD_BYTES_MAX) -> None:
         self.budget = ByteBudget(clock, limit, name="blocks held for downloads")
-        self._downloads = 0
+        self.downloads = 0
 
-    @property
-    def downloads(self) -> int:
-        """Return how many downloads are under way."""
-        return self._downloads
+    def __enter__(self) -> None:
+        """Counts one more download while the context lasts."""
+        self.downloads += 1
 
-    @contextmanager
-    def download(self) -> Iterator[None]:
-        """Count one more download while the context lasts."""
-        self._downloads += 1
-        try:
-            yield
-        finally:
-            self._downloads -= 1
+    def __exit__(self, *_raised: object) -> None:
+        self.downloads -= 1
 
     def span_bytes(self) -> int:
         """Return how much a download should fetch next: a power of two, from NARROW_BYTES to a block, so that spans cut
         at multiples of it lie inside fragments.
         """
-        share = max(self.budget.limit // max(1, self._downloads), self.budget.free // SPARE_SHARE)
+        share = max(self.budget.limit // max(1, self.downloads), self.budget.free // SPARE_SHARE)
         return 1 << max(NARROW_BYTES, min(share, BLOCK_BYTES)).bit_length() - 1
 
     def has_room(self) -> bool:

@@ -13,9 +13,10 @@ Source: round robin between queues, as in Nagle, "On Packet Switches with Infini
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
-from collections.abc import AsyncIterator, Hashable
-from contextlib import asynccontextmanager
+from collections.abc import Hashable
+from contextlib import AbstractAsyncContextManager
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
@@ -41,10 +42,67 @@ class Lease:
         if self._budget is not None and not self._lent:
             self._lent = self._budget.lend(self.size, self._line)
 
+    def lend_after(self, seconds: float) -> None:
+        """Lends the room in so many seconds, unless it is kept or given back before."""
+        if self._budget is not None:
+            self._budget.lender.watch(self, seconds)
+
+    def keep(self) -> None:
+        """Takes back `lend_after`: what was waited for has come."""
+        if self._budget is not None:
+            self._budget.lender.due.pop(self, None)
+
     def give(self) -> None:
         budget, self._budget = self._budget, None
         if budget is not None:
+            budget.lender.due.pop(self, None)
             budget.give(self.size, self._line, lent=self._lent)
+
+
+class _Lender:
+    """Lends the leases whose time is over. One timer serves them all, since nearly all are given back before."""
+
+    def __init__(self) -> None:
+        self.due: dict[Lease, float] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._looks_at = math.inf
+
+    def watch(self, lease: Lease, seconds: float) -> None:
+        self.due[lease] = due = asyncio.get_running_loop().time() + seconds
+        if due < self._looks_at:
+            self._look_at(due)
+
+    def _look_at(self, when: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer, self._looks_at = asyncio.get_running_loop().call_at(when, self._look), when
+
+    def _look(self) -> None:
+        now = max(self._looks_at, asyncio.get_running_loop().time())
+        self._timer, self._looks_at = None, math.inf
+        for lease in [lease for lease, due in self.due.items() if due <= now]:
+            del self.due[lease]
+            lease.lend()
+        if self.due:
+            self._look_at(min(self.due.values()))
+
+
+class _Holding:
+    """What `ByteBudget.holding` returns. A context manager made of a generator costs as much as the lease."""
+
+    __slots__ = ("_lease", "_terms")
+
+    def __init__(self, terms: tuple[ByteBudget, int, float, Hashable, float | None]) -> None:
+        self._terms = terms
+
+    async def __aenter__(self) -> None:
+        budget, size, deadline, line, lend_after = self._terms
+        self._lease = await budget.take(size, deadline=deadline, line=line)
+        if lend_after is not None:
+            self._lease.lend_after(lend_after)
+
+    async def __aexit__(self, *_raised: object) -> None:
+        self._lease.give()
 
 
 class _Waiter:
@@ -72,6 +130,7 @@ class ByteBudget:
         self._held: dict[Hashable, int] = {}
         self._lines: dict[Hashable, deque[_Waiter]] = {}
         """Who waits, by line; the line whose turn is next comes first."""
+        self.lender = _Lender()
 
     @property
     def used(self) -> int:
@@ -120,19 +179,11 @@ class ByteBudget:
             self._grant(size, line)
         return Lease(self, size, line)
 
-    @asynccontextmanager
-    async def holding(
+    def holding(
         self, size: int, *, deadline: float, line: Hashable = None, lend_after: float | None = None
-    ) -> AsyncIterator[None]:
+    ) -> AbstractAsyncContextManager[None, None]:
         """Takes bytes as `take` does and gives them back at the end; they are lent after so many seconds inside."""
-        lease = await self.take(size, deadline=deadline, line=line)
-        timer = None if lend_after is None else asyncio.get_running_loop().call_later(lend_after, lease.lend)
-        try:
-            yield
-        finally:
-            if timer is not None:
-                timer.cancel()
-            lease.give()
+        return _Holding((self, size, deadline, line, lend_after))
 
     def lend(self, size: int, line: Hashable) -> bool:
         """Counts the bytes of a Lease as lent from now on, and returns whether it did."""
@@ -203,7 +254,8 @@ class ByteBudget:
             self._held[line] = left
         else:
             del self._held[line]
-        self._admit()
+        if self._waiting:
+            self._admit()
 
     def _admit(self) -> None:
         """Grant what fits, line after line. A line that has its share is passed over; any other is waited for."""

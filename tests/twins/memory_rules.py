@@ -67,6 +67,10 @@ class MemoryReader:
     def checksum(self) -> Checksum | None:
         return self._stored.info.checksum if self._range == ByteRange(start=0, end=self._stored.info.size) else None
 
+    async def spans(self) -> AsyncGenerator[list[Buffer], None]:
+        async for chunk in self.chunks():
+            yield [chunk]
+
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         view = memoryview(self._stored.data)
         for at in range(self._range.start, self._range.end, READ_BYTES):

@@ -169,7 +169,7 @@ async def test_downloads_have_equal_shares_when_there_are_many(node: ObjectNode,
     room, share = node.context.rooms.held, HELD_BYTES_MAX // 64
     async with contextlib.AsyncExitStack() as stack:
         for _ in range(64):
-            stack.enter_context(room.download())
+            stack.enter_context(room)
         widths = set()
         while room.has_room():
             lease = await room.take(width := room.span_bytes(), line=object())
