@@ -83,13 +83,22 @@ class HttpServer(web.Server):
 class _Protocol(GuardedProtocol):
     """Our handler answers everything itself but what never became a request."""
 
-    __slots__ = ("_malformed",)
+    __slots__ = ("_malformed", "sender")
 
     def __init__(
         self, manager: HttpServer, place: Place, malformed: Callable[[], web.StreamResponse], **settings: Any
     ) -> None:
         super().__init__(manager, place, **settings)
         self._malformed = malformed
+        self.sender = Sender()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        name, tls = transport.get_extra_info("peername"), transport.get_extra_info("ssl_object")
+        self.sender = Sender(
+            address=name[0] if isinstance(name, tuple) else "",
+            tls_version=(tls.version() or "").removeprefix("TLSv") if tls is not None else "",
+        )
+        super().connection_made(transport)
 
     def handle_error(
         self,
@@ -116,14 +125,8 @@ class Sender:
 
 
 def sender_of(request: web.BaseRequest) -> Sender:
-    transport = request.transport
-    if transport is None:
-        return Sender()
-    name, tls = transport.get_extra_info("peername"), transport.get_extra_info("ssl_object")
-    return Sender(
-        address=name[0] if isinstance(name, tuple) else "",
-        tls_version=(tls.version() or "").removeprefix("TLSv") if tls is not None else "",
-    )
+    protocol = request.protocol
+    return protocol.sender if isinstance(protocol, _Protocol) else Sender()
 
 
 def acknowledged_bytes(connection: socket.socket) -> int:

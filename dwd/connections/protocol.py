@@ -32,9 +32,10 @@ class _Answered(web.StreamResponse):
     def __init__(self, *, keep_alive: bool) -> None:
         super().__init__()
         self._keep_alive = keep_alive
+        self._eof_sent = True
 
 
-_KEPT, _CLOSED = _Answered(keep_alive=True), _Answered(keep_alive=False)
+KEPT, CLOSED = _Answered(keep_alive=True), _Answered(keep_alive=False)
 
 
 class GuardedProtocol(RequestHandler):
@@ -84,7 +85,7 @@ class GuardedProtocol(RequestHandler):
         self._place.began()
         try:
             answer, lost = await super()._handle_request(request, *rest)
-            return _KEPT if answer.keep_alive else _CLOSED, lost
+            return KEPT if answer.keep_alive else CLOSED, lost
         finally:
             self._place.ended()
 

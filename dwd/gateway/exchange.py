@@ -119,7 +119,9 @@ class Reply:
     status: int = 200
     headers: Mapping[str, str] = field(default_factory=dict)
     body: Buffer = b""
-    stream: AsyncGenerator[Buffer, None] | None = None
+    stream: AsyncGenerator[Buffer | list[Buffer], None] | None = None
+    ahead: list[Buffer] = field(default_factory=list)
+    """What was taken from `stream` already. This list and those of the stream are emptied when they are sent."""
     length: int | None = None
     object_bytes: int | None = None
     touched: Sequence[Touched] = ()

@@ -8,8 +8,7 @@ Source: RFC 9110 section 13.2.2 (conditions go before the range), 13.1.5 (If-Ran
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Mapping
-from contextlib import aclosing
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
@@ -109,9 +108,13 @@ async def content_reply(reader: ObjectReader, status: int, headers: Mapping[str,
         return Reply(
             status=status, headers=headers, object_bytes=reader.info.size, body=await _read_small(reader, length)
         )
-    stream = _primed(reader.chunks())
-    await anext(stream)
-    return Reply(status=status, headers=headers, object_bytes=reader.info.size, stream=stream, length=length)
+    spans = reader.spans()
+    first = await anext(spans, None)
+    if first is None:
+        raise _short()
+    return Reply(
+        status=status, headers=headers, object_bytes=reader.info.size, ahead=first, stream=spans, length=length
+    )
 
 
 async def _look(asking: Asking, selection: Selection) -> ObjectInfo:
@@ -126,25 +129,11 @@ async def _look(asking: Asking, selection: Selection) -> ObjectInfo:
 
 
 async def _read_small(reader: ObjectReader, length: int) -> Buffer:
-    pieces = [piece async for piece in reader.chunks()] if length else []
+    pieces = [piece async for span in reader.spans() for piece in span] if length else []
     data = pieces[0] if len(pieces) == 1 else b"".join(pieces)
     if len(data) != length:
         raise _short()
     return data
-
-
-async def _primed(chunks: AsyncGenerator[Buffer, None]) -> AsyncGenerator[Buffer, None]:
-    """`chunks` after an empty piece that comes once the first of them is at hand. None is kept once it was yielded."""
-    async with aclosing(chunks):
-        first = await anext(chunks, None)
-        if first is None:
-            raise _short()
-        yield b""
-        yield first
-        del first
-        async for chunk in chunks:
-            yield chunk
-            del chunk
 
 
 def _short() -> Unavailable:

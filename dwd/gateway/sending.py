@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 from aiohttp import web
-from multidict import CIMultiDict
 
 from dwd.base.errors import DwError
+from dwd.base.units import MIB
+from dwd.connections.answering import Answer
 from dwd.connections.http import acknowledged_bytes
+from dwd.connections.protocol import CLOSED
 from dwd.gateway import telemetry
 from dwd.gateway.exchange import Reply
 from dwd.gateway.telemetry import AccessRecord
@@ -19,7 +21,8 @@ from dwd.runtime.files import Buffer
 from dwd.s3protocol.encoded_words import header_text
 
 _SERVER = "dwd"
-_BODILESS = frozenset({204, 304})
+GATHERED_BYTES_MAX = MIB
+"""Larger spans are written piece by piece: TLS copies all that it is given, however slowly the client reads."""
 
 
 async def send(
@@ -32,54 +35,39 @@ async def send(
     id_header: str = "x-amz-request-id",
 ) -> web.StreamResponse:
     """Send `reply`. An answer that cannot be finished breaks its connection, so that no client takes it for whole."""
-    response = _response(request, reply)
-    response.headers[id_header] = record.request_id
-    if close:
-        response.force_close()
+    length = len(reply.body) if reply.length is None and reply.stream is None else reply.length
     try:
-        await response.prepare(request)
-        if request.method == "HEAD" or reply.status in _BODILESS:
-            return response
-        if reply.stream is None:
-            async with _patience(request, idle_seconds):
-                await response.write_eof()
-            record.bytes_out = len(reply.body)
+        answer = Answer(request, reply.status, _headers(reply, id_header, record.request_id), length, close=close)
+        if reply.stream is not None and answer.has_body:
+            await _write_span(request, answer, reply.ahead, record, idle_seconds)
+            async for part in reply.stream:
+                await _write_span(request, answer, part if isinstance(part, list) else [part], record, idle_seconds)
+                del part
+            answer.end()
         else:
-            await _stream(request, response, reply.stream, record, idle_seconds)
-            if reply.length in {None, record.bytes_out}:
-                async with _patience(request, idle_seconds):
-                    await response.write_eof()
-            else:
-                _break(request, record, "gateway.short_answer")
+            await _write_span(request, answer, [reply.body] if answer.has_body else [], record, idle_seconds)
     except (TimeoutError, ConnectionError, DwError) as error:
-        _break(request, record, _reason(error))
+        return _break(request, record, _reason(error))
     except Exception as error:  # noqa: BLE001  # left to aiohttp it would be answered, in the middle of the body
         telemetry.failed(record.request_id, error)
-        _break(request, record, "gateway.failed")
+        return _break(request, record, "gateway.failed")
     finally:
         if reply.stream is not None:
             await reply.stream.aclose()
-    return response
+    return _break(request, record, "gateway.short_answer") if answer.left else answer.outcome
 
 
-async def _stream(
-    request: web.BaseRequest,
-    response: web.StreamResponse,
-    stream: AsyncIterator[Buffer],
-    record: AccessRecord,
-    idle_seconds: float,
+async def _write_span(
+    request: web.BaseRequest, answer: Answer, span: list[Buffer], record: AccessRecord, idle_seconds: float
 ) -> None:
-    async for chunk in stream:
-        async with _patience(request, idle_seconds):
-            await response.write(chunk)
-        record.bytes_out += len(chunk)
-        del chunk
-
-
-def _patience(request: web.BaseRequest, idle_seconds: float) -> Patience:
-    if request.transport is None:
-        raise ConnectionResetError
-    return Patience(partial(acknowledged_bytes, request.transport.get_extra_info("socket")), idle_seconds)
+    """Writes the pieces and empties their list. Waits, and needs a timer, only when the connection is full."""
+    for pieces in [span] if sum(map(len, span)) <= GATHERED_BYTES_MAX else [[piece] for piece in span]:
+        size = answer.write(pieces)
+        if request.protocol.writing_paused and request.transport is not None:
+            async with Patience(partial(acknowledged_bytes, request.transport.get_extra_info("socket")), idle_seconds):
+                await request.writer.drain()
+        record.bytes_out += size
+    span.clear()
 
 
 class Patience:
@@ -116,19 +104,11 @@ class Patience:
             self._limit.reschedule(asyncio.get_running_loop().time())
 
 
-def _response(request: web.BaseRequest, reply: Reply) -> web.StreamResponse:
-    headers: CIMultiDict[str] = CIMultiDict(reply.headers)
-    if not "".join(reply.headers.values()).isascii():
-        headers = CIMultiDict((name, header_text(value)) for name, value in reply.headers.items())
-    headers["Server"] = _SERVER
-    if reply.stream is None and request.method != "HEAD" and reply.status not in _BODILESS:
-        # With the body at hand aiohttp sends head and body in one write.
-        data = reply.body
-        return web.Response(status=reply.status, headers=headers, body=data if isinstance(data, bytes) else bytes(data))
-    response = web.StreamResponse(status=reply.status, headers=headers)
-    if reply.status not in _BODILESS and (reply.stream is None or reply.length is not None):
-        response.content_length = len(reply.body) if reply.length is None else reply.length
-    return response
+def _headers(reply: Reply, id_header: str, request_id: str) -> dict[str, str]:
+    headers = {**reply.headers, "Server": _SERVER, id_header: request_id}
+    if "".join(headers.values()).isascii():
+        return headers
+    return {name: header_text(value) for name, value in headers.items()}
 
 
 def _reason(error: TimeoutError | ConnectionError | DwError) -> str:
@@ -137,8 +117,9 @@ def _reason(error: TimeoutError | ConnectionError | DwError) -> str:
     return "client stopped reading" if isinstance(error, TimeoutError) else "client went away"
 
 
-def _break(request: web.BaseRequest, record: AccessRecord, reason: str) -> None:
+def _break(request: web.BaseRequest, record: AccessRecord, reason: str) -> web.StreamResponse:
     record.error = reason
     telemetry.aborted(record.request_id, reason)
     if request.transport is not None:
         request.transport.abort()
+    return CLOSED
