@@ -200,7 +200,7 @@ class WorkerRunner:
         rested = False
         while not run.paused and not (run.woken and state is WorkerState.IDLE):
             left = until - self._clock.monotonic()
-            if left <= (TIMER_GRAIN_SECONDS if rested else 0):
+            if left <= (TIMER_GRAIN_SECONDS if rested and state is WorkerState.IDLE else 0):
                 break
             run.signal.clear()
             timer = asyncio.get_running_loop().call_later(left, run.signal.set)
