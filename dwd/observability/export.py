@@ -7,12 +7,11 @@ Values pass through OpenTelemetry's data model, so units and names follow its ru
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
 from typing import Any
 
-import structlog
 from opentelemetry.exporter.prometheus import PrometheusMetricReader
 from opentelemetry.metrics import CallbackOptions, Observation
 from opentelemetry.sdk.metrics import MeterProvider
@@ -29,7 +28,6 @@ _UNKNOWN_TIME = 0
 """OpenTelemetry's value for a time not recorded; Prometheus stamps samples itself."""
 
 _CUMULATIVE = otel.AggregationTemporality.CUMULATIVE
-_log = structlog.get_logger("dwd.observability")
 
 
 def render_metrics() -> bytes:
@@ -76,28 +74,13 @@ def _collected(instrument: metrics.Instrument) -> otel.Metric | None:
             shapes = [_shape(instrument, key, value) for key, value in instrument.values().items()]
             data = otel.Histogram(data_points=shapes, aggregation_temporality=_CUMULATIVE)
         case metrics.Gauge():
-            data = otel.Gauge(data_points=[_number(value, labels) for value, labels in _readings(instrument)])
+            data = otel.Gauge(data_points=[_number(value, labels) for value, labels in instrument.readings()])
         case _:
             return None
     if not data.data_points:
         return None
     unit = "" if instrument.unit == "1" else instrument.unit
     return otel.Metric(name=instrument.name, description=instrument.description, unit=unit, data=data)
-
-
-def _readings(gauge: metrics.Gauge) -> Iterator[tuple[float, metrics.Key]]:
-    for callback in gauge.callbacks():
-        try:
-            reading = callback()
-            pairs: Iterable[tuple[float, metrics.Key]]
-            if isinstance(reading, int | float):
-                pairs = ((reading, ()),)
-            else:
-                pairs = [(value, metrics.canonical(tuple(labels.items()))) for value, labels in reading]
-        except Exception as error:  # noqa: BLE001 - one broken gauge must not take the others from the operator
-            _log.warning("gauge failed", metric=gauge.name, error=repr(error))
-            continue
-        yield from pairs
 
 
 def _number(value: float, labels: metrics.Key) -> otel.NumberDataPoint:

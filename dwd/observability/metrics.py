@@ -16,11 +16,13 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from threading import Lock
 from typing import TypeVar
+
+import structlog
 
 from dwd.base.errors import InvariantViolation
 
@@ -54,6 +56,7 @@ Key = tuple[tuple[str, Label], ...]
 Reading = float | Iterable[tuple[float, Mapping[str, Label]]]
 """What a gauge's callback returns: one value, or one per label set."""
 
+_log = structlog.get_logger("dwd.observability")
 _NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
 
 
@@ -128,6 +131,13 @@ class Histogram(Instrument):
         cell.counts[bisect_left(self.bounds, value)] += 1
         cell.total += value
 
+    def merge(self, key: Key, more: Distribution) -> None:
+        """Adds what another process has recorded."""
+        cell = self._values.get(key) or self._cell(key)
+        for bucket, count in enumerate(more.counts):
+            cell.counts[bucket] += count
+        cell.total += more.total
+
     def values(self) -> dict[Key, Distribution]:
         """A copy of the distributions by sorted label set."""
         merged: dict[Key, Distribution] = {}
@@ -165,6 +175,21 @@ class Gauge(Instrument):
                     self._callbacks.remove(callback)
 
         return unwatch
+
+    def readings(self) -> Iterator[tuple[float, Key]]:
+        """Yields the values by sorted label set. A callback that fails is logged and left out."""
+        for callback in self.callbacks():
+            try:
+                reading = callback()
+                pairs: Iterable[tuple[float, Key]]
+                if isinstance(reading, int | float):
+                    pairs = ((reading, ()),)
+                else:
+                    pairs = [(value, canonical(tuple(labels.items()))) for value, labels in reading]
+            except Exception as error:  # noqa: BLE001 - one broken gauge must not take the others from the operator
+                _log.warning("gauge failed", metric=self.name, error=repr(error))
+                continue
+            yield from pairs
 
     def callbacks(self) -> tuple[Callable[[], Reading], ...]:
         with self._lock:

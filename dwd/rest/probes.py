@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from dwd.base.regions import Federation
 from dwd.gateway.exchange import Reply
+from dwd.observability import increments
 from dwd.observability.export import CONTENT_TYPE, render_metrics
 from dwd.observability.health import CheckResult, Health, HealthReport
 from dwd.rest.core.operations import TEXT, Answer, Content, Operation, Schema
@@ -86,4 +87,5 @@ def _report(look: Callable[[], HealthReport]) -> Handler:
 
 
 async def _metrics(_exchange: Exchange) -> Reply:
+    await increments.gather()
     return Reply(headers={"Content-Type": CONTENT_TYPE}, body=render_metrics())
