@@ -20,6 +20,7 @@ from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.rows import AtRest, shard_key
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.once import Once
+from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import KeyedCommand, ShardCommand
@@ -32,13 +33,15 @@ from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.peers import Peers
 from dwd.meta.proposer import Proposer
 from dwd.meta.router import Router
-from dwd.meta.store.databases import Databases
+from dwd.meta.store.databases import Readable
 from dwd.meta.store.row_hash import DEFINITION
 from dwd.meta.view import ControlView
 from dwd.raft.core.types import ZERO_INDEX
 
 A = TypeVar("A")
 
+LEAVE_SECONDS = 1.5
+"""What requests in progress get to find a quorum once the node stops; with one they need milliseconds."""
 _KEYED_QUERIES = get_args(KeyedQuery)
 
 
@@ -48,7 +51,15 @@ class MetaClient:
     """
 
     def __init__(
-        self, *, node: NodeId, host: Consensus, databases: Databases, peers: Peers, clock: Clock, rng: Rng
+        self,
+        *,
+        node: NodeId,
+        host: Consensus,
+        databases: Readable,
+        peers: Peers,
+        clock: Clock,
+        rng: Rng,
+        freshness: Freshness | None = None,
     ) -> None:
         """On the running event loop."""
         self._rng = rng
@@ -56,7 +67,7 @@ class MetaClient:
         self._databases = databases
         self._counts: dict[GroupId, tuple[LogIndex, ShardCounts]] = {}
         self._view = ControlView(databases)
-        self._freshness = Freshness(host, clock)
+        self._freshness = freshness or Freshness(host, clock)
         self._router = Router(
             node=node,
             host=host,
@@ -94,6 +105,10 @@ class MetaClient:
     ) -> Receipt:
         """Propose to a shard by its group. `fence`: on behalf of a job, under that lease or a newer one only."""
         return await self._proposer.propose(group, command, deadline=deadline, fence=fence)
+
+    async def route(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
+        """Does `Router.propose` for another process of this node, which has encoded a command under its own session."""
+        return await self._router.propose(group, payload, deadline=deadline)
 
     async def checkpoint(self, group: GroupId, *, deadline: float) -> Receipt:
         """Have every replica record its state hash, at the index of the receipt."""

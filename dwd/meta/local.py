@@ -9,7 +9,7 @@ from dwd.base.ids import GroupId, LogIndex, NodeId
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.store.databases import Databases
+from dwd.meta.store.databases import Readable
 from dwd.raft.host.leadership import LeadershipCallback
 from dwd.raft.ports import Applied
 from dwd.raft.status import GroupStatus
@@ -44,7 +44,7 @@ class Consensus(Protocol):
 class LocalGroups:
     """Everything fails with the errors of `Host`, a group that is not here with Unavailable meta.not_here."""
 
-    def __init__(self, host: Consensus, databases: Databases) -> None:
+    def __init__(self, host: Consensus, databases: Readable) -> None:
         self._host = host
         self._databases = databases
 

@@ -28,7 +28,7 @@ from dwd.meta.core.control.shared import accounts, charter
 from dwd.meta.core.control.shared.commands import AccountKind
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.tx import Reader
-from dwd.meta.store.databases import Databases
+from dwd.meta.store.databases import Readable
 
 A = TypeVar("A")
 
@@ -44,7 +44,7 @@ class ControlView:
     Everything raises Unavailable while this node has no copy of control.
     """
 
-    def __init__(self, databases: Databases) -> None:
+    def __init__(self, databases: Readable) -> None:
         self._databases = databases
         self._loop = asyncio.get_running_loop()
         self._versions = dict.fromkeys(Part, 0)

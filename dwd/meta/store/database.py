@@ -15,7 +15,16 @@ from pathlib import Path
 
 import apsw
 
-from dwd.base.errors import Corrupt, DwError, InvariantViolation, NoSpace, StorageFailed, VersionRefused
+from dwd.base.errors import (
+    Busy,
+    Corrupt,
+    DwError,
+    InvariantViolation,
+    NoSpace,
+    StorageFailed,
+    Unavailable,
+    VersionRefused,
+)
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex, Stamp, Term
 from dwd.meta.core.tx import Row, Value
 from dwd.meta.core.versions import Versions
@@ -53,10 +62,12 @@ def as_dw_error(error: apsw.Error, doing: str) -> DwError:
         return Corrupt("meta.database_damaged", f"the database is damaged ({error}) while {doing}")
     if isinstance(error, apsw.FullError):
         return NoSpace("meta.no_space", f"no space left while {doing}")
+    if isinstance(error, apsw.BusyError):  # a gateway worker may have been stopped while it held a lock
+        return Busy("meta.database_locked", f"another process held the database while {doing}", hint="try again")
     lacking = short_of(error)
     if lacking is not None:
         return shortage(lacking, doing)
-    if isinstance(error, (apsw.IOError, apsw.CantOpenError, apsw.ReadOnlyError, apsw.BusyError, apsw.LockedError)):
+    if isinstance(error, (apsw.IOError, apsw.CantOpenError, apsw.ReadOnlyError, apsw.LockedError)):
         return StorageFailed("meta.database_failed", f"the database failed ({error}) while {doing}")
     return InvariantViolation(f"a statement that cannot fail failed ({error}) while {doing}")
 
@@ -107,13 +118,19 @@ def connect(path: Path, *, vfs: str, create: bool = False) -> apsw.Connection:
     return connection
 
 
-def connect_reader(path: Path, *, vfs: str) -> apsw.Connection:
-    """A connection that cannot write. It is used by one thread at a time."""
-    flags = apsw.SQLITE_OPEN_READWRITE  # WAL readers must write the shared index
+def connect_reader(path: Path, *, vfs: str, guest: bool = False) -> apsw.Connection:
+    """A connection that cannot write. It is used by one thread at a time.
+
+    A `guest` is in another process than the writer, and makes no checkpoint even when it closes last.
+    """
+    flags = apsw.SQLITE_OPEN_READONLY if guest else apsw.SQLITE_OPEN_READWRITE
     connection = apsw.Connection(str(path), flags=flags, vfs=vfs or None, statementcachesize=STATEMENTS_CACHED)
     connection.set_busy_timeout(BUSY_MS)
     for pragma in ("query_only = ON", f"cache_size = -{READER_CACHE_KIB}", "trusted_schema = OFF"):
         connection.execute(f"PRAGMA {pragma}").fetchall()
+    if guest and read_version(connection) and not path.exists():  # a sweep removes the database before its log
+        connection.close()
+        raise Unavailable("meta.replaced", "the database was replaced while it was being opened", hint="try again")
     return connection
 
 

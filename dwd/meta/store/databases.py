@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Protocol
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, hex_id
@@ -24,6 +25,18 @@ READERS_MAX = 64
 """Groups with connections open for reading; beyond them the first that opened close. Reading anew opens anew."""
 
 OnChanged = Callable[[frozenset[Part]], None]
+
+
+class Readable(Protocol):
+    """The part of `Databases` that readers need. Another process has it as `dwd.meta.store.guest`."""
+
+    def version(self, group: GroupId) -> int: ...
+
+    def known_to(self, group: GroupId) -> int: ...
+
+    def readers(self, group: GroupId) -> Readers: ...
+
+    def on_changed(self, callback: OnChanged) -> None: ...
 
 
 class Databases:
@@ -47,7 +60,7 @@ class Databases:
     def open(self, group: GroupId) -> StateMachine:
         """For `Host(machines=...)`. Raises Corrupt: the host has it discarded and seeds the group anew."""
         machine = SqliteMachine(
-            self._folder(group),
+            folder_of(self._root, group),
             cluster=self._cluster,
             group=group,
             files=self._files,
@@ -65,12 +78,17 @@ class Databases:
         """For `Host(discard_machine=...)`: remove all that is stored of it."""
         with self._lock:
             self._machines.pop(group, None)
-        Generations(self._folder(group), self._files).discard()
+        Generations(folder_of(self._root, group), self._files).discard()
 
     def version(self, group: GroupId) -> int:
         """The active version as far as it is known here: no group is below the oldest."""
         machine = self._machines.get(group)
         return OLDEST if machine is None else machine.version()
+
+    def live_number(self, group: GroupId) -> int:
+        """Returns a number that rises whenever another file becomes the group's database, or 0. On any thread."""
+        machine = self._machines.get(group)
+        return 0 if machine is None else machine.live.number
 
     def known_to(self, group: GroupId) -> int:
         """Up to which version every member of the group knows its commands. The group itself may not be here, or its
@@ -120,9 +138,11 @@ class Databases:
         if known is not None:
             known[1].close()
 
-    def _folder(self, group: GroupId) -> Path:
-        return self._root / f"group-{hex_id(group)}"
-
     def _changed(self, parts: frozenset[Part]) -> None:
         for callback in self._watchers:
             callback(parts)
+
+
+def folder_of(root: Path, group: GroupId) -> Path:
+    """Returns where the generations of a group lie."""
+    return root / f"group-{hex_id(group)}"

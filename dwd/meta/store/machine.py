@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
 
 import apsw
@@ -57,6 +58,11 @@ class Live:
 
     path: Path
     number: int
+    guest: bool = False
+    """Another process writes this database."""
+
+
+_numbers = count(1)
 
 
 class SqliteMachine:
@@ -96,7 +102,7 @@ class SqliteMachine:
             connection = database.connect(path, vfs=vfs)
             try:
                 database.check_identity(connection, cluster=cluster, group=group, versions=versions)
-                self._load(connection, path, number=1)
+                self._load(connection, path)
             except BaseException:
                 connection.close()
                 raise
@@ -171,7 +177,7 @@ class SqliteMachine:
             raise
         with translated("opening the installed snapshot"):
             self._close()
-            self._load(connection, path, number=self._live.number + 1)
+            self._load(connection, path)
         self._damaged = None
         self._generations.sweep()
         self._tell(everything=True)
@@ -252,9 +258,9 @@ class SqliteMachine:
             if _applied_in(path, self._vfs) > 0:
                 raise Corrupt("meta.current_missing", f"{path} holds data, but no CURRENT says that it is live")
 
-    def _load(self, connection: apsw.Connection, path: Path, *, number: int) -> None:
+    def _load(self, connection: apsw.Connection, path: Path) -> None:
         self._position = database.read_position(connection)
-        self._live = Live(path=path, number=number)
+        self._live = Live(path=path, number=next(_numbers))
         self._quarantined = self._generations.quarantined()
         self._version = database.read_version(connection)
         self._keeper = StateKeeper(connection, group=self._group)

@@ -80,7 +80,7 @@ class GroupReader:
         if self._opened is not None and self._opened[0] == live.number:
             return self._opened[1], self._opened[2]
         self.close()
-        connection = database.connect_reader(live.path, vfs=self._vfs)
+        connection = database.connect_reader(live.path, vfs=self._vfs, guest=live.guest)
         self._opened = (live.number, connection, SqliteTx(connection))
         return connection, self._opened[2]
 

@@ -1,0 +1,80 @@
+"""The databases of a node as another process reads them, while the daemon writes.
+
+Invariants:
+* a guest opens databases read-only, so it never makes a checkpoint or removes a write-ahead log;
+* once the daemon has named a database by its number, no earlier one of that group is opened or kept.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from dwd.base.errors import Unavailable
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.meta.core.control.state import Part
+from dwd.meta.core.versions import OLDEST
+from dwd.meta.store.databases import READERS_MAX, OnChanged, folder_of
+from dwd.meta.store.generations import Generations
+from dwd.meta.store.machine import Live
+from dwd.meta.store.reader import THREADS, Readers
+from dwd.runtime.files import Files
+from dwd.runtime.threads import started_pool
+
+
+class GuestDatabases:
+    """Implements `dwd.meta.store.databases.Readable`, on one event loop."""
+
+    def __init__(self, root: Path, files: Files) -> None:
+        self._root, self._files = root, files
+        self._threads = started_pool(THREADS, "meta-read")
+        self._numbers: dict[GroupId, int] = {}
+        self._readers: dict[GroupId, Readers] = {}
+        self._watchers: list[OnChanged] = []
+        self.sound: dict[GroupId, int] = {}
+        """The active version of each group that has a working replica here."""
+
+    def follow(self, group: GroupId, number: int) -> None:
+        """Takes note of `Databases.live_number`. Numbers may arrive out of order."""
+        if number > self._numbers.get(group, 0):
+            self._numbers[group] = number
+            self._close(group)
+
+    def follow_all(self, groups: Mapping[GroupId, tuple[int, int]]) -> None:
+        """Takes note of all working replicas, each with its live number and its active version."""
+        self.sound = {group: version for group, (_, version) in groups.items()}
+        for group in self._numbers.keys() - groups.keys():
+            del self._numbers[group]
+            self._close(group)
+        for group, (number, _) in groups.items():
+            self.follow(group, number)
+
+    def changed(self, parts: frozenset[Part]) -> None:
+        """Tells the watchers that the daemon has changed these parts of control."""
+        for callback in self._watchers:
+            callback(parts)
+
+    def on_changed(self, callback: OnChanged) -> None:
+        self._watchers.append(callback)
+
+    def version(self, group: GroupId) -> int:
+        return self.sound.get(group, OLDEST)
+
+    def known_to(self, group: GroupId) -> int:
+        return max(self.version(group), self.version(CONTROL_GROUP))
+
+    def readers(self, group: GroupId) -> Readers:
+        if (known := self._readers.get(group)) is not None:
+            return known
+        path = Generations(folder_of(self._root, group), self._files).live() if group in self._numbers else None
+        if path is None:
+            raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group)
+        if len(self._readers) >= READERS_MAX:
+            self._close(next(iter(self._readers)))
+        live = Live(path=path, number=self._numbers[group], guest=True)
+        made = self._readers[group] = Readers(group, lambda: live, self._threads, vfs="")
+        return made
+
+    def _close(self, group: GroupId) -> None:
+        if (known := self._readers.pop(group, None)) is not None:
+            known.close()
