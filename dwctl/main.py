@@ -44,7 +44,7 @@ GROUPS = {
     "keyring": ("dwctl.commands.keyring", "Keys of data at rest: status, rotate, named keys, defaults."),
     "operator": ("dwctl.commands.operator", "Operators and their certificates: add, list, show, renew, revoke."),
     "token": ("dwctl.commands.token", "Tokens of the REST API: create, list, show, revoke."),
-    "worker": ("dwctl.commands.worker", "Background work (repair, collection, layout): list, set."),
+    "worker": ("dwctl.commands.worker", "Background work (repair, collection, layout): list, set, gateways."),
     "config": ("dwctl.commands.config", "Settings of the running nodes: show."),
     "validate": ("dwctl.commands.validate", "What is accepted from outside: explain, test."),
     "context": ("dwctl.commands.context", "Which cluster dwctl talks to: list, use, login, show, find, forget, trust."),

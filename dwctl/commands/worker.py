@@ -11,6 +11,7 @@ from dwctl.tables import Column, table
 from dwctl.text import natural
 from dwd.base.errors import InvalidArgument
 from dwd.base.short_ids import chosen_id
+from dwd.base.units import format_bytes
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -43,6 +44,39 @@ def list_(
         key=lambda row: (natural(row[0]), row[1]),
     )
     output(as_json).table(table("workers", columns, rows), {"workers": [as_document(w) for w in found]})
+
+
+@app.command(epilog="Example: dwctl worker gateways")
+def gateways(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the processes that serve S3 beside each daemon."""
+    with admin(context) as client:
+        names = {n.id: n.name for n in client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes}
+        found = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).gateway_workers)
+    found.sort(key=lambda w: (natural(names.get(w.node, w.node)), w.number))
+    columns = (
+        "node",
+        Column(name="worker", is_number=True),
+        Column(name="state", is_state=True),
+        Column(name="pid", rank=2, is_number=True),
+        Column(name="memory", rank=1, is_number=True),
+        Column(name="requests", rank=3, is_number=True),
+        Column(name="replaced", is_number=True),
+        "the last one",
+    )
+    rows = [
+        (
+            names.get(w.node, w.node),
+            str(w.number),
+            w.state,
+            str(w.pid or "-"),
+            format_bytes(w.resident_bytes),
+            str(w.requests),
+            str(w.replaced),
+            w.last_end or "-",
+        )
+        for w in found
+    ]
+    output(as_json).table(table("gateway workers", columns, rows), {"gateway_workers": [as_document(w) for w in found]})
 
 
 @app.command("set", epilog="Example: dwctl worker set blocks.gc --pause --node n2")

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from dwd.accounts.sender import AccountSender
 from dwd.addresses.finder import Finder
+from dwd.admin.gateway_workers import GatewayWorker
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
 from dwd.blocks.latency import Latencies
@@ -168,6 +169,7 @@ class AdminContext:
     jobs: JobBook
     channels: Channels
     workers: WorkerRunner
+    gateway_workers: Callable[[], Iterable[GatewayWorker]]
     keyring: Callable[[], Keyring]
     loop_lag: Callable[[], float]
     settings: Callable[[], Iterable[Setting]]

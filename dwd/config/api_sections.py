@@ -8,7 +8,7 @@ from pydantic import Field
 
 from dwd.base import limits
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import KIB
+from dwd.base.units import GIB, KIB, MIB
 from dwd.config.sections import Section
 from dwd.config.values import Kept, Size
 from dwd.placement.core.profiles import parse_profile
@@ -74,6 +74,27 @@ class S3(Section):
     )
     header_line_bytes_max: Size = Field(
         default=16 * KIB, ge=8 * KIB, le=64 * KIB, description="Longest header line of a request."
+    )
+
+
+class Gateway(Section):
+    """Processes that serve S3 beside the daemon, for machines with many cores."""
+
+    workers: int = Field(
+        default=0,
+        ge=0,
+        le=64,
+        description="How many there are. 0: the daemon serves S3 itself, which is best up to two cores. They share "
+        "the limits on S3 connections and requests in progress equally.",
+    )
+    worker_bytes_max: Size = Field(
+        default=2 * GIB,
+        ge=32 * MIB,
+        le=1_024 * GIB,
+        description="A worker that holds more memory is drained and replaced.",
+    )
+    worker_silence_seconds: int = Field(
+        default=15, ge=4, le=600, description="A worker that does not answer for so long is killed and replaced."
     )
 
 

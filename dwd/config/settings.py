@@ -8,7 +8,7 @@ from pathlib import Path
 from pydantic import Field
 
 from dwd.base.units import MIB, format_bytes
-from dwd.config.api_sections import S3, Rest
+from dwd.config.api_sections import S3, Gateway, Rest
 from dwd.config.faults import Fault
 from dwd.config.sections import (
     Blocks,
@@ -40,6 +40,7 @@ class Settings(Section):
     identity: Identity = Field(default_factory=Identity)
     device: tuple[Device, ...] = Field(default=(), max_length=DEVICES_MAX)
     s3: S3 = Field(default_factory=S3)
+    gateway: Gateway = Field(default_factory=Gateway)
     rest: Rest = Field(default_factory=Rest)
     raft: Raft = Field(default_factory=Raft)
     blocks: Blocks = Field(default_factory=Blocks)

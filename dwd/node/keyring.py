@@ -6,11 +6,12 @@ up. Between the two of them a request may come first: the ring asks here before 
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import structlog
 
 from dwd.base.errors import DwError
 from dwd.meta.view import ControlView
-from dwd.node.paths import Paths
 from dwd.runtime.private_files import write_private
 from dwd.security.identity import Identity
 from dwd.security.keyring import Keyring, open_keyring
@@ -21,8 +22,9 @@ _log = structlog.get_logger("dwd.node")
 class KeyringKeeper:
     """`refresh` when control changed; everybody who holds the ring or a view of it gets the new keys."""
 
-    def __init__(self, *, identity: Identity, ring: Keyring, paths: Paths, view: ControlView) -> None:
-        self._identity, self._ring, self._paths, self._view = identity, ring, paths, view
+    def __init__(self, *, identity: Identity, ring: Keyring, keep_at: Path | None, view: ControlView) -> None:
+        """`keep_at` is None in a gateway worker: the daemon writes the ring down."""
+        self._identity, self._ring, self._keep_at, self._view = identity, ring, keep_at, view
         self._seen = b""
         ring.when_missing(self.refresh)
 
@@ -35,7 +37,8 @@ class KeyringKeeper:
         try:
             found = open_keyring(self._identity.sealing, row.sealed_keyring)
             if found.active_version >= self._ring.active_version and not found.has_keys_of(self._ring):
-                write_private(self._paths.keyring, row.sealed_keyring)
+                if self._keep_at is not None:
+                    write_private(self._keep_at, row.sealed_keyring)
                 self._ring.adopt(found)
                 _log.info("the cluster's keys were rotated", version=found.active_version, versions=found.versions)
         except DwError as error:

@@ -8,41 +8,33 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 
-import structlog
-
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.dr.local_admin import LocalAdmin
 from dwd.admin.tokens import role_of_bearer
 from dwd.base.ids import NodeId
-from dwd.base.units import KIB
 from dwd.base.version import VERSION
 from dwd.config.fields import declare_settings
 from dwd.config.listing import listing
 from dwd.config.values import Address
-from dwd.connections.gate import GateLimits
-from dwd.gateway.options import GatewayOptions
-from dwd.gateway.server import S3Server
+from dwd.gateway.server import S3Server, s3_sockets
 from dwd.meta.core.control.rows import NodeAddresses, Role
 from dwd.node.background import Background
 from dwd.node.essentials import Essentials
+from dwd.node.gateway_options import gateway_options
+from dwd.node.gateway_workers.outside.crew import Crew
+from dwd.node.gateway_workers.outside.desk import Desk
 from dwd.node.keyring import KeyringKeeper
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.readiness import health_of
 from dwd.node.rest import rest_server
 from dwd.node.servicers import servicers
-from dwd.node.tls import ReloadingTls, tls_for
+from dwd.node.tls import tls_for
 from dwd.node.token_listener import token_server
 from dwd.objects.credentials import ControlCredentials
-from dwd.objects.service import ObjectService
 from dwd.observability.health import Health
 from dwd.runtime.loop_lag import LoopLag
 from dwd.security.peers import Peer, PeerKind
-from dwd.validation.rates import Rate
-
-HEAD_BYTES_MAX = 64 * KIB
-"""The head of one S3 request, unless longer lines are allowed."""
-_log = structlog.get_logger("dwd.node")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,16 +56,16 @@ class Listeners:
             objects = background.objects
             health = health_of(essentials.identity.node_id, network, metadata, background)
             background.healing.pacing.lag = lag.seconds
-            admin_context = _admin_context(essentials, network, metadata, background, objects, lag)
+            crew = Crew(essentials, metadata)
+            admin_context = _admin_context(essentials, network, metadata, background, crew, lag)
             declare_settings()
             services = servicers(admin_context)
             background.dr.admin.plug(LocalAdmin(admin_context, services))
             for servicer in services:
                 network.server.add(servicer.register)
-            keeper = KeyringKeeper(
-                identity=essentials.identity, ring=essentials.keyring, paths=essentials.paths, view=metadata.client.view
-            )
-            stack.callback(metadata.client.view.watch(keeper.refresh))
+            view, keep_at = metadata.client.view, essentials.paths.keyring
+            keeper = KeyringKeeper(identity=essentials.identity, ring=essentials.keyring, keep_at=keep_at, view=view)
+            stack.callback(view.watch(keeper.refresh))
             keeper.refresh()
             admin_tls = tls_for("admin", settings.tls.admin_certificate, settings.tls.admin_key)
             s3_tls = tls_for("s3", settings.tls.s3_certificate, settings.tls.s3_key)
@@ -82,7 +74,8 @@ class Listeners:
                     background.workers.add(tls)
             rest = rest_server(essentials, metadata, objects, services, health, admin_tls)
             credentials = ControlCredentials(metadata.client.view, metadata.client.freshness, essentials.keyring)
-            s3 = S3Server(objects, credentials, essentials.clock, _gateway_options(essentials, s3_tls))
+            options = gateway_options(settings, essentials.descriptors.s3, s3_tls)
+            s3 = S3Server(objects, credentials, essentials.clock, options)
             background.workers.add(s3.logs)
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
@@ -91,46 +84,24 @@ class Listeners:
                 await tokens.start()
             admin_port = await rest.start()
             stack.push_async_callback(rest.stop)
-            s3_port = await s3.start()
+            sockets = await s3_sockets(options, copies=settings.gateway.workers or 1)
             stack.push_async_callback(s3.stop)
+            if settings.gateway.workers:
+                health.add_started("gateway workers", crew.why_not_started)
+                await stack.enter_async_context(
+                    crew.serving(s3, sockets, Desk(network, metadata, background.store, s3))
+                )
+            else:
+                _ = s3.start_on(sockets)
             yield cls(
                 node=essentials.identity.node_id,
                 addresses=NodeAddresses(
                     grpc=_at(settings.advertise, grpc_port if settings.listen.advertise is None else 0),
-                    s3=_at(settings.listen.s3, s3_port),
+                    s3=_at(settings.listen.s3, sockets[0].getsockname()[1]),
                     admin=_at(settings.listen.admin, admin_port),
                 ),
                 health=health,
             )
-
-
-def _gateway_options(essentials: Essentials, tls: ReloadingTls | None) -> GatewayOptions:
-    settings = essentials.settings
-    rate = Rate(per_second=settings.s3.requests_per_second, burst=settings.s3.burst)
-    return GatewayOptions(
-        host=settings.listen.s3.host,
-        port=settings.listen.s3.port,
-        region=settings.s3.region,
-        domains=(settings.s3.domain,) if settings.s3.domain else (),
-        tls=tls.context if tls else None,
-        gate=_s3_gate(essentials),
-        requests_max=settings.s3.requests_max,
-        bucket_log_seconds=settings.s3.bucket_log_seconds,
-        rate=rate if rate.per_second else None,
-        customer_keys_over_http=settings.s3.customer_keys_over_http,
-        header_line_bytes_max=settings.s3.header_line_bytes_max,
-    )
-
-
-def _s3_gate(essentials: Essentials) -> GateLimits:
-    limits, connections = essentials.settings.limits, essentials.descriptors.s3
-    return GateLimits(
-        connections=connections,
-        per_address=min(limits.connections_per_address_max, connections),
-        head_seconds=limits.head_seconds,
-        head_bytes_max=max(HEAD_BYTES_MAX, 2 * essentials.settings.s3.header_line_bytes_max),
-        head_bytes_total=limits.head_bytes_total,
-    )
 
 
 def _admin_context(
@@ -138,7 +109,7 @@ def _admin_context(
     network: Network,
     metadata: Metadata,
     background: Background,
-    objects: ObjectService,
+    crew: Crew,
     lag: LoopLag,
 ) -> AdminContext:
     return AdminContext(
@@ -149,7 +120,7 @@ def _admin_context(
         started=essentials.started,
         host=metadata.host,
         meta=metadata.client,
-        objects=objects,
+        objects=background.objects,
         blocks=background.reports,
         healing=background.healing,
         topology=background.topology,
@@ -161,6 +132,7 @@ def _admin_context(
         jobs=background.jobs.book,
         channels=network.channels,
         workers=background.workers,
+        gateway_workers=crew.status,
         keyring=lambda: essentials.keyring,
         loop_lag=lag.seconds,
         settings=lambda: listing(essentials.settings),

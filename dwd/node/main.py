@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import encodings.idna  # noqa: F401 - resolving a name needs it, perhaps when no file can be opened any more
 import gc
 import os
 import signal
@@ -14,13 +13,12 @@ import uvloop
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit
 from dwd.config.descriptors import shares
-from dwd.config.sections import LogFormat
 from dwd.config.settings import Settings
 from dwd.node.daemon import Daemon
+from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
 from dwd.node.ports import Ports
-from dwd.observability import logs, tracing
-from dwd.runtime.allocator import give_memory_back
-from dwd.runtime.descriptors import RESERVE, RESERVED, DescriptorLimit, raise_limit
+from dwd.observability import tracing
+from dwd.runtime.descriptors import DescriptorLimit
 from dwd.runtime.notify import notifier_from
 from dwd.runtime.threads import started_pool
 
@@ -28,10 +26,6 @@ _log = structlog.get_logger("dwd.node")
 
 DEFAULT_THREADS = 8
 """The number of threads for work that has no pool of its own."""
-GC_THRESHOLDS = (5_000, 3, 400)
-"""A collection holds the event loop for about half a microsecond an object. The first two numbers bound what all but
-full ones look through (25,000 objects), the third keeps those rare. `gc.freeze` exempts what lives since the start.
-"""
 
 
 def run_daemon(settings: Settings, ports: Ports | None = None) -> int:
@@ -39,16 +33,7 @@ def run_daemon(settings: Settings, ports: Ports | None = None) -> int:
 
     Returns 0 after an orderly stop, 1 when the node had to stop by itself. Raises DwError when it could not start.
     """
-    give_memory_back()
-    limit = raise_limit()
-    RESERVED.hold(RESERVE)
-    wanted = settings.telemetry.log_format
-    logs.configure(
-        level=logs.Level(settings.telemetry.log_level.value),
-        node=settings.node.name,
-        as_json=None if wanted is LogFormat.AUTO else wanted is LogFormat.JSON,
-    )
-    _say_descriptors(settings, limit)
+    _say_descriptors(settings, prepare_process(settings))
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         return runner.run(_serve(settings, ports or Ports()))
 

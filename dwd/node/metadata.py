@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from dwd.meta.audit import Audit
-from dwd.meta.client import MetaClient
+from dwd.meta.client import LEAVE_SECONDS, MetaClient
 from dwd.meta.local import LocalGroups
 from dwd.meta.rpc.peers import GrpcPeers
 from dwd.meta.rpc.service import MetaService
@@ -25,8 +25,6 @@ from dwd.raft.rpc.transport import GrpcTransport
 from dwd.runtime.serial import ThreadLanes
 from dwd.runtime.tasks import Tasks
 
-LEAVE_SECONDS = 1.5
-"""What requests in progress get to find a quorum once the node stops; with one they need milliseconds."""
 MACHINE_THREADS = 8
 """On which the state machines of all groups take turns."""
 SNAPSHOT_THREADS = 4
@@ -37,6 +35,7 @@ SNAPSHOT_THREADS = 4
 class Metadata:
     host: Host
     client: MetaClient
+    databases: Databases
     audit: Audit
     recovery: Execution
 
@@ -96,7 +95,7 @@ class Metadata:
             network.follow(essentials, client.view, client.freshness)
             async with Tasks("metadata", lambda _name, error: essentials.on_fatal(error)) as tasks:
                 _ = tasks.spawn(client.freshness.run(), name="freshness")
-                yield cls(host=host, client=client, audit=audit, recovery=recovery)
+                yield cls(host=host, client=client, databases=databases, audit=audit, recovery=recovery)
         finally:
             client.close()
             await peers.close()

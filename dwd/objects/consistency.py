@@ -13,7 +13,7 @@ from typing import TypeVar
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.pacts import Pact, PactState, changing
 from dwd.base.regions import Federation
-from dwd.base.replication import Consistency, Replication, parse_consistency
+from dwd.base.replication import Consistency, Replication, RpoGuard, parse_consistency
 from dwd.base.versions import CURRENT
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.query import Query
@@ -76,7 +76,8 @@ async def begin_write(
     if federation is None:
         return None
     settings, level = _terms(context, federation, caller, row)
-    await _others(context).guard(row, settings, deadline=deadline)
+    if settings.rpo_guard is not RpoGuard.OFF:
+        await _others(context).guard(row, settings, deadline=deadline)
     unseeded = level is Consistency.QUORUM and open_seeding(context.meta.view, federation.own, settings, row.name)
     if not blind and (level in _REGIONAL or unseeded):
         await _bring(context, federation, settings, row, key, version, deadline=deadline)

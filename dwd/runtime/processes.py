@@ -5,10 +5,14 @@ Source: proc(5), "/proc/locks" and "/proc/net/tcp". Only looked at: a lock that 
 
 from __future__ import annotations
 
+import ctypes
+import mmap
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 
 _LISTENING = "0A"
+_SET_PARENT_DEATH_SIGNAL = 1
 _SOCKET = "socket:["
 
 
@@ -39,6 +43,19 @@ def listening_ports(process: int) -> frozenset[int] | None:
     return frozenset(
         int(row[1].rpartition(":")[2], 16) for row in rows if row[3] == _LISTENING and f"{_SOCKET}{row[9]}]" in sockets
     )
+
+
+def resident_bytes(process: int) -> int:
+    """Returns how much memory a process holds, or 0 once it is gone."""
+    try:
+        return int(Path(f"/proc/{process}/statm").read_text().split()[1]) * mmap.PAGESIZE
+    except OSError:
+        return 0
+
+
+def die_with_parent() -> None:
+    """Has the kernel kill this process when its parent ends, even while it is stopped or hangs. Source: prctl(2)."""
+    ctypes.CDLL(None).prctl(_SET_PARENT_DEATH_SIGNAL, ctypes.c_ulong(signal.SIGKILL))
 
 
 def _links(directory: Path) -> Iterator[str]:

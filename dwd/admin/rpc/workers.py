@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import asdict
 
 from dwd.admin.context import PEER_SECONDS, AdminContext
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, OutcomeUnknown, Unavailable
@@ -27,14 +28,18 @@ async def list_workers(context: AdminContext, *, local: bool) -> pb.ListWorkersR
                 pace=status.pace,
             )
             for status in context.workers.snapshot()
-        ]
+        ],
+        gateway_workers=[
+            pb.GatewayWorkerInfo(node=hex_id(context.node), **asdict(one) | {"state": one.state.value})
+            for one in context.gateway_workers()
+        ],
     )
     if local:
         return mine
     others = [row.node for row in context.meta.view.topology().nodes if row.node != context.node]
     for reply in await asyncio.gather(*(_ask(context, node) for node in others)):
         if reply is not None:
-            mine.workers.extend(reply.workers)
+            mine.MergeFrom(reply)
     return mine
 
 

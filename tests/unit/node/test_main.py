@@ -10,6 +10,7 @@ import pytest
 
 from dwd.config.settings import Settings
 from dwd.node import main
+from dwd.node.interpreter import GC_THRESHOLDS
 from dwd.node.ports import Ports
 
 
@@ -60,7 +61,7 @@ def test_collections_are_short_while_thousands_of_connections_are_opened(collect
 
     gc.collect()
     gc.freeze()
-    gc.set_threshold(*main.GC_THRESHOLDS)
+    gc.set_threshold(*GC_THRESHOLDS)
     gc.enable()
     gc.callbacks.append(note)
     try:

@@ -1044,20 +1044,71 @@ class ListWorkersReply(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     WORKERS_FIELD_NUMBER: _builtins.int
+    GATEWAY_WORKERS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def workers(self) -> _containers.RepeatedCompositeFieldContainer[Global___WorkerInfo]: ...
+    @_builtins.property
+    def gateway_workers(self) -> _containers.RepeatedCompositeFieldContainer[Global___GatewayWorkerInfo]: ...
     def __init__(
         self,
         *,
         workers: _abc.Iterable[Global___WorkerInfo] | None = ...,
+        gateway_workers: _abc.Iterable[Global___GatewayWorkerInfo] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["workers", b"workers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["gateway_workers", b"gateway_workers", "workers", b"workers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListWorkersReply: _TypeAlias = ListWorkersReply  # noqa: Y015
+
+@_typing.final
+class GatewayWorkerInfo(_message.Message):
+    """A process that serves S3 beside its daemon."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    NUMBER_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    PID_FIELD_NUMBER: _builtins.int
+    RESIDENT_BYTES_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    REPLACED_FIELD_NUMBER: _builtins.int
+    LAST_END_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    number: _builtins.int
+    state: _builtins.str
+    """"starting", "serving", "silent", "draining", "backing_off" """
+    pid: _builtins.int
+    """0 between two processes"""
+    resident_bytes: _builtins.int
+    requests: _builtins.int
+    """in progress"""
+    replaced: _builtins.int
+    """how often since the daemon started"""
+    last_end: _builtins.str
+    """why the process before had to go"""
+    def __init__(
+        self,
+        *,
+        node: _builtins.str = ...,
+        number: _builtins.int = ...,
+        state: _builtins.str = ...,
+        pid: _builtins.int = ...,
+        resident_bytes: _builtins.int = ...,
+        requests: _builtins.int = ...,
+        replaced: _builtins.int = ...,
+        last_end: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_end", b"last_end", "node", b"node", "number", b"number", "pid", b"pid", "replaced", b"replaced", "requests", b"requests", "resident_bytes", b"resident_bytes", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GatewayWorkerInfo: _TypeAlias = GatewayWorkerInfo  # noqa: Y015
 
 @_typing.final
 class SetWorkerRequest(_message.Message):

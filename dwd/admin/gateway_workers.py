@@ -1,0 +1,29 @@
+"""What operators see of the processes that serve S3 beside a daemon."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum
+
+
+class GatewayWorkerState(Enum):
+    """In every state but SERVING the daemon takes the worker's new connections."""
+
+    STARTING = "starting"
+    SERVING = "serving"
+    SILENT = "silent"
+    DRAINING = "draining"
+    BACKING_OFF = "backing_off"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GatewayWorker:
+    """`pid` is 0 between two processes. `last_end` says why the one before had to go."""
+
+    number: int
+    state: GatewayWorkerState
+    pid: int
+    resident_bytes: int
+    requests: int
+    replaced: int
+    last_end: str

@@ -1,0 +1,46 @@
+"""Turns the settings into the options of an S3 server."""
+
+from __future__ import annotations
+
+from math import ceil
+
+from dwd.base.units import KIB
+from dwd.config.settings import Settings
+from dwd.connections.gate import GateLimits
+from dwd.gateway.options import GatewayOptions
+from dwd.node.tls import ReloadingTls
+from dwd.validation.rates import Rate
+
+HEAD_BYTES_MAX = 64 * KIB
+"""The head of one S3 request, unless longer lines are allowed."""
+
+
+def gateway_options(
+    settings: Settings, connections: int, tls: ReloadingTls | None, *, among: int = 1
+) -> GatewayOptions:
+    """Returns the options of one of `among` processes, which share the node's connections and requests equally."""
+    rate = Rate(per_second=settings.s3.requests_per_second, burst=settings.s3.burst)
+    return GatewayOptions(
+        host=settings.listen.s3.host,
+        port=settings.listen.s3.port,
+        region=settings.s3.region,
+        domains=(settings.s3.domain,) if settings.s3.domain else (),
+        tls=tls.context if tls else None,
+        gate=_gate(settings, connections, among),
+        requests_max=ceil(settings.s3.requests_max / among),
+        bucket_log_seconds=settings.s3.bucket_log_seconds,
+        rate=rate if rate.per_second else None,
+        customer_keys_over_http=settings.s3.customer_keys_over_http,
+        header_line_bytes_max=settings.s3.header_line_bytes_max,
+    )
+
+
+def _gate(settings: Settings, connections: int, among: int) -> GateLimits:
+    limits, head_bytes = settings.limits, max(HEAD_BYTES_MAX, 2 * settings.s3.header_line_bytes_max)
+    return GateLimits(
+        connections=ceil(connections / among),
+        per_address=ceil(min(limits.connections_per_address_max, connections) / among),
+        head_seconds=limits.head_seconds,
+        head_bytes_max=head_bytes,
+        head_bytes_total=max(head_bytes, limits.head_bytes_total // among),
+    )

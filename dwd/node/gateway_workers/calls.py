@@ -1,0 +1,147 @@
+"""Calls between a daemon and one worker, as an exchange over a pair of Unix sockets that has no name.
+
+    request    [verb u8][subject u64][seconds left f64][payload], big-endian
+    answer     [0][payload] or [1][an error, as dwd.base.wire has it]
+
+The subject is a group, or the number of a request that was passed on. Each direction has its own pair of sockets.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import IntEnum, auto
+from functools import partial
+from typing import Any, TypeAlias
+
+import structlog
+
+from dwd.base import wire
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, InvariantViolation, OutcomeUnknown, Unavailable
+from dwd.base.units import MIB
+from dwd.rpc.exchange.asker import Asker
+from dwd.rpc.exchange.core.asking import Asked, AskLimits
+from dwd.rpc.exchange.core.bundles import Bundles, Pieces, size_of
+from dwd.rpc.exchange.core.serving import Call, ServeLimits
+from dwd.rpc.exchange.server import Served
+from dwd.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.runtime.files import Buffer
+from dwd.runtime.tasks import Tasks
+
+CALL_SECONDS = 30.0
+GRACE_SECONDS = 1.0
+"""A caller waits so much beyond its deadline, because the other side knows better what became of the call."""
+STALL_SECONDS = 3_600.0
+"""Whether a process is wedged is for its supervisor to say, and not for a stream."""
+CALLS_MAX = 8_192
+WINDOW_BYTES = 256 * MIB
+
+_HEAD = struct.Struct(">BQd")
+_DONE, _FAILED = b"\0", b"\1"
+_log = structlog.get_logger("dwd.node")
+
+
+class Verb(IntEnum):
+    """The daemon calls PULSE and DRAIN. Workers call the others."""
+
+    PULSE = auto()
+    DRAIN = auto()
+    READ_ROUND = auto()
+    PROPOSE = auto()
+    ANSWER = auto()
+    CONFIRM = auto()
+    KEEP_RATE = auto()
+    PASS_ON = auto()
+    NEXT = auto()
+    FEED = auto()
+    BREAK_BODY = auto()
+    DROP = auto()
+
+
+_CHANGING = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT})
+
+
+@dataclass(frozen=True, slots=True)
+class Called:
+    """What a handler is given. The deadline is on its own monotonic clock."""
+
+    subject: int
+    payload: bytes
+    deadline: float
+
+
+Handlers: TypeAlias = Mapping[Verb, Callable[[Called], Awaitable[bytes]]]
+
+
+class Line:
+    """The calling end. The task `over` ends when the other process is gone."""
+
+    def __init__(self, carrier: SocketCarrier, clock: Clock, tasks: Tasks) -> None:
+        self._clock = clock
+        limits = AskLimits(waiting_max=CALLS_MAX, queued_bytes_max=WINDOW_BYTES, window_bytes=WINDOW_BYTES)
+        self._asker: Asker[Pieces, memoryview, Verb, Buffer] = Asker(
+            lambda: carrier, Bundles(), clock, unanswered=_unanswered, limits=limits, stall_seconds=STALL_SECONDS
+        )
+        self.over = tasks.spawn(self._asker.run(tasks), name="line")
+
+    async def call(
+        self, verb: Verb, subject: int = 0, payload: Buffer = b"", *, deadline: float | None = None
+    ) -> bytes:
+        """Returns the answer. Raises what the handler raises, Busy, Unavailable, OutcomeUnknown."""
+        now = self._clock.monotonic()
+        seconds = CALL_SECONDS if deadline is None else deadline - now
+        request = (_HEAD.pack(verb, subject, seconds), payload)
+        answer = await self._asker.ask(request, size=size_of(request), deadline=now + seconds + GRACE_SECONDS, tag=verb)
+        if answer[0]:
+            raise wire.decode(bytes(answer[1:]))
+        return bytes(answer[1:])
+
+
+async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock, tasks: Tasks) -> None:
+    """Serves a line until the other process is gone. Handlers begin in the order of their calls."""
+
+    async def answer(request: memoryview) -> Pieces:
+        verb, subject, seconds = _HEAD.unpack_from(request)
+        return _DONE, await handlers[verb](Called(subject, bytes(request[_HEAD.size :]), clock.monotonic() + seconds))
+
+    def handle(calls: Sequence[Call[memoryview]], stream: Served[memoryview, Pieces, Buffer]) -> None:
+        for call in calls:
+            stream.carry_out(call, partial(answer, call.request))
+
+    limits = ServeLimits(requests_max=CALLS_MAX, window_bytes=WINDOW_BYTES)
+    try:
+        with suppress(Unavailable):
+            await Served(carrier, Bundles(), _Rules(), handle, limits=limits, stall_seconds=STALL_SECONDS).run(tasks)
+    finally:
+        carrier.cut()
+
+
+def log_defect(task: str, error: BaseException) -> None:
+    """Logs a task that failed by a bug. Whoever waits for a task deals with its other errors."""
+    if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
+        _log.error("a task between daemon and gateway worker failed", task=task, exc_info=error)
+
+
+class _Rules:
+    def answer_bytes(self, _: memoryview) -> int:
+        return 0
+
+    def size(self, answer: Pieces) -> int:
+        return size_of(answer)
+
+    def refusal(self, request: memoryview, error: Exception) -> Pieces:
+        if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
+            log_defect(Verb(request[0]).name, error)
+            error = (OutcomeUnknown if request[0] == Verb.PROPOSE else DwError)("gateway.failed", "internal error")
+        return _FAILED, wire.encode(error)
+
+    def too_many(self) -> DwError:
+        return Busy("gateway.daemon_busy", "too many requests wait for this node's daemon", hint="try again")
+
+
+def _unanswered(asked: Asked[Pieces, Verb, Any], why: DwError) -> DwError:
+    kind = OutcomeUnknown if asked.sent and asked.tag in _CHANGING else Unavailable
+    return kind("gateway.no_answer", f"a process of this node gave no answer: {why.message}", hint="try another node")

@@ -1,0 +1,144 @@
+"""Puts a worker's S3 server together from the same parts as the daemon's, and answers the daemon's pulses."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import AsyncExitStack
+
+from dwd.base.errors import NotFound
+from dwd.base.ids import NodeId, hex_id
+from dwd.base.units import MIB
+from dwd.blocks.rpc.client import RemoteFragments
+from dwd.blocks.store import ErasureBlockStore
+from dwd.devices.fragments import FragmentRouter
+from dwd.devices.service import LocalFragments
+from dwd.gateway.core.head import RequestHead
+from dwd.gateway.core.routing import Operation
+from dwd.gateway.server import S3Server
+from dwd.meta.client import LEAVE_SECONDS, MetaClient
+from dwd.meta.store.guest import GuestDatabases
+from dwd.node.control_topology import ControlTopology
+from dwd.node.depots import depots_on, open_remotes
+from dwd.node.essentials import Basics
+from dwd.node.gateway_options import gateway_options
+from dwd.node.gateway_workers.board import BoardReader
+from dwd.node.gateway_workers.calls import CALL_SECONDS, Called, Handlers, Line, Verb
+from dwd.node.gateway_workers.inside.metadata import BorrowedFreshness, DaemonPeer, Onlooker
+from dwd.node.gateway_workers.inside.passing import Passing
+from dwd.node.gateway_workers.inside.triage import Triage
+from dwd.node.gateway_workers.messages import Findings, News, Orders
+from dwd.node.keyring import KeyringKeeper
+from dwd.node.objects import block_store, open_objects
+from dwd.node.tls import tls_for
+from dwd.objects.credentials import ControlCredentials
+from dwd.objects.service import ObjectService
+from dwd.observability.increments import Tally
+from dwd.rpc.channels import Channels
+from dwd.runtime.allocator import TrimWorker
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.workers import WorkerRunner
+
+FINDINGS_MAX = 200
+LOG_BYTES_MAX = MIB
+"""These two bound one answer to a pulse."""
+NO_NODE = NodeId(0)
+"""A worker holds no device and no replica, so it reaches those of its own node like any other's."""
+
+
+class Gateway:
+    """`open` it first. It accepts connections from the first pulse on. It is also the `Directory` of its channels."""
+
+    _store: ErasureBlockStore
+    _server: S3Server
+
+    def __init__(self, basics: Basics, orders: Orders, line: Line, tasks: Tasks) -> None:
+        self._basics, self._orders, self._line, self._tasks = basics, orders, line, tasks
+        self._news = News(credential=basics.identity.credential, addresses={}, groups={})
+        self._channels = Channels(self._news.credential, self)
+        self._databases = GuestDatabases(basics.paths.groups, OsFiles())
+        self._daemon = DaemonPeer(line, BoardReader(orders.board), self._databases)
+        host = Onlooker(basics.identity.node_id, self._daemon, self._databases, tasks)
+        self._meta = MetaClient(
+            node=NO_NODE,
+            host=host,
+            databases=self._databases,
+            peers=self._daemon,
+            clock=basics.clock,
+            rng=basics.rng,
+            freshness=BorrowedFreshness(host, self._daemon, basics.clock),
+        )
+        self._triage = Triage(self._meta.view, self._databases)
+        self._tally = Tally()
+        self._accepting = self._leaving = False
+
+    async def open(self, stack: AsyncExitStack) -> Handlers:
+        """Builds the server. Returns what the daemon may call. Raises InvalidArgument node.bad_certificate."""
+        basics, meta, settings = self._basics, self._meta, self._basics.settings
+        keeper = KeyringKeeper(identity=basics.identity, ring=basics.keyring, keep_at=None, view=meta.view)
+        stack.callback(meta.view.watch(keeper.refresh))
+        stack.push_async_callback(self._channels.close)
+        remote = RemoteFragments(self._channels, basics.clock)
+        stack.push_async_callback(remote.close)
+        router = FragmentRouter(ControlTopology(NO_NODE, meta.view), LocalFragments(basics.clock), remote)
+        depots = depots_on(basics, meta, await stack.enter_async_context(open_remotes(basics, meta)))
+        self._store = block_store(basics, meta, ControlTopology(basics.identity.node_id, meta.view), router, depots)
+        stack.push_async_callback(self._store.close)
+        context = await stack.enter_async_context(open_objects(basics, meta, self._store))
+        context.restores.port = self._triage
+        upkeep = WorkerRunner(self._tasks, basics.clock, basics.rng)
+        upkeep.add(TrimWorker())
+        if tls := tls_for("s3", settings.tls.s3_certificate, settings.tls.s3_key):
+            upkeep.add(tls)
+        self._server = S3Server(
+            ObjectService(context),
+            ControlCredentials(meta.view, meta.freshness, basics.keyring),
+            basics.clock,
+            gateway_options(settings, self._orders.connections, tls, among=settings.gateway.workers),
+            Passing(self._line, self._tasks, self._is_plain),
+        )
+        return {Verb.PULSE: self._pulse, Verb.DRAIN: self._drain}
+
+    def leave(self) -> None:
+        """Asks the daemon, with the next pulse, to drain and replace this worker."""
+        self._leaving = True
+
+    def address(self, node_id: NodeId) -> str:
+        if node_id not in self._news.addresses:
+            raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")
+        return self._news.addresses[node_id]
+
+    def _is_plain(self, head: RequestHead, operation: Operation) -> bool:
+        self._daemon.catch_up()
+        return self._triage.is_plain(head, operation)
+
+    async def _pulse(self, call: Called) -> bytes:
+        if call.payload:
+            self._learn(News.model_validate_json(call.payload))
+        self._daemon.catch_up()
+        if not self._accepting:
+            self._accepting = True
+            _ = self._server.start_on([socket.socket(fileno=number) for number in self._orders.sockets])
+        store, lines = self._store, self._server.logs.hand_over(LOG_BYTES_MAX)
+        return Findings(
+            metrics=self._tally.take(),
+            reports=store.reports.take(FINDINGS_MAX),
+            leftovers=[(device, key.block, key.index) for device, key in store.leftovers.take(FINDINGS_MAX)],
+            log_lines=lines,
+            more=bool(store.reports or store.leftovers) or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX,
+            active=self._server.active,
+            leaving=self._leaving,
+        ).encode()
+
+    def _learn(self, news: News) -> None:
+        before, self._news = self._news, news
+        if news.credential != before.credential:
+            self._channels.renew(news.credential, leave_seconds=CALL_SECONDS)
+        for node in before.addresses.keys() - news.addresses.keys():
+            self._channels.forget(node)
+        self._databases.follow_all(news.groups)
+
+    async def _drain(self, _call: Called) -> bytes:
+        self._meta.leave(LEAVE_SECONDS)
+        await self._server.stop()
+        return b""

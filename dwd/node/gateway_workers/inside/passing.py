@@ -1,0 +1,72 @@
+"""Passes requests on to the daemon. The client's body is read only when the daemon wants a piece of it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+from contextlib import suppress
+from dataclasses import replace
+from itertools import count
+
+from dwd.base import wire
+from dwd.base.errors import DwError
+from dwd.gateway.body import BodySource
+from dwd.gateway.core.head import RequestHead
+from dwd.gateway.core.routing import Operation
+from dwd.gateway.exchange import Reply
+from dwd.gateway.telemetry import AccessRecord
+from dwd.node.gateway_workers.calls import Line, Verb
+from dwd.node.gateway_workers.messages import Passed, Step, decode_head
+from dwd.observability import metrics
+from dwd.runtime.files import Buffer
+from dwd.runtime.tasks import Tasks
+
+_PASSED = metrics.counter("dwd.gateway.passed_on", "Requests that gateway workers left to the daemon", "{request}")
+
+
+class Passing:
+    """Implements `dwd.gateway.principal.Principal`."""
+
+    def __init__(self, line: Line, tasks: Tasks, is_plain: Callable[[RequestHead, Operation], bool]) -> None:
+        self._line, self._tasks, self._is_plain = line, tasks, is_plain
+        self._numbers = count()
+
+    def is_needed(self, head: RequestHead, operation: Operation) -> bool:
+        return not self._is_plain(head, operation)
+
+    async def keep_rate(self, caller: str) -> None:
+        _ = await self._line.call(Verb.KEEP_RATE, payload=caller.encode())
+
+    async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+        _PASSED.add(1, operation=record.operation)
+        answer = self._answer(Passed(target, headers, record), body)
+        reply, streams = decode_head(bytes(await anext(answer)), record)
+        if streams:
+            return replace(reply, stream=answer)
+        return replace(reply, body=b"".join([piece async for piece in answer]))
+
+    async def _answer(self, passed: Passed, body: BodySource) -> AsyncGenerator[Buffer, None]:
+        """Yields the head of the reply, and then its bytes."""
+        number = next(self._numbers)
+        feeding: asyncio.Task[None] | None = None
+        try:
+            said = await self._line.call(Verb.PASS_ON, number, passed.encode())
+            while said[0] != Step.END:
+                if said[0] == Step.WANTS_BODY:  # in a task, for the daemon may answer before a slow client goes on
+                    feeding = self._tasks.spawn(self._feed(number, body), name="feed")
+                elif said[0] != Step.WORKING:
+                    yield memoryview(said)[1:]
+                said = await self._line.call(Verb.NEXT, number)
+        finally:
+            with suppress(DwError):  # the daemon forgets it in the end
+                _ = self._tasks.spawn(self._line.call(Verb.DROP, number), name="drop")
+            if feeding is not None and feeding.cancel():
+                _ = await asyncio.wait({feeding})
+
+    async def _feed(self, number: int, body: BodySource) -> None:
+        try:
+            piece = await body.read()
+        except DwError as error:
+            _ = await self._line.call(Verb.BREAK_BODY, number, wire.encode(error))
+        else:
+            _ = await self._line.call(Verb.FEED, number, piece)

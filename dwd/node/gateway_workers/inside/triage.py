@@ -1,0 +1,76 @@
+"""Decides which requests a worker carries out itself: the frequent ones that need no other region and no backup.
+
+Invariant: where a bucket changes after this decision, the request meets a port that is not plugged in and is told to
+try again. It is never answered at a weaker level.
+"""
+
+from __future__ import annotations
+
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.regions import Federation
+from dwd.base.replication import Consistency, RpoGuard
+from dwd.dr.restore.core.wish import KIND as RESTORE
+from dwd.gateway.core.head import RequestHead
+from dwd.gateway.core.routing import Operation
+from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder
+from dwd.meta.core.control.rows import BucketRow, BucketState
+from dwd.meta.store.guest import GuestDatabases
+from dwd.meta.view import ControlView
+from dwd.objects.borrowed import open_seeding
+from dwd.objects.consistency import HEADER
+
+FREQUENT = frozenset(
+    {
+        Operation.GET_OBJECT,
+        Operation.HEAD_OBJECT,
+        Operation.PUT_OBJECT,
+        Operation.POST_OBJECT,
+        Operation.DELETE_OBJECT,
+        Operation.DELETE_OBJECTS,
+        Operation.LIST_OBJECTS,
+        Operation.LIST_OBJECTS_V2,
+        Operation.LIST_VERSIONS,
+        Operation.CREATE_UPLOAD,
+        Operation.UPLOAD_PART,
+        Operation.COMPLETE_UPLOAD,
+    }
+)
+
+
+class Triage:
+    """Also implements `dwd.objects.restores_port.Restores`, for a restore that begins in the middle of a request."""
+
+    def __init__(self, view: ControlView, databases: GuestDatabases) -> None:
+        self._view, self._databases = view, databases
+
+    def is_plain(self, head: RequestHead, operation: Operation) -> bool:
+        """Returns whether the worker can do all that the request needs. In any doubt it cannot."""
+        if operation not in FREQUENT or CONTROL_GROUP not in self._databases.sound or not head.bucket.isascii():
+            return False
+        try:
+            row = self._view.bucket(head.bucket[:64])  # a longer name is no bucket's, and must not fill the cache
+            if row is None or row.state is not BucketState.ACTIVE or self.are_running():
+                return False
+            federation = self._view.federation()
+            return federation is None or (HEADER not in head.headers and self._is_regional(federation, row))
+        except DwError:
+            return False
+
+    def are_running(self) -> bool:
+        jobs = self._view.live_jobs()
+        return bool(jobs) and any(job.kind == RESTORE for job in jobs)
+
+    async def find(self, *_: object, **__: object) -> None:
+        raise Unavailable("restore.not_here_yet", "a restore has just begun", hint="try again")
+
+    def _is_regional(self, federation: Federation, row: BucketRow) -> bool:
+        view, settings = self._view, self._view.replication(row.name)
+        return (
+            settings.consistency in {Consistency.LOCAL, Consistency.EVENTUAL}
+            and settings.rpo_guard is RpoGuard.OFF
+            and not settings.read_through
+            and view.pact(row.name) is None
+            and not open_seeding(view, federation.own, settings, row.name)
+            and view.federal_quota(Holder.BUCKET, row.name) is view.federal_quota(Holder.USER, row.owner) is NO_QUOTA
+        )

@@ -1,0 +1,120 @@
+"""The payloads of the calls between a daemon and its workers. All but the frequent ones are JSON."""
+
+from __future__ import annotations
+
+import json
+import struct
+from dataclasses import asdict, dataclass, field
+from enum import IntEnum, auto
+
+from pydantic import BaseModel, ConfigDict
+
+from dwd.access.facts import RequestFacts
+from dwd.base.ids import BlockId, DeviceId, GroupId, NodeId
+from dwd.blocks.reports import Report
+from dwd.config.settings import Settings
+from dwd.connections.http import Sender
+from dwd.gateway.core.access_lines import Touched
+from dwd.gateway.exchange import Reply
+from dwd.gateway.telemetry import AccessRecord
+from dwd.observability.increments import Increments
+from dwd.security.credentials import Credential
+
+ROUND = struct.Struct(">QQ")
+"""The answer to READ_ROUND: the index to read at, and the number of the live database."""
+AGE = struct.Struct(">d")
+"""The answer to CONFIRM: how many seconds old the copy of control is at most."""
+
+
+class _Message(BaseModel):
+    model_config = ConfigDict(
+        frozen=True,
+        ser_json_bytes="base64",
+        val_json_bytes="base64",
+        ser_json_inf_nan="constants",
+        hide_input_in_errors=True,
+        defer_build=True,
+    )
+
+    def encode(self) -> bytes:
+        return self.model_dump_json().encode()
+
+
+class Orders(_Message):
+    """The first frame that a worker reads. `line`, `board` and `sockets` are descriptors that it has inherited."""
+
+    number: int
+    settings: Settings
+    connections: int
+    """How many S3 connections the whole node may have."""
+    line: int
+    board: int
+    sockets: tuple[int, ...]
+
+
+class News(_Message):
+    """What only the daemon knows. A pulse carries it when it has changed."""
+
+    credential: Credential
+    addresses: dict[NodeId, str]
+    groups: dict[GroupId, tuple[int, int]]
+    """The number of the live database and the active version, for each sound replica on this node."""
+
+
+class Findings(_Message):
+    """The answer to a pulse: what has come up in a worker since the last one."""
+
+    metrics: Increments
+    reports: list[Report]
+    leftovers: list[tuple[DeviceId, BlockId, int]]
+    log_lines: list[tuple[str, bytes]]
+    more: bool
+    """Not everything found room in this message."""
+    active: int
+    leaving: bool
+    """Somebody has sent the worker SIGTERM."""
+
+
+class Step(IntEnum):
+    """The first byte of the answer to PASS_ON and NEXT."""
+
+    WORKING = auto()
+    WANTS_BODY = auto()
+    HEAD = auto()
+    PIECE = auto()
+    END = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Passed:
+    """A request that is passed on. Its texts may hold bytes that are no UTF-8, which only `json` keeps."""
+
+    target: str = field(repr=False)
+    headers: dict[str, str] = field(repr=False)
+    record: AccessRecord
+
+    def encode(self) -> bytes:
+        record = self.record
+        return json.dumps([self.target, self.headers, record.request_id, record.method, asdict(record.sender)]).encode()
+
+    @classmethod
+    def decode(cls, encoded: bytes) -> Passed:
+        target, headers, request_id, method, sender = json.loads(encoded)
+        return cls(target, headers, AccessRecord(request_id=request_id, method=method, sender=Sender(**sender)))
+
+
+def encode_head(reply: Reply, record: AccessRecord) -> bytes:
+    """Returns a reply without its bytes, and what logs need to know of its request."""
+    facts = record.facts or RequestFacts()
+    head = {"status": reply.status, "length": reply.length, "object_bytes": reply.object_bytes}
+    noted = [record.caller, record.error, record.s3_error, facts.auth_type, facts.signature_version]
+    touched = [asdict(one) for one in reply.touched]
+    return json.dumps([head, dict(reply.headers), touched, noted, reply.stream is not None]).encode()
+
+
+def decode_head(encoded: bytes, record: AccessRecord) -> tuple[Reply, bool]:
+    """Fills the record. Returns the reply without its bytes, and whether these are a stream."""
+    head, headers, touched, noted, streams = json.loads(encoded)
+    record.caller, record.error, record.s3_error, auth_type, version = noted
+    record.facts = RequestFacts(auth_type=auth_type, signature_version=version)
+    return Reply(**head, headers=headers, touched=[Touched(**one) for one in touched]), streams

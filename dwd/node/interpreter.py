@@ -1,0 +1,30 @@
+"""Prepares a process of a node, be it the daemon or a gateway worker."""
+
+from __future__ import annotations
+
+import encodings.idna  # noqa: F401 - resolving a name needs it, perhaps when no file can be opened any more
+
+from dwd.config.sections import LogFormat
+from dwd.config.settings import Settings
+from dwd.observability import logs
+from dwd.runtime.allocator import give_memory_back
+from dwd.runtime.descriptors import RESERVE, RESERVED, DescriptorLimit, raise_limit
+
+GC_THRESHOLDS = (5_000, 3, 400)
+"""A collection holds the event loop for about half a microsecond an object. The first two numbers bound what all but
+full ones look through (25,000 objects), the third keeps those rare. `gc.freeze` exempts what lives since the start.
+"""
+
+
+def prepare_process(settings: Settings) -> DescriptorLimit:
+    """Sets up the allocator, file descriptors and the log."""
+    give_memory_back()
+    limit = raise_limit()
+    RESERVED.hold(RESERVE)
+    wanted = settings.telemetry.log_format
+    logs.configure(
+        level=logs.Level(settings.telemetry.log_level.value),
+        node=settings.node.name,
+        as_json=None if wanted is LogFormat.AUTO else wanted is LogFormat.JSON,
+    )
+    return limit
