@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import shutil
 import socket
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from dwctl.dev.layout import free_ports
+from tests.integration.clients import client_at, content
+from tests.integration.gateway_workers import metric
 from tests.integration.harness import Ran, dwd_later, until
 from tests.integration.install import Node
 
@@ -100,6 +103,21 @@ def test_second_daemon_is_refused_on_the_same_directory_and_the_first_goes_on(no
         assert ran.code == 8
         assert node.ready()
         assert daemon.end() == 0
+
+
+def test_gateway_worker_stores_and_serves_objects_by_itself(node: Node) -> None:
+    node.configure("[gateway]\nworkers = 1\nworker_silence_seconds = 600\n")
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        s3 = client_at(node.s3_settings(), f"http://{node.s3}", read_seconds=60)
+        until("the bucket is made", lambda: s3.create_bucket(Bucket="bkt"))
+        for size in (10, 100_000, 5_000_000):
+            until("the object is stored", partial(s3.put_object, Bucket="bkt", Key="k", Body=content("k", size)))
+            assert s3.get_object(Bucket="bkt", Key="k")["Body"].read() == content("k", size)
+        until("the reads are counted", lambda: metric(node, "dwd_gateway_requests_total", "GetObject") == 3)
+        assert metric(node, "dwd_gateway_passed_on_total", "GetObject") == 0
+        assert daemon.end() == 0
+        assert "gateway worker" not in daemon.text()
 
 
 def test_run_refuses_data_of_another_cluster_and_leaves_it_alone(node: Node, tmp_path: Path) -> None:

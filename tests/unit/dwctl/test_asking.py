@@ -31,7 +31,7 @@ READ = """
     runbook history; runbook lint; runbook list; runbook show; runbook status;
     scrub status; status; storage-class list; token list; token show; user list; user show; validate explain;
     validate test; wait; why;
-    backup proof; worker list;
+    backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
     bucket mirrors
 """

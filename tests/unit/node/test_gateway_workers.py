@@ -1,0 +1,219 @@
+"""What a daemon and its gateway workers share, with both ends in one process."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.errors import OutcomeUnknown, Unavailable
+from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, LayoutEpoch, NodeId
+from dwd.base.replication import Consistency, RpoGuard
+from dwd.blocks.reports import Report, Reports
+from dwd.blocks.writing import Leftovers
+from dwd.connections.sockets import listening_sockets
+from dwd.devices.volumes.fragment import FragmentKey
+from dwd.dr.restore.core.wish import KIND as RESTORE
+from dwd.gateway.core.head import parse_head
+from dwd.gateway.core.routing import Operation
+from dwd.meta.core.control.state import Part
+from dwd.meta.store.guest import GuestDatabases
+from dwd.node.gateway_workers.board import Board, BoardReader
+from dwd.node.gateway_workers.calls import Called, Handlers, Line, Verb, answer_calls, log_defect
+from dwd.node.gateway_workers.inside.metadata import DaemonPeer, Onlooker
+from dwd.node.gateway_workers.inside.passing import Passing
+from dwd.node.gateway_workers.inside.triage import Triage
+from dwd.node.gateway_workers.messages import ROUND, Findings
+from dwd.node.gateway_workers.outside.desk import Desk
+from dwd.node.gateway_workers.outside.passed import PassedRequests
+from dwd.observability import metrics
+from dwd.observability.increments import Absorber, Increments, Tally
+from dwd.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.runtime.clock import SystemClock
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.tasks import Tasks
+from tests.twins.gateway import Gateway, gateway
+from tests.twins.meta_group import SHARD
+from tests.twins.regions import federation
+from tests.twins.waiting import until
+
+CLOCK = SystemClock()
+
+
+@asynccontextmanager
+async def line_to(handlers: Handlers) -> AsyncIterator[tuple[Line, Tasks]]:
+    near, far = [await SocketCarrier.over(one) for one in socket.socketpair()]
+    async with Tasks("line", log_defect) as tasks:
+        _ = tasks.spawn(answer_calls(far, handlers, CLOCK, tasks), name="calls")
+        yield Line(near, CLOCK, tasks), tasks
+
+
+@asynccontextmanager
+async def passing_all() -> AsyncIterator[Gateway]:
+    """Yields a server that leaves every request to another, where nothing may be left open at the end."""
+    async with (
+        gateway() as daemon,
+        Tasks("passed", log_defect) as passed,
+        line_to(PassedRequests(daemon.server, passed).handlers()) as (line, tasks),
+        gateway(principal=Passing(line, tasks, lambda *_: False)) as worker,
+    ):
+        assert (await daemon.call("PUT", "/bkt")).status == 200
+        yield worker
+        worker.forget()
+        await until(lambda: not passed and not worker.server.active, "the requests to end")
+
+
+@pytest.mark.parametrize("size", [0, 10, 5_000_000])
+async def test_object_comes_back_whole_when_its_requests_are_passed_on(size: int) -> None:
+    data = hashlib.shake_128().digest(size)
+    async with passing_all() as worker:
+        assert (await worker.call("PUT", "/bkt/k", data)).status == 200
+        assert (await worker.call("GET", "/bkt/k")).body == data
+        assert (await worker.call("HEAD", "/bkt/k")).headers["content-length"] == str(size)
+        await worker.send(worker.signed("GET", "/bkt/k"))  # and nobody takes the answer
+
+
+async def test_body_is_asked_for_only_when_the_daemon_has_let_the_caller_in() -> None:
+    expect = {"Expect": "100-continue"}
+    async with passing_all() as worker:
+        await worker.send(worker.signed("PUT", "/bkt/k", b"data", expect, secret="wrong"))
+        refusal = await worker.receive()
+        assert refusal.status == 403
+        assert refusal.headers["x-amz-request-id"].encode() in refusal.body
+        await worker.send(worker.signed("PUT", "/bkt/k", b"data", expect))
+        assert (await worker.receive()).status == 100
+        await worker.send(b"da")
+        worker.forget()
+        await until(lambda: not worker.server.active)
+        assert (await worker.call("GET", "/bkt/k")).status == 404
+
+
+@pytest.mark.parametrize(("verb", "error"), [(Verb.PROPOSE, OutcomeUnknown), (Verb.ANSWER, Unavailable)])
+async def test_only_a_change_is_in_doubt_when_the_line_breaks(verb: Verb, error: type[Exception]) -> None:
+    async def hang_up(_: Called) -> bytes:
+        line.over.cancel()
+        return await asyncio.Future[bytes]()
+
+    async with line_to({verb: hang_up}) as (line, _):
+        with pytest.raises(error):
+            await line.call(verb)
+
+
+async def test_read_never_joins_a_round_that_has_left(tmp_path: Path) -> None:
+    rounds: list[asyncio.Future[bytes]] = []
+
+    def begin(_: Called) -> asyncio.Future[bytes]:
+        rounds.append(asyncio.Future())
+        return rounds[-1]
+
+    databases = GuestDatabases(tmp_path, OsFiles())
+    with closing(Board()) as board:
+        reader = BoardReader(board.descriptor)
+    async with line_to({Verb.READ_ROUND: begin}) as (line, tasks):
+        host = Onlooker(NodeId(1), DaemonPeer(line, reader, databases), databases, tasks)
+
+        async def read() -> int:
+            return await host.read_index(SHARD, deadline=CLOCK.monotonic() + 60)
+
+        early = asyncio.gather(read(), read())
+        await until(lambda: rounds)
+        late = asyncio.gather(read())
+        await until(lambda: len(rounds) == 2)
+        for index, one in enumerate(rounds):
+            one.set_result(ROUND.pack(index, 1))
+        assert [*await early, *await late] == [0, 0, 1]
+
+
+def test_board_shows_each_change_once_and_everything_for_a_new_database() -> None:
+    with closing(Board()) as board:
+        reader = BoardReader(board.descriptor)
+        board.post(frozenset({Part.USERS}), 0)
+        assert (reader.look(), reader.look()) == (frozenset({Part.USERS}), None)
+        board.post(frozenset(), 7)
+        assert (reader.look(), reader.live) == (frozenset(Part), 7)
+
+
+async def test_shared_port_is_refused_to_a_second_daemon() -> None:
+    first, second = await listening_sockets("127.0.0.1", 0, 8, copies=2)
+    with first, second:
+        assert first.getsockname() == second.getsockname()
+        for copies in (1, 2):
+            with pytest.raises(OSError, match="in use"):
+                await listening_sockets("127.0.0.1", first.getsockname()[1], 8, copies=copies)
+
+
+async def test_request_is_left_to_the_daemon_when_it_may_need_another_region(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with federation(tmp_path, "eu") as world:
+        (site,) = world.sites
+        view, databases = site.meta.view, GuestDatabases(tmp_path, OsFiles())
+        name = view.buckets()[0].name
+
+        def plain(operation: Operation = Operation.GET_OBJECT, headers: dict[str, str] | None = None) -> bool:
+            return Triage(view, databases).is_plain(parse_head("GET", f"/{name}/k", headers or {}, ()), operation)
+
+        assert not plain()
+        databases.follow_all({CONTROL_GROUP: (1, 1)})
+        assert plain()
+        assert not plain(Operation.COPY_OBJECT)
+        assert not plain(headers={"x-dwd-consistency": "quorum"})
+        usual = view.replication(name)
+        for question, answer in (
+            ("replication", replace(usual, consistency=Consistency.QUORUM)),
+            ("replication", replace(usual, read_through=True)),
+            ("replication", replace(usual, rpo_guard=RpoGuard.REFUSE, rpo_seconds=60)),
+            ("pact", object()),
+            ("federal_quota", object()),
+            ("live_jobs", (SimpleNamespace(kind=RESTORE),)),
+            ("bucket", None),
+        ):
+            with monkeypatch.context() as patch:
+                patch.setattr(view, question, lambda *_, answer=answer: answer)
+                assert not plain(), question
+
+
+def test_reports_and_leftovers_of_a_worker_reach_those_of_the_daemon() -> None:
+    block = BlockId(b"\xff" * 16)
+    stored = StoredBlock(block=block, profile="rs-4-2", length=9, crc32c=1, layout_epoch=LayoutEpoch(1))
+    report = Report(block=stored, owner=Owner(bucket="b", key="ü"), indexes=frozenset({1, 4}), cause="missing")
+    found = Findings(
+        metrics=Increments(),
+        reports=[report],
+        leftovers=[(DeviceId(2**63 - 1), block, 3)],
+        log_lines=[],
+        more=False,
+        active=0,
+        leaving=False,
+    )
+    node: Any = SimpleNamespace(reports=Reports(), leftovers=Leftovers(), host=None, client=None, databases=None)
+    Desk(node, node, node, node).take(Findings.model_validate_json(found.encode()))
+    assert node.reports.take(9) == [report]
+    assert node.leftovers.take(9) == [(2**63 - 1, FragmentKey(block, 3))]
+
+
+def test_totals_stay_and_gauges_go_when_a_worker_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(metrics, "_instruments", {})
+    tally, told = Tally(), []
+    metrics.gauge("level", "", callback=lambda: 5)
+    for _ in range(2):
+        metrics.counter("sum", "").add(2, status=200)
+        metrics.histogram("time", "").record(1.5)
+        told.append(tally.take())
+    monkeypatch.setattr(metrics, "_instruments", {})
+    with closing(Absorber(gateway_worker=1)) as absorber:
+        for one in told:
+            absorber.absorb(one)
+        assert list(metrics.gauge("level", "").readings()) == [(5, (("gateway_worker", "1"),))]
+    assert not list(metrics.gauge("level", "").readings())
+    assert metrics.counter("sum", "").values() == {(("status", "200"),): 4}
+    assert [(one.count, one.total) for one in metrics.histogram("time", "").values().values()] == [(2, 3.0)]
