@@ -157,6 +157,7 @@ perf: $(READY) ## measure a six-node cluster through S3 beside SeaweedFS and wha
 	$(PY) -m perf.bench_policies
 	$(PY) perf/bench_groups.py
 	$(PY) -m perf.bench_start
+	$(PY) -m perf.bench_workers
 	$(PY) -m perf.bench_regions
 	$(PY) -m perf.bench_backup
 
