@@ -6,7 +6,7 @@ Source: AWS IAM "Global condition context keys"; Amazon S3 "Condition keys".
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import UTC, datetime
 from types import MappingProxyType
 from urllib.parse import parse_qsl, unquote
@@ -14,10 +14,11 @@ from urllib.parse import parse_qsl, unquote
 from dwd.access.context import Context
 from dwd.access.principals import Principal, user_arn
 from dwd.access.values import read_date
+from dwd.base.passing import passing
 from dwd.base.units import DAY_MS
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class RequestFacts:
     """`headers` by lower-case name; those of other doors than S3 are given as S3 names them."""
 

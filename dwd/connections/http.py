@@ -159,7 +159,7 @@ def can_be_kept(request: web.BaseRequest, headers: dict[str, str]) -> bool:
     it takes. The client is taken to go on sending its body: one that waits for `100 Continue`, or fell silent, has to
     be told apart first.
     """
-    if len(request.raw_path) + sum(map(len, headers.values())) > KEPT_HEAD_BYTES_MAX:
+    if len(request.raw_path) + len("".join(headers.values())) > KEPT_HEAD_BYTES_MAX:
         return False
     payload = request.content
     if payload.is_eof():

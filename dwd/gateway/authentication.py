@@ -7,11 +7,12 @@ Hazard: with `Identity.signing` None there is no key to check chunk signatures w
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.access.facts import RequestFacts
 from dwd.base.clock import Clock
 from dwd.base.errors import Unauthenticated
+from dwd.base.passing import passing
 from dwd.connections.http import Sender
 from dwd.gateway.core.head import RequestHead, bucket_of_host
 from dwd.gateway.core.post_policy import read_form_claim, verify_form
@@ -23,7 +24,7 @@ from dwd.objects.values import Caller
 from dwd.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, SigningKeys
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class Identity:
     """A caller whose signature held, or nobody in particular; and what its body must hold to."""
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Executor
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TypeVar
 
 from dwd.access.actions import Action
 from dwd.base.clock import Clock
+from dwd.base.passing import passing
 from dwd.base.work import Work
 from dwd.gateway.authentication import Authenticator, Identity
 from dwd.gateway.body import BodySource, UploadBody
@@ -28,7 +29,7 @@ XML_TYPE = "application/xml"
 Document = TypeVar("Document")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class Exchange:
     """One authenticated request."""
 
@@ -110,7 +111,7 @@ class Exchange:
         return self.clock.monotonic() + self.options.transfer_seconds(transfer_bytes)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class Reply:
     """`stream` carries exactly `length` bytes, where that is known before; without it `body` is all there is. A HEAD
     names a length, sends none.

@@ -9,10 +9,11 @@ Source: RFC 9110 section 13.2.2 (conditions go before the range), 13.1.5 (If-Ran
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Protocol
 
 from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.base.passing import passing
 from dwd.gateway.body import SMALL_BODY_BYTES
 from dwd.gateway.core.conditions import UNCONDITIONAL, ReadConditions, Verdict
 from dwd.gateway.core.head import RequestHead
@@ -41,7 +42,7 @@ class Asking(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class Selection:
     """What of the object is wanted."""
 

@@ -330,7 +330,7 @@ class S3Server:
 
 
 def _check_size(request: web.BaseRequest, options: GatewayOptions) -> None:
-    size = sum(map(len, chain.from_iterable(request.raw_headers)))
+    size = len(b"".join(chain.from_iterable(request.raw_headers)))
     if size > options.header_bytes_max:
         raise InvalidArgument(
             "s3.head_too_large",

@@ -7,6 +7,7 @@ to encryption was acknowledged is encrypted: a put that began under the older se
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import Protocol
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -97,9 +98,14 @@ def _behind() -> Unavailable:
     return Unavailable("objects.keyring_behind", "this node has not got the newest keys yet", hint="try again soon")
 
 
+@lru_cache(maxsize=256)
+def _encryption(mode: EncryptionMode, named_key: str) -> Encryption:
+    return Encryption(mode=mode, named_key=named_key)
+
+
 def encryption_of(at_rest: rows.AtRest) -> Encryption:
     """As gateways know it."""
-    return Encryption(mode=_OF_BUCKETS[at_rest.encryption], named_key=at_rest.named_key)
+    return _encryption(_OF_BUCKETS[at_rest.encryption], at_rest.named_key)
 
 
 def bucket_encryption(row: BucketRow) -> Encryption:
@@ -176,13 +182,15 @@ class Protection:
         return now
 
     def encryption(self) -> Encryption:
-        return Encryption(mode=_MODES[self.scheme], named_key=self.name)
+        return _encryption(_MODES[self.scheme], self.name)
 
     def _key(self) -> bytes:
         self._data_key = self._data_key or new_key()
         return self._data_key
 
     def _sealing(self, packing: int, data_key: bytes) -> bytes:
+        if self.scheme is Scheme.NONE and not (packing or data_key or self.name):
+            return b""
         box = b""
         if data_key:
             wrapping = self.wrapping or self.keys.bucket(self.row)

@@ -7,7 +7,7 @@ they may do stands in `dwd.admin.access`.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.access.actions import Action
 from dwd.access.decide import BucketRules, Decision, Reason, Request, decide
@@ -16,6 +16,7 @@ from dwd.access.keeping import OWNERSHIP, POLICY, decode_object
 from dwd.access.ownership import Ownership
 from dwd.access.principals import Principal
 from dwd.base.errors import PermissionDenied
+from dwd.base.passing import passing
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
@@ -38,7 +39,7 @@ OF_VERSIONS = {
 """What an action is called when the request names a version."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class Visit:
     """A caller at a bucket. `rules` None: they may do everything there, and everything is the owner's."""
 

@@ -127,12 +127,13 @@ async def propose(
     """Propose what `make` builds for the bucket as it is; looks again when the shard knows a newer bucket. Blocks that
     were written before the bucket changed its policy are taken in saying what they should be: they are stored anew.
     """
-    written_under = row.policy
+    written_under = row
     for _ in range(BUCKET_LOOKS_MAX):
         command = make(row)
         if not isinstance(command, RestoreVersion):
             require_open_region(context)
-        if row.policy != written_under and isinstance(command, (PutObject, PutPart, StageBlocks)):
+        changed = row is not written_under and row.policy != written_under.policy
+        if changed and isinstance(command, (PutObject, PutPart, StageBlocks)):
             policy = policy_for(context, row, command.storage_class)
             command = replace(command, blocks=context.blocks.wanted(policy, command.blocks))
         if isinstance(command, (PutObject, CopyInsideShard, CompleteUpload)):

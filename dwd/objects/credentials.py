@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from dwd.meta.core.control.rows import AccessKeyRow, Standing
+from dwd.meta.core.control.queries import AccessKeyAnswer
+from dwd.meta.core.control.rows import Standing
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
 from dwd.objects.authentication import Credential
@@ -17,12 +18,12 @@ OPENED_MAX = 10_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Opened:
-    row: AccessKeyRow
-    secret: str = field(repr=False)
+    answer: AccessKeyAnswer
+    credential: Credential
 
 
 class ControlCredentials:
-    """Implements `dwd.objects.authentication.Credentials`. Opened secrets are kept while their row stays the same."""
+    """Implements `dwd.objects.authentication.Credentials`. Opened secrets are kept while their rows stay the same."""
 
     def __init__(self, view: ControlView, freshness: Freshness, keyring: Keyring) -> None:
         self._view = view
@@ -38,16 +39,16 @@ class ControlCredentials:
             await self._freshness.ensure()
         answer = self._view.access_key(access_key)
         self._freshness.require()
+        opened = self._opened.get(access_key)
+        if opened is not None and opened.answer is answer:  # the view answers anew after any change of a key or user
+            return opened.credential
         key, user = answer.key, answer.user
         if key is None or user is None or Standing.DISABLED in {key.standing, user.standing}:
             self._opened.pop(access_key, None)
             return None
-        opened = self._opened.get(access_key)
-        if opened is None or opened.row != key:
-            secret = open_secret(self._keyring, access_key, key.sealed_secret)
-            opened = _Opened(row=key, secret=secret)
-            if len(self._opened) >= OPENED_MAX:
-                self._opened.clear()
-            self._opened[access_key] = opened
         caller = Caller(user=user.name, access_key=access_key, admin=user.admin)
-        return Credential(caller=caller, secret=opened.secret)
+        credential = Credential(caller=caller, secret=open_secret(self._keyring, access_key, key.sealed_secret))
+        if len(self._opened) >= OPENED_MAX:
+            self._opened.clear()
+        self._opened[access_key] = _Opened(answer=answer, credential=credential)
+        return credential

@@ -23,6 +23,8 @@ from dwd.objects.upload import Target, Upload
 from dwd.objects.upload_port import Body
 from dwd.objects.values import NO_CONDITION, Caller, ObjectHeaders, ObjectInfo, Precondition
 
+_UNCONDITIONAL = commands.Precondition()
+
 
 async def put(
     context: Context,
@@ -111,4 +113,6 @@ def kept_headers(context: Context, headers: ObjectHeaders, *, initiator: str = "
 
 
 def shard_precondition(precondition: Precondition) -> commands.Precondition:
+    if precondition is NO_CONDITION:
+        return _UNCONDITIONAL
     return commands.Precondition(if_match=precondition.if_match, if_none_match=precondition.if_none_match)

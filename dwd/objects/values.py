@@ -8,6 +8,7 @@ from enum import Enum
 
 from dwd.access.facts import NO_FACTS, RequestFacts
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
+from dwd.base.passing import passing
 from dwd.base.policy import Policy
 from dwd.base.versions import UNLOCKED, Lock, Versioning
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption
@@ -20,7 +21,7 @@ SOURCE_ETAG = "dwd-source-etag"
 """User metadata by which imports and mirrors know their copies: the etag of what the object was made from."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class Caller:
     """Who uses the object API, and what their request says of itself."""
 
@@ -89,7 +90,7 @@ class Checksum:
     composite: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class ObjectHeaders:
     """What the client said about an object besides its bytes."""
 
@@ -132,7 +133,7 @@ class BucketInfo:
     """Whether versions of its objects can be locked."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class ObjectInfo:
     bucket: str
     key: str
@@ -154,7 +155,7 @@ class ObjectInfo:
     """Told by `head` and `open`, where the bucket names its regions."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class Deletion:
     """`existed`: there was something to delete. `version` is what was deleted, or the delete marker that was made."""
 

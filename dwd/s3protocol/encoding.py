@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from urllib.parse import quote, unquote
 
 from dwd.base.errors import InvalidArgument
 
 _UNRESERVED = "-_.~"
+_BARE = re.compile(r"[A-Za-z0-9_.~/-]*").fullmatch
 
 
 def decode(text: str) -> str:
@@ -21,4 +23,6 @@ def decode(text: str) -> str:
 
 def encode(text: str, *, keep: str = "") -> str:
     """Percent-encode as SigV4 wants it: everything but unreserved characters and `keep`."""
+    if _BARE(text) and ("/" in keep or "/" not in text):
+        return text
     return quote(text, safe=_UNRESERVED + keep, errors="surrogateescape")

@@ -9,11 +9,13 @@ from __future__ import annotations
 import hashlib
 import hmac
 from collections.abc import Iterable
+from functools import lru_cache
 
 from dwd.s3protocol.encoding import encode
 
 ALGORITHM = "AWS4-HMAC-SHA256"
 UNSIGNED_PAYLOAD = "UNSIGNED-PAYLOAD"
+_BLOCK_BYTES = hashlib.sha256().block_size
 
 
 class SigningKeys:
@@ -59,4 +61,18 @@ def string_to_sign(canonical_request: str, *, stamp: str, scope: str) -> str:
 
 def signature(key: bytes, text: str) -> str:
     """Of a string to sign, in hex."""
-    return hmac.digest(key, text.encode("utf-8", "surrogateescape"), "sha256").hex()
+    begun_inner, begun_outer = _begun(key)
+    inner, outer = begun_inner.copy(), begun_outer.copy()
+    inner.update(text.encode("utf-8", "surrogateescape"))
+    outer.update(inner.digest())
+    return outer.hexdigest()
+
+
+@lru_cache(maxsize=1_024)
+def _begun(key: bytes) -> tuple[hashlib._Hash, hashlib._Hash]:
+    """Returns both hashes of an HMAC after their padded keys. OpenSSL takes longer to begin one than to compute it.
+
+    Source: RFC 2104 sections 2 and 4.
+    """
+    block = (key if len(key) <= _BLOCK_BYTES else hashlib.sha256(key).digest()).ljust(_BLOCK_BYTES, b"\0")
+    return hashlib.sha256(bytes(byte ^ 0x36 for byte in block)), hashlib.sha256(bytes(byte ^ 0x5C for byte in block))

@@ -35,6 +35,8 @@ def read_acl_headers(headers: Mapping[str, str]) -> AclWish | None:
     s3.invalid_request.
     """
     named = headers.get(_CANNED)
+    if named is None and _GRANTS.keys().isdisjoint(headers):
+        return None
     grants: list[Grant] = []
     addressed: set[str] = set()
     for name, permission in _GRANTS.items():

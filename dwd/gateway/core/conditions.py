@@ -14,7 +14,7 @@ from enum import Enum
 
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.numbers import parse_number
-from dwd.objects.values import ObjectInfo, Precondition, Sighting
+from dwd.objects.values import NO_CONDITION, ObjectInfo, Precondition, Sighting
 from dwd.s3protocol.dates import parse_http_date
 
 ETAGS_MAX = 64
@@ -78,6 +78,8 @@ def write_precondition(headers: Mapping[str, str]) -> Precondition:
     match, none_match = headers.get("if-match"), headers.get("if-none-match")
     if _IF_MODIFIED in headers or _IF_SIZE in headers:
         raise InvalidArgument("s3.not_implemented", "Only deletions depend on an object's date or size.")
+    if match is None and none_match is None:
+        return NO_CONDITION
     if match is not None and none_match is not None:
         raise InvalidArgument("s3.not_implemented", "If-Match and If-None-Match cannot be combined.")
     return Precondition(if_match=parse_etags(match or ""), if_none_match=parse_etags(none_match or ""))

@@ -6,14 +6,14 @@ Source: AWS "Checking object integrity in Amazon S3".
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.passing import passing
 from dwd.objects.values import Checksum, ChecksumKind
 from dwd.s3protocol.checksums import DIGEST_BYTES, HEADER_OF, KIND_OF_HEADER, decode_digest
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class Declared:
     """What a request says of its body's digests."""
 

@@ -41,6 +41,8 @@ def wanted_encryption(headers: Mapping[str, str], *, secure: bool) -> Encryption
     """Of what is to be stored; None where the request leaves it to the bucket. Raises InvalidArgument
     s3.invalid_argument, s3.invalid_encryption_algorithm, s3.invalid_request.
     """
+    if OFFERED.isdisjoint(headers):
+        return None
     customer, algorithm = customer_key(headers, secure=secure), headers.get(_SSE)
     if customer:
         if algorithm is not None:

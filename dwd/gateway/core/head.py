@@ -8,9 +8,9 @@ Source: AWS "Virtual hosting of buckets", RFC 9112 section 3.2 (request target f
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.passing import passing
 from dwd.s3protocol.encoding import decode
 from dwd.validation.rules import UTF8
 
@@ -19,7 +19,7 @@ _KEPT = ("x-amz-", "if-")
 """Headers that commands and documents are made of begin so."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class RequestHead:
     """A parsed head. `bucket` and `key` are empty where the target names none; nothing is validated yet."""
 
@@ -63,6 +63,8 @@ def parse_head(method: str, target: str, headers: Mapping[str, str], domains: tu
 
 def check_headers(headers: Mapping[str, str]) -> None:
     """Others than these may hold any bytes. Raises InvalidArgument s3.invalid_argument."""
+    if "".join(headers.values()).isascii():
+        return
     for name, value in headers.items():
         if not value.isascii() and name.startswith(_KEPT) and not UTF8.holds(value):
             raise InvalidArgument(

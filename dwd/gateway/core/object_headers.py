@@ -13,6 +13,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.gateway.core.encryption import OFFERED as ENCRYPTION
 from dwd.gateway.core.locking import lock_headers
 from dwd.gateway.core.storage_classes import class_headers
+from dwd.objects.core.headers import DEFAULT
 from dwd.objects.values import ObjectHeaders, ObjectInfo
 from dwd.s3protocol.dates import http_date
 from dwd.validation.fields import Refusal, TextField, declare
@@ -79,6 +80,8 @@ def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:
         if kept:
             system["content-encoding"] = _clean("content-encoding", kept)
     content_type = headers.get("content-type")
+    if not (content_type or system or user):
+        return DEFAULT
     return ObjectHeaders(
         content_type=_clean("content-type", content_type) if content_type else _DEFAULT_TYPE, system=system, user=user
     )
@@ -113,11 +116,15 @@ def entity_headers(info: ObjectInfo) -> dict[str, str]:
         answer[_USER_PREFIX + name] = value
     if said.tags:
         answer["x-amz-tagging-count"] = str(len(said.tags))
-    return {**answer, **class_headers(said), **lock_headers(info.lock)}
+    answer |= class_headers(said)
+    answer |= lock_headers(info.lock)
+    return answer
 
 
 def response_overrides(query: Mapping[str, str]) -> dict[str, str]:
     """Headers that a GET's response-* parameters ask for. Raises InvalidArgument s3.invalid_argument."""
+    if not query:
+        return {}
     return {header: _clean(name, query[name]) for name, header in _RESPONSE_OVERRIDES.items() if name in query}
 
 

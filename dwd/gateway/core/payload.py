@@ -6,11 +6,11 @@ Source: AWS "Signature calculations: transferring payload in multiple chunks" an
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import Enum
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import parse_number
+from dwd.base.passing import passing
 from dwd.base.units import GIB
 from dwd.gateway.core.declared import Declared, read_declared
 from dwd.s3protocol.signing import UNSIGNED_PAYLOAD
@@ -28,7 +28,7 @@ class Framing(Enum):
     CHUNKED_SIGNED = "chunked signed"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class PayloadPlan:
     """Everything that must hold of a body. `length` counts payload bytes, without framing."""
 

@@ -13,10 +13,10 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.numbers import parse_number
+from dwd.base.passing import passing
 from dwd.gateway.core.head import RequestHead
 from dwd.s3protocol.dates import basic, parse_basic, parse_http_date
 from dwd.s3protocol.encoding import decode, encode
@@ -35,7 +35,7 @@ EXPIRES_SECONDS_MAX = 7 * 24 * 3600
 _SIGNATURE_DIGITS = 64
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class Claim:
     """What a signed request says of itself; not believed before `verify`."""
 
@@ -232,7 +232,7 @@ def _check_signed_headers(claim: Claim, headers: Mapping[str, str]) -> None:
         # Each name stands for its header's whole value: 3,000 times the same one would make megabytes to be hashed.
         raise _malformed("a signed header is named twice", presigned=claim.presigned)
     for name in headers:
-        if name.startswith("x-amz-") and name not in signed:
+        if name not in signed and name.startswith("x-amz-"):
             raise Unauthenticated(
                 "s3.access_denied",
                 "There were headers present in the request which were not signed",

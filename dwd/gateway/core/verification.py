@@ -12,19 +12,21 @@ from __future__ import annotations
 import hashlib
 import hmac
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from dwd.base.errors import InvalidArgument, Unauthenticated
+from dwd.base.passing import passing
 from dwd.gateway.core.chunked import ChunkData, ChunkEnd, Event
 from dwd.gateway.core.payload import Framing, PayloadPlan
 from dwd.objects.values import Checksum
 from dwd.s3protocol.checksums import DIGEST_BYTES, HEADER_OF, Hasher, decode_digest, encode_digest, new_hasher
+from dwd.s3protocol.signing import signature
 
 _EMPTY_SHA256 = hashlib.sha256().hexdigest()
 _TRAILER_SIGNATURE = "x-amz-trailer-signature"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class ChunkSigning:
     """What chunk signatures chain from: the request's own signature, and the key that made it."""
 
@@ -132,7 +134,7 @@ class Verifier:
 
 
 def _expect(key: bytes, text: str, claimed: str) -> str:
-    expected = hmac.digest(key, text.encode("utf-8", "surrogateescape"), "sha256").hex()
+    expected = signature(key, text)
     if not hmac.compare_digest(expected.encode(), claimed.encode("utf-8", "replace")):
         raise Unauthenticated(
             "s3.signature_does_not_match", "The signature of a chunk of the body does not match its bytes."

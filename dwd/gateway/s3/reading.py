@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument
 from dwd.gateway.core.declared import checksum_headers
-from dwd.gateway.core.encryption import customer_key, encryption_headers, refuse_wish
+from dwd.gateway.core.encryption import OFFERED, customer_key, encryption_headers, refuse_wish
 from dwd.gateway.core.lifecycle import expiry_headers
 from dwd.gateway.core.object_headers import entity_headers
 from dwd.gateway.core.parameters import part_number
@@ -16,12 +16,18 @@ from dwd.gateway.core.versions import version_headers
 from dwd.gateway.exchange import Exchange
 from dwd.gateway.opening import Selection
 from dwd.objects.core.ranges import ByteRange
+from dwd.objects.encryption import NOT_ENCRYPTED
 from dwd.objects.values import Checksum, ObjectInfo
+
+_SELECTING = OFFERED | {"range"}
+_WHOLE = Selection(wanted=None, if_range="")
 
 
 def read_selection(exchange: Exchange) -> Selection:
     """Raises InvalidArgument s3.invalid_argument, s3.invalid_request."""
     head = exchange.head
+    if not head.query and _SELECTING.isdisjoint(head.headers):
+        return _WHOLE
     refuse_wish(head.headers)
     customer = customer_key(head.headers, secure=exchange.secure)
     wanted = parse_range(head.headers.get("range"))
@@ -39,12 +45,13 @@ def answer_headers(
     exchange: Exchange, selection: Selection, info: ObjectInfo, span: ByteRange, checksum: Checksum | None
 ) -> dict[str, str]:
     """All headers but the length. `checksum`: of what is sent."""
-    headers = {
-        **entity_headers(info),
-        **encryption_headers(info.encryption, exchange.head.headers),
-        **version_headers(info.version),
-        **(expiry_headers(exchange.objects.expiry(info)) if not selection.version else {}),
-    }
+    headers = entity_headers(info)
+    if info.encryption is not NOT_ENCRYPTED:
+        headers |= encryption_headers(info.encryption, exchange.head.headers)
+    if info.version:
+        headers |= version_headers(info.version)
+    if not selection.version and (due := exchange.objects.expiry(info)) is not None:
+        headers |= expiry_headers(due)
     if info.replication is not None:
         headers["x-amz-replication-status"] = info.replication.value
     if not selection.whole and span.end > span.start:

@@ -72,7 +72,7 @@ def decode_more(encoded: bytes) -> ObjectHeaders:
 
 def needs_version(headers: ObjectHeaders, initiator: str = "") -> bool:
     """Whether only daemons that know format 2 can read them."""
-    return bool(_more(headers, initiator))
+    return bool(initiator or (headers is not DEFAULT and _more(headers, initiator)))
 
 
 def _more(headers: ObjectHeaders, initiator: str) -> dict[str, object]:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.passing import passing
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@passing
 class ByteRange:
     """[start, end) of an object, already resolved against its size."""
 
