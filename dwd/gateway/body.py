@@ -45,6 +45,11 @@ if SMALL_BODY_BYTES > OFFLOAD_BYTES:
 class BodySource(Protocol):
     """Where the raw bytes come from."""
 
+    @property
+    def ready(self) -> bool:
+        """Whether it is certain that `read` will not wait."""
+        ...
+
     async def read(self) -> bytes:
         """The next bytes as they come; b"" at the end.
 
@@ -94,6 +99,7 @@ class UploadBody:
         self._step_seconds = step_seconds
         self._waiting = Pieces()
         self._taken = 0
+        self._deadline = 0.0
 
     @property
     def length(self) -> int | None:
@@ -105,34 +111,34 @@ class UploadBody:
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         """See Body; to be called once."""
         if self.bytes_max <= SMALL_BODY_BYTES:
-            async with patience(self._seconds_for(self.bytes_max)):
-                data = await self._read_small()
+            self._allow(self.bytes_max)
+            data = await self._read_small()
             if data:
                 yield data
             return
         hashing: asyncio.Future[None] | None = None
         while (room := min(BLOCK_BYTES, self.bytes_max - self._taken)) > 0:
-            async with patience(self._seconds_for(room)):
-                await self._gather(min(room, HEAD_BYTES))
+            self._allow(room)
+            await self._gather(min(room, HEAD_BYTES), self._deadline)
             if self._length is None and self._waiting.size < min(room, HEAD_BYTES):
                 room = self._waiting.size  # the body ended
                 if not room:
                     break
             turn_by = self._filling.soon(self._seconds_for(room))
             async with self._filling.holding(room, deadline=turn_by, line=self):
-                async with patience(self._seconds_for(room)):
-                    block, events = await self._fill(room)
+                self._allow(room)
+                block, events = await self._fill(room)
                 if hashing is not None:
                     await hashing
                 if not block:
                     break
                 hashing = self._verify(block, events)
                 yield block
-                del block
+                del block, events
         if hashing is not None:
             await hashing
-        async with patience(self._seconds_for(0)):
-            self._verifier.update(memoryview(b""), await self._rest())
+        self._allow(0)
+        self._verifier.update(memoryview(b""), await self._rest())
         self._finish()
 
     async def read_all(self, bytes_max: int) -> bytes:
@@ -148,8 +154,12 @@ class UploadBody:
                 size = max(size, self._taken)
         raise InvalidArgument("s3.malformed_xml", "The XML you provided is too long.", max_size_allowed=bytes_max)
 
+    def _allow(self, size: int) -> None:
+        """Gives the client its time for the next `size` bytes, from now on."""
+        self._deadline = self._filling.soon(self._seconds_for(size))
+
     async def _read_small(self) -> Buffer:
-        while await self._receive():
+        while await self._receive(self._deadline):
             if self._waiting.size > self.bytes_max:
                 raise _too_long()
         pieces: list[Buffer] = []
@@ -165,10 +175,10 @@ class UploadBody:
         self._finish()
         return data
 
-    async def _gather(self, size: int) -> None:
+    async def _gather(self, size: int, deadline: float) -> None:
         """Until so many bytes are at hand, or the body ends."""
         while self._waiting.size < size:
-            if not await self._receive():
+            if not await self._receive(deadline):
                 return
 
     async def _fill(self, room: int) -> tuple[memoryview, list[Event]]:
@@ -178,8 +188,8 @@ class UploadBody:
         at = 0
         while at < room:
             if not self._waiting:
-                async with patience(self._step_seconds):
-                    await self._gather(min(room - at, HEAD_BYTES))
+                step_by = min(self._deadline, self._filling.soon(self._step_seconds))
+                await self._gather(min(room - at, HEAD_BYTES), step_by)
             event = await self._next()
             if event is None:
                 break
@@ -209,13 +219,17 @@ class UploadBody:
     async def _next(self) -> Event | None:
         """The next piece of payload or end of a chunk; None at the end of the body."""
         while not self._waiting:
-            if not await self._receive():
+            if not await self._receive(self._deadline):
                 return None
         return self._waiting.pop()
 
-    async def _receive(self) -> bool:
-        """Take in what the source has; False at its end."""
-        piece = await self._source.read()
+    async def _receive(self, deadline: float) -> bool:
+        """Take in what the source has; False at its end. Only a wait needs a timer."""
+        if self._source.ready:
+            piece = await self._source.read()
+        else:
+            async with patience(deadline - self._filling.soon(0)):
+                piece = await self._source.read()
         if not piece:
             return False
         self._waiting.extend([ChunkData(memoryview(piece))] if self._decoder is None else self._decoder.feed(piece))

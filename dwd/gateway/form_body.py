@@ -11,6 +11,8 @@ from dwd.gateway.core.post_policy import SizeRange
 class FormFile:
     """A BodySource, once `read_form` has returned."""
 
+    ready = False
+
     def __init__(self, source: BodySource, boundary: bytes) -> None:
         """`source` brings the whole form."""
         self._source = source

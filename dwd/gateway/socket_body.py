@@ -13,7 +13,9 @@ from aiohttp import ClientError, web
 from aiohttp.web_protocol import RequestPayloadError
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.units import KIB
 
+UNJOINED_BYTES_MIN = 16 * KIB
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
@@ -34,28 +36,37 @@ class SocketBody:
         """The client still waits for `100 Continue` and will send nothing before."""
         return self._expects_continue
 
+    @property
+    def ready(self) -> bool:
+        """See BodySource."""
+        return self._payload.total_bytes > self.received or self._payload.is_eof()
+
     async def read(self) -> bytes:
         """See BodySource."""
-        payload = self._payload
         if self._expects_continue:
             self._expects_continue = False
             if self._request.transport is not None:
                 self._request.transport.write(_CONTINUE)
         try:
-            data = payload.read_nowait()
-            if not data and not payload.at_eof():
-                data = await self._wait()
+            data = await (self._piece() if self.ready else self._wait())
         except (ClientError, RequestPayloadError, ConnectionError):
             raise InvalidArgument("s3.incomplete_body", "The connection broke before the body was complete.") from None
         self.received += len(data)
         return data
+
+    async def _piece(self) -> bytes:
+        """Returns a large piece as the socket gave it, and joins a small one with all that waits behind it."""
+        data, _ = await self._payload.readchunk()
+        if not data:
+            return await self._payload.readany()
+        return data if len(data) >= UNJOINED_BYTES_MIN else data + self._payload.read_nowait()
 
     async def _wait(self) -> bytes:
         if self._request.transport is None:
             raise ConnectionResetError
         try:
             async with asyncio.timeout(self._idle_seconds):
-                return await self._payload.readany()
+                return await self._piece()
         except TimeoutError:
             self.silent = True
             raise InvalidArgument(

@@ -111,6 +111,7 @@ class _JudgedBody:
                 if judge.schema is not None:
                     document.append(chunk)
                 yield chunk
+                del chunk
         if len(head) < HEAD_BYTES:
             judge.admit_head(self._headers, head)
         await judge_document(self._context, judge, self._headers, document)

@@ -120,6 +120,8 @@ class Upload:
                     raise InvalidArgument("objects.too_large", "an object has at most 5 TiB", limit=OBJECT_BYTES_MAX)
                 for block in cutter.feed(chunk):
                     await self._write(block, tasks)
+                    del block
+                del chunk  # no room counts it while the next one is waited for
         rest = cutter.rest()
         if (
             not self._writing

@@ -28,6 +28,8 @@ EMPTY = hashlib.sha256().hexdigest()
 
 
 class Pieces:
+    ready = True
+
     def __init__(self, data: bytes, size: int) -> None:
         self._pieces = [data[at : at + size] for at in range(0, len(data), size)]
 
@@ -244,6 +246,8 @@ def test_head_is_refused_when_its_body_cannot_hold(headers: dict[str, str], payl
 
 class Stalled:
     """The first `sent` bytes, then nothing more and no end."""
+
+    ready = False
 
     def __init__(self, sent: int) -> None:
         self._left = sent
