@@ -208,9 +208,9 @@ def object_info(
     )
 
 
-async def converted(made: Iterable[Item]) -> tuple[Item, ...]:
+async def converted(made: Iterable[Item], piece: int = ROWS_A_PIECE) -> tuple[Item, ...]:
     """All of a listing, while others have turns."""
-    return tuple(await in_turns(collect(made, ROWS_A_PIECE)))
+    return tuple(await in_turns(collect(made, piece)))
 
 
 def listed(row: ObjectRow) -> ObjectHeaders:

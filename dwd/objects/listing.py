@@ -11,10 +11,14 @@ from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.authorisation import bucket_for, visit
 from dwd.objects.consistency import begin_listing
-from dwd.objects.context import Context, converted, listed, object_info
+from dwd.objects.context import ROWS_A_PIECE, Context, converted, listed, object_info
 from dwd.objects.core.checksums import parse_wanted
 from dwd.objects.core.headers import decode_more, initiator_of
 from dwd.objects.values import Caller, ListPage, ListRequest, UploadInfo, UploadPage
+
+LIGHT_BYTES_MAX = 256
+LIGHT_ROWS_A_PIECE = 256
+"""Rows with so few bytes of headers take less time than the turns between small pieces would."""
 
 
 async def list_objects(context: Context, caller: Caller, request: ListRequest, *, deadline: float) -> ListPage:
@@ -29,8 +33,9 @@ async def list_objects(context: Context, caller: Caller, request: ListRequest, *
         limit=min(request.limit, LIST_PAGE_MAX),
     )
     answer = await context.meta.list_objects(query, deadline=deadline)
+    piece = ROWS_A_PIECE if any(len(row.headers) > LIGHT_BYTES_MAX for row in answer.objects) else LIGHT_ROWS_A_PIECE
     return ListPage(
-        objects=await converted(object_info(row, listed(row)) for row in answer.objects),
+        objects=await converted((object_info(row, listed(row)) for row in answer.objects), piece),
         prefixes=answer.prefixes,
         truncated=answer.truncated,
         next_after=answer.next_after,

@@ -38,9 +38,12 @@ def parse_http_date(text: str) -> int | None:
 
 def iso_date(unix_ms: int) -> str:
     """As S3 documents want it: "2009-10-28T22:32:00.000Z"."""
-    seconds, ms = divmod(unix_ms, 1_000)
-    at = _instant(seconds)
-    return f"{at.year:04}-{at.month:02}-{at.day:02}T{at.hour:02}:{at.minute:02}:{at.second:02}.{ms:03}Z"
+    return f"{_iso_second(unix_ms // 1_000)}.{unix_ms % 1_000:03}Z"
+
+
+@lru_cache(maxsize=1_024)
+def _iso_second(unix_seconds: int) -> str:
+    return _instant(unix_seconds).isoformat().removesuffix("+00:00")
 
 
 def parse_iso_date(text: str) -> int | None:

@@ -11,10 +11,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from dwd.base.work import Work, collect
+from dwd.base.work import Work
 
-ROWS_A_PIECE = 16
-"""Rows with names of 1,024 bytes, every one of which must be written in another way, take a few milliseconds."""
+CHARACTERS_A_PIECE = 48 * 1_024
+"""That is 250 usual rows, or eight whose long names must be escaped throughout: a millisecond or two either way."""
 DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n'
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 
@@ -46,4 +46,11 @@ def document(root: str, *content: str, namespace: bool = True) -> bytes:
 
 def rows(made: Iterable[str]) -> Work[list[str]]:
     """All of `made`, a few at a time."""
-    return collect(made, ROWS_A_PIECE)
+    found, size = [], 0
+    for row in made:
+        found.append(row)
+        size += len(row)
+        if size >= CHARACTERS_A_PIECE:
+            size = 0
+            yield
+    return found

@@ -49,7 +49,7 @@ from dwd.objects.values import (
 from dwd.s3protocol.dates import basic, http_date, iso_date, parse_basic, parse_http_date
 from dwd.s3protocol.encoding import encode
 from dwd.s3protocol.xml_read import SLICE_BYTES, parse_document, text_of
-from dwd.s3protocol.xml_write import ROWS_A_PIECE, escape
+from dwd.s3protocol.xml_write import CHARACTERS_A_PIECE, escape
 
 
 def read(how: Callable[[bytes], Work[Any]], data: bytes) -> Any:
@@ -410,7 +410,7 @@ def test_document_is_read_in_slices_wherever_they_cut(pieces: int) -> None:
 
 
 def test_answers_are_written_in_pieces() -> None:
-    count = 1_000
+    count = 4_000
     info = replace(INFO, key="k" * 10)
     page = ListPage(objects=(info,) * count, prefixes=("p",) * count, truncated=True, next_after="k")
     part = PartInfo(number=1, size=1, etag="e", modified_unix_ms=1, checksum=None)
@@ -419,14 +419,20 @@ def test_answers_are_written_in_pieces() -> None:
     )
     uploads = UploadPage(uploads=(upload,) * count, prefixes=("p",) * count, truncated=True)
     bucket = BucketInfo(name="b", owner="u", created_unix_ms=1, policy=ANY_POLICY)
-    for written, times in (
-        (list_document(read_list_query("b", {}, version=2), page, "u"), 2),
-        (uploads_document("b", read_uploads_query({}), uploads), 2),
-        (parts_document(PartPage(upload=upload, parts=(part,) * count, truncated=True), after=0, limit=1), 1),
-        (batch_document([Outcome(key="k")] * count, quiet=False), 1),
-        (buckets_document(read_buckets_query({}, "r"), [bucket] * count, "u"), 1),
+    for written in (
+        list_document(read_list_query("b", {}, version=2), page, "u"),
+        uploads_document("b", read_uploads_query({}), uploads),
+        parts_document(PartPage(upload=upload, parts=(part,) * count, truncated=True), after=0, limit=1),
+        batch_document([Outcome(key="k")] * count, quiet=False),
+        buckets_document(read_buckets_query({}, "r"), [bucket] * count, "u"),
     ):
-        assert sum(1 for _ in written) == times * (count // ROWS_A_PIECE)
+        pauses = 0
+        with pytest.raises(StopIteration) as done:  # noqa: PT012 - the document comes with the end
+            while True:
+                next(written)
+                pauses += 1
+        pieces = len(done.value.value) // CHARACTERS_A_PIECE
+        assert 0 < pieces // 2 <= pauses <= pieces
 
 
 @given(st.binary(max_size=200))
