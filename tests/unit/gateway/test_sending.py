@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import ssl
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ from dwd.gateway.exchange import Reply
 from dwd.gateway.sending import send
 from dwd.gateway.telemetry import AccessRecord
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.files import Buffer
 from tests.s3.certificate import self_signed
 from tests.twins.waiting import until
 
@@ -85,3 +87,58 @@ def test_each_part_that_a_client_reads_over_tls_is_seen(
 
     with asyncio.Runner(loop_factory=loop) as runner:
         runner.run(read_in_parts())
+
+
+async def on_the_wire(reply: Reply, asked: bytes) -> bytes:
+    """Returns all that a client gets until the connection ends, without the headers that every answer has."""
+
+    async def answer(request: web.BaseRequest) -> web.StreamResponse:
+        return await send(request, reply, AccessRecord(request_id="1", method=""), close=False, idle_seconds=60)
+
+    async with listening(HttpServer(answer, web.Response, HttpLimits())) as port:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(asked + b"\r\nHost: x\r\n\r\n")
+        got = b""
+        with suppress(ConnectionError):
+            while more := await reader.read(1_000):
+                got += more
+        writer.close()
+    return re.sub(rb"(Date|Server|x-amz-request-id): .*\r\n", b"", got).replace(b"\r\n", b"|")
+
+
+async def parts() -> AsyncGenerator[Buffer | list[Buffer], None]:
+    yield [b"b", memoryview(b"c")]
+    yield b""
+    yield b"d"
+
+
+@pytest.mark.parametrize(
+    ("asked", "status", "length", "expected"),
+    [
+        (b"GET / HTTP/1.0", 200, 4, b"HTTP/1.0 200 OK|Content-Length: 4||abcd"),
+        (b"HEAD / HTTP/1.0", 200, 4, b"HTTP/1.0 200 OK|Content-Length: 4||"),
+        (b"GET / HTTP/1.0", 304, 4, b"HTTP/1.0 304 Not Modified||"),
+        (b"GET / HTTP/1.0\r\nConnection: keep-alive", 200, None, b"HTTP/1.0 200 OK||abcd"),
+        (
+            b"GET / HTTP/1.1\r\nConnection: close",
+            200,
+            None,
+            b"HTTP/1.1 200 OK|Transfer-Encoding: chunked|Connection: close||1|a|2|bc|1|d|0||",
+        ),
+    ],
+)
+async def test_body_is_framed_as_its_request_allows(
+    asked: bytes, status: int, length: int | None, expected: bytes
+) -> None:
+    assert await on_the_wire(Reply(status=status, ahead=[b"a"], stream=parts(), length=length), asked) == expected
+
+
+@pytest.mark.parametrize("length", [1, 9])
+async def test_connection_breaks_when_a_body_has_another_length(length: int) -> None:
+    got = await on_the_wire(Reply(stream=parts(), length=length), b"GET / HTTP/1.1")
+    assert len(got.partition(b"||")[2]) < length
+
+
+@pytest.mark.parametrize("value", ["a\r\nSet-Cookie: b", "a\nb", "a\0"])
+async def test_nothing_is_sent_when_a_header_would_break_its_line(value: str) -> None:
+    assert await on_the_wire(Reply(headers={"Name": value}), b"GET / HTTP/1.0") == b""

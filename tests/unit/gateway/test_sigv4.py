@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import hmac
 from dataclasses import replace
 from typing import Any
 from unittest.mock import patch
@@ -19,6 +20,8 @@ from hypothesis import strategies as st
 from dwd.base.errors import DwError
 from dwd.gateway.core.head import RequestHead, parse_head
 from dwd.gateway.core.sigv4 import canonical_tail, is_signed, read_claim, verify
+from dwd.s3protocol import signing
+from dwd.s3protocol.encoding import encode
 from dwd.s3protocol.signing import SigningKeys, signing_key, string_to_sign
 
 SECRET = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
@@ -232,3 +235,16 @@ def test_a_request_is_signed_when_it_says_so_anywhere() -> None:
     assert not is_signed(parse_head("GET", "/b/k?versionId=1", {"x-amz-date": "20240101T000000Z"}))
     assert is_signed(parse_head("GET", "/b/k", {"authorization": "AWS a:b"}))
     assert is_signed(parse_head("GET", "/b/k?X-Amz-Signature=0", {}))
+
+
+@pytest.mark.parametrize("size", [0, 32, 64, 65])
+def test_signature_is_the_hmac_of_the_standard_library(size: int) -> None:
+    key = bytes(range(size))
+    for text in ("", "text", "ü" * 100):
+        assert signing.signature(key, text) == hmac.digest(key, text.encode(), "sha256").hex()
+
+
+@pytest.mark.parametrize("keep", ["", "/"])
+def test_every_character_is_encoded_as_the_standard_library_does(keep: str) -> None:
+    for code in range(0x180):
+        assert encode(f"a{chr(code)}", keep=keep) == quote(f"a{chr(code)}", safe=keep)

@@ -178,3 +178,19 @@ async def test_downloads_have_equal_shares_when_there_are_many(node: ObjectNode,
         assert share / 2 < min(widths) <= share, "the last is given its share, though the first ones had more"
         assert max(widths) == BLOCK_BYTES
     assert room.downloads == 0
+
+
+async def test_lone_span_has_no_task_and_lends_its_rooms_when_it_is_late(
+    node: ObjectNode, stored: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.objects.read.LEND_SECONDS", 0.01)
+    budgets = (node.context.rooms.held.budget, node.context.rooms.reading)
+    reader = await node.service.open(ADMIN, "bkt", "k", wanted=RangeRequest(suffix=BLOCK_BYTES), deadline=soon())
+    node.shelf.read_gate = asyncio.Event()
+    async with contextlib.aclosing(reader.spans()) as spans, asyncio.TaskGroup() as group:
+        taking = group.create_task(anext(spans))
+        await until(lambda: all(budget.lent == BLOCK_BYTES for budget in budgets))
+        assert not len(node.context.tasks)
+        node.shelf.read_gate.set()
+        assert b"".join(await taking) == stored[-BLOCK_BYTES:]
+    assert [(budget.used, budget.lent) for budget in budgets] == [(0, 0), (0, 0)]

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import weakref
+from collections.abc import AsyncGenerator
 from typing import Any
 
 import pytest
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, OutcomeUnknown, Unavailable
+from dwd.base.limits import BLOCK_BYTES
 from dwd.meta.client import MetaClient
 from dwd.meta.core.once import Once
 from dwd.meta.core.receipt import Receipt
@@ -17,6 +20,7 @@ from dwd.meta.core.shard.queries import GetCounts
 from dwd.objects.rooms import WRITING_BYTES_MAX
 from dwd.objects.upload import STAGE_EVERY_BLOCKS, WRITES_AHEAD
 from dwd.objects.values import ObjectHeaders, Precondition
+from dwd.runtime.files import Buffer
 from tests.twins.meta_group import SHARD
 from tests.twins.meta_nodes import soon
 from tests.twins.object_node import INLINE_BYTES_MAX, ObjectNode
@@ -242,3 +246,17 @@ async def test_every_place_is_given_back_when_uploads_end_and_fail(node: ObjectN
         with contextlib.suppress(InvalidArgument):
             await put(node, body)
     assert node.context.rooms.writing.used == 0
+
+
+async def test_written_block_is_let_go_when_the_next_one_is_waited_for(node: ObjectNode) -> None:
+    class Watched(bytearray):
+        """Can be referred to weakly."""
+
+    class Waiting(Pieces):
+        async def chunks(self) -> AsyncGenerator[Buffer, None]:
+            blocks = [Watched(BLOCK_BYTES)]
+            alive = weakref.ref(blocks[0])
+            yield blocks.pop()
+            await until(lambda: alive() is None, "the block to be freed")
+
+    assert (await put(node, Waiting(1))).size == BLOCK_BYTES

@@ -9,6 +9,7 @@ import pytest
 from dwd.base.errors import Busy
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
+from tests.twins.waiting import until
 
 
 class Holder:
@@ -130,3 +131,14 @@ async def test_others_go_on_when_a_holder_waits_for_what_does_not_come() -> None
         holder.leave.set()
         await holder.task
     assert (budget.used, budget.lent) == (0, 0)
+
+
+async def test_only_overdue_leases_are_lent_when_they_share_a_timer() -> None:
+    budget = ByteBudget(SystemClock(), 100)
+    leases = [await budget.take(size, deadline=budget.soon(1)) for size in (1, 2, 4, 8, 16)]
+    for lease, seconds in zip(leases, (3_600, 0.001, 0.001, 0.001, 0.02), strict=True):
+        lease.lend_after(seconds)
+    leases[1].keep()
+    leases[2].give()
+    await until(lambda: budget.lent >= 16)
+    assert (budget.used, budget.lent) == (1 + 2, 8 + 16)
