@@ -9,18 +9,21 @@ Only presence is asked, from the devices' indexes: a walk reads no fragment.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 import structlog
 
+from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound, Unavailable
 from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.reading import locations
 from dwd.healing.recount import Recount
+from dwd.healing.together import update_rows
 from dwd.meta.catalogue import BlockCatalogue
+from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.placement.topology import DeviceHealth, Topology
 
@@ -76,7 +79,7 @@ class Presence:
             if answer is None:
                 devices.pop(device, None)
                 self._again_at[device] = self._clock.monotonic() + AGAIN_SECONDS
-        changed = []
+        short = []
         for owned, where in zip(page, places, strict=True):
             gone = [
                 index
@@ -86,8 +89,8 @@ class Presence:
             if gone:
                 names = sorted({hex_id(where[index]) for index in gone})
                 _log.warning("fragments are gone from where they were", block=owned.stored.block.hex(), devices=names)
-                changed += await self._name_missing(group, owned, gone)
-        return changed
+                short.append((owned, without(owned.stored, gone)))
+        return await self._name_missing(group, short)
 
     def _places(self, owned: OwnedBlock, devices: Mapping[DeviceId, int]) -> dict[int, DeviceId]:
         """Which fragments of the block the devices asked should hold."""
@@ -97,16 +100,20 @@ class Presence:
             return {}
         return {index: device for index, device in where.items() if device in devices}
 
-    async def _name_missing(self, group: GroupId, owned: OwnedBlock, gone: Sequence[int]) -> list[OwnedBlock]:
-        """The row as it says now; nothing when the block changed meanwhile."""
-        old = owned.stored
-        new = replace(
-            old,
-            missing=tuple(sorted({*old.missing, *gone})),
-            handoffs=tuple(handoff for handoff in old.handoffs if handoff.index not in gone),
-        )
-        try:
-            await self._catalogue.update_block(group, old, new, deadline=self._clock.monotonic() + ASK_SECONDS)
-        except (NotFound, Conflict):
-            return []
-        return [replace(owned, stored=new)]
+    async def _name_missing(self, group: GroupId, short: Sequence[tuple[OwnedBlock, StoredBlock]]) -> list[OwnedBlock]:
+        """Give each block its new row, and return those that did not change meanwhile."""
+        updates = [UpdateBlock(old=owned.stored, new=new) for owned, new in short]
+        errors = await update_rows(self._catalogue, group, updates, deadline=self._clock.monotonic() + ASK_SECONDS)
+        for error in errors:
+            if error is not None and not isinstance(error, (NotFound, Conflict)):
+                raise error
+        return [replace(owned, stored=new) for (owned, new), error in zip(short, errors, strict=True) if error is None]
+
+
+def without(row: StoredBlock, gone: Collection[int]) -> StoredBlock:
+    """Return the row with these fragments named missing."""
+    return replace(
+        row,
+        missing=tuple(sorted({*row.missing, *gone})),
+        handoffs=tuple(handoff for handoff in row.handoffs if handoff.index not in gone),
+    )

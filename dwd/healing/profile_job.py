@@ -31,8 +31,9 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import SetBucketPolicy
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
-from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket, UpdateBlock
+from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket
 from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts
+from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.usage import usage
 from dwd.placement.core.choice import Choice, validate

@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import Protocol
 
 from dwd.base.blocks import StoredBlock
+from dwd.base.errors import Conflict
 from dwd.base.ids import BlockId, GroupId, LayoutEpoch, LogIndex, Stamp
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.commands import NEVER, AckGc, AdvanceBlocks, ReplaceBlock, UpdateBlock
+from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, ReplaceBlock
 from dwd.meta.core.shard.queries import BlockPage, BlockPageAnswer, FindBlocks, GcAnswer, GcPage, RepairPage
+from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.rows import ShardCounts
 
 
@@ -43,6 +45,12 @@ class BlockCatalogue(Protocol):
         self, group: GroupId, old: StoredBlock, new: StoredBlock, *, made: Stamp = NEVER, deadline: float
     ) -> None:
         """Raises NotFound meta.no_such_block (deleted meanwhile), Conflict meta.block_changed, meta.repair_too_old."""
+        ...
+
+    async def update_blocks(self, group: GroupId, updates: tuple[UpdateBlock, ...], *, deadline: float) -> int:
+        """Make swaps in order up to the first that is refused, and return how many. A shard of an earlier version
+        makes none.
+        """
         ...
 
     async def replace_block(self, group: GroupId, old: StoredBlock, new: StoredBlock, *, deadline: float) -> None:
@@ -95,6 +103,12 @@ class ClientCatalogue:
         self, group: GroupId, old: StoredBlock, new: StoredBlock, *, made: Stamp = NEVER, deadline: float
     ) -> None:
         await self._client.shard(group, UpdateBlock(old=old, new=new, made=made), deadline=deadline)
+
+    async def update_blocks(self, group: GroupId, updates: tuple[UpdateBlock, ...], *, deadline: float) -> int:
+        try:
+            return (await self._client.shard(group, UpdateBlocks(updates=updates), deadline=deadline)).count
+        except Conflict:  # meta.version_needed
+            return 0
 
     async def advance(
         self, group: GroupId, blocks: tuple[StoredBlock, ...], epoch: LayoutEpoch, *, deadline: float

@@ -9,8 +9,8 @@ from dataclasses import replace
 from dwd.base.blocks import Owner, StoredBlock, placement_of
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import BlockId, GroupId, LayoutEpoch, LogIndex, Stamp
-from dwd.meta.core.shard.commands import NEVER
 from dwd.meta.core.shard.queries import BlockPageAnswer, GcAnswer
+from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock
 from dwd.meta.core.shard.rows import EpochUse, GcRow, OwnedBlock, ShardCounts
 
 
@@ -63,6 +63,14 @@ class MemoryCatalogue:
         if self.rows[old.block] != old:
             raise Conflict("meta.block_changed", "changed")
         self.rows[old.block] = new
+
+    async def update_blocks(self, group: GroupId, updates: tuple[UpdateBlock, ...], *, deadline: float) -> int:
+        for made, update in enumerate(updates):
+            try:
+                await self.update_block(group, update.old, update.new, made=update.made, deadline=deadline)
+            except (NotFound, Conflict):
+                return made
+        return len(updates)
 
     async def replace_block(self, group: GroupId, old: StoredBlock, new: StoredBlock, *, deadline: float) -> None:
         if old.block not in self.rows:

@@ -30,6 +30,7 @@ from dwd.meta.core.shard.history import schema as history
 from dwd.meta.core.shard.history.commands import HistoryCommand
 from dwd.meta.core.shard.placing import vigils
 from dwd.meta.core.shard.placing.commands import PlacingCommand
+from dwd.meta.core.shard.repair_commands import UPDATE_BLOCKS_VERSION, UpdateBlocks
 from dwd.meta.core.shard.restore_commands import RestoreVersion
 from dwd.meta.core.shard.shared import schema as shared
 from dwd.meta.core.shard.shared.commands import SharedCommand
@@ -44,6 +45,7 @@ SINCE: Mapping[type[object], int] = {
     **dict.fromkeys(typing.get_args(RemoteCommand), remotes.VERSION),
     **dict.fromkeys(typing.get_args(VersionCommand), versions.VERSION),
     **dict.fromkeys(typing.get_args(ApiTokenCommand), api_tokens.VERSION),
+    UpdateBlocks: UPDATE_BLOCKS_VERSION,
     SetQuota: quotas.VERSION,
     **dict.fromkeys(typing.get_args(AgingCommand), cursors.VERSION),
     **dict.fromkeys(typing.get_args(ClassCommand), classes.VERSION),

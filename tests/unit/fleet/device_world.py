@@ -33,8 +33,9 @@ from dwd.meta.core.control.commands import (
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState
 from dwd.meta.core.shard.answer import answer
-from dwd.meta.core.shard.commands import PutObject, UpdateBlock
+from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import BlockPage
+from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.node.control_topology import ControlTopology
 from dwd.placement.core.layout import Layout, encode_layout
 from dwd.placement.core.placement import plan_layout

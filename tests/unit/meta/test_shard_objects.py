@@ -10,6 +10,7 @@ import pytest
 from dwd.base.blocks import Handoff
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, NotFound
 from dwd.base.ids import DeviceId, LayoutEpoch, LogIndex, Stamp, stamp_of
+from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.shard.blocks import FIRST_NAMED_MS_MAX
 from dwd.meta.core.shard.commands import (
     AckGc,
@@ -25,7 +26,6 @@ from dwd.meta.core.shard.commands import (
     StageBlocks,
     TrimTombstones,
     UnsealBucket,
-    UpdateBlock,
 )
 from dwd.meta.core.shard.queries import (
     BlockPage,
@@ -40,6 +40,8 @@ from dwd.meta.core.shard.queries import (
     ListObjects,
     RepairPage,
 )
+from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
+from dwd.meta.core.versions import NEWEST, OLDEST
 from tests.twins.meta_group import EPOCH_MS, Group, block
 
 FAR = Stamp(1 << 62)
@@ -276,6 +278,18 @@ def test_repair_is_refused_when_its_fragments_were_written_too_long_ago(shard: G
         shard.send(UpdateBlock(old=old, new=block(1), made=made))
     shard.send(UpdateBlock(old=old, new=block(1), made=stamp_of(shard.now_ms)))
     assert shard.ask(RepairPage()).blocks == ()
+
+
+def test_rows_are_swapped_together_up_to_the_first_that_is_refused(shard: Group) -> None:
+    for version in range(OLDEST + 1, NEWEST + 1):
+        shard.send(SetVersion(version=version))
+    hurt = tuple(block(number, missing=(2,)) for number in (1, 2, 3))
+    shard.send(put("k", inline=None, blocks=hurt, size=300))
+    one, two, three = (UpdateBlock(old=old, new=replace(old, missing=())) for old in hurt)
+    assert shard.send(UpdateBlocks(updates=(one, replace(two, old=block(2, missing=(1,))), three))).count == 1
+    assert {owned.stored for owned in shard.ask(RepairPage()).blocks} == set(hurt[1:])
+    assert shard.send(UpdateBlocks(updates=(two, three))).count == 2
+    assert shard.ask(GetCounts()).not_fully_redundant == 0
 
 
 def test_rows_advance_together_but_for_those_that_changed(shard: Group) -> None:

@@ -28,6 +28,7 @@ from dwd.meta.core.shard.history import holds
 from dwd.meta.core.shard.history.commands import ReleaseHold, SetHold, TrimHistory
 from dwd.meta.core.shard.placing import apply as placing
 from dwd.meta.core.shard.placing.commands import CloseVigil, OpenVigil, PlaceVersions, StageSaved
+from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.restore_commands import RestoreVersion
 from dwd.meta.core.shard.shared import apply as shared
 from dwd.meta.core.shard.shared.commands import SharedCommand
@@ -46,7 +47,7 @@ from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.meta.core.tx import At
 
 _BlockCommand = (
-    commands.AckGc | commands.UpdateBlock | commands.AdvanceBlocks | commands.FenceLayouts | commands.ReplaceBlock
+    commands.AckGc | UpdateBlock | UpdateBlocks | commands.AdvanceBlocks | commands.FenceLayouts | commands.ReplaceBlock
 )
 
 
@@ -113,7 +114,9 @@ def _apply_to_blocks(shard: Shard, command: _BlockCommand, at: At) -> Receipt:
     match command:
         case commands.AckGc():
             return blocks.ack_gc(shard, command, at)
-        case commands.UpdateBlock():
+        case UpdateBlocks():
+            return blocks.update_blocks(shard, command, at)
+        case UpdateBlock():
             return blocks.update_block(shard, command, at)
         case commands.AdvanceBlocks():
             return blocks.advance_blocks(shard, command, at)

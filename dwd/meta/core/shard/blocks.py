@@ -23,7 +23,8 @@ from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, LayoutEpoch, Stamp, 
 from dwd.base.limits import BLOCKS_PER_ROW_MAX, ORPHAN_GRACE_SECONDS
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes
-from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, FenceLayouts, ReplaceBlock, UpdateBlock
+from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, FenceLayouts, ReplaceBlock
+from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.state import Shard, require_one
 from dwd.meta.core.tx import At, Reader, Row, Value
 
@@ -287,6 +288,19 @@ def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
         shard.hold(new, str(row[BUCKET]), 1)
         shard.count("degraded", int(new.not_as_wanted) - int(old.not_as_wanted))
     return Receipt(index=at.index, stamp=at.stamp)
+
+
+def update_blocks(shard: Shard, command: UpdateBlocks, at: At) -> Receipt:
+    if len(command.updates) > BLOCKS_PER_ROW_MAX:
+        raise InvalidArgument("meta.limit", f"at most {BLOCKS_PER_ROW_MAX} blocks")
+    made = 0
+    for update in command.updates:
+        try:
+            _ = update_block(shard, update, at)
+        except (Conflict, InvalidArgument, NotFound):  # it judges before it writes
+            break
+        made += 1
+    return Receipt(index=at.index, stamp=at.stamp, count=made)
 
 
 def _identity(stored: StoredBlock) -> tuple[object, ...]:

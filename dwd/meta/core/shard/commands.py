@@ -16,6 +16,7 @@ from dwd.meta.core.shard.class_commands import ClassCommand
 from dwd.meta.core.shard.extent_commands import SharePart
 from dwd.meta.core.shard.history.commands import HistoryCommand
 from dwd.meta.core.shard.placing.commands import PlacingCommand
+from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.restore_commands import RestoreVersion
 from dwd.meta.core.shard.rows import Room
 from dwd.meta.core.shard.shared.commands import SharedCommand, SharedKeyedCommand
@@ -31,7 +32,6 @@ PART_BYTES_MIN = 5 * 1024 * 1024
 """Of every part but the last."""
 UNSEEN = LogIndex(0)
 """The proposer does not say what it saw: it runs an earlier release."""
-NEVER = Stamp(0)
 DELETE_SEEN_VERSION = 9
 """The version of a shard from which on it knows DeleteSeen."""
 
@@ -270,18 +270,6 @@ class TrimTombstones:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UpdateBlock:
-    """Compare-and-swap of a block's place: repair says where its fragments are now. `made`: not later than when it
-    began to write fragments that only the new row names; 0: it wrote none. Refused: NotFound meta.no_such_block
-    (deleted meanwhile), Conflict meta.block_changed, meta.repair_too_old, meta.layout_fenced.
-    """
-
-    old: StoredBlock
-    new: StoredBlock
-    made: Stamp = NEVER
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class AdvanceBlocks:
     """These rows name `layout_epoch` from now on: it puts their fragments where they are already. Rows that changed
     meanwhile, or await repair, stay as they are. Receipt.count: rows changed. Refused: Conflict meta.layout_fenced.
@@ -373,6 +361,7 @@ ShardCommand = (
     | Drain
     | TrimTombstones
     | UpdateBlock
+    | UpdateBlocks
     | AdvanceBlocks
     | FenceLayouts
     | ReplaceBlock

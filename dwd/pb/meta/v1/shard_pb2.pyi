@@ -1335,6 +1335,26 @@ class UpdateBlock(_message.Message):
 Global___UpdateBlock: _TypeAlias = UpdateBlock  # noqa: Y015
 
 @_typing.final
+class UpdateBlocks(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UPDATES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def updates(self) -> _containers.RepeatedCompositeFieldContainer[Global___UpdateBlock]: ...
+    def __init__(
+        self,
+        *,
+        updates: _abc.Iterable[Global___UpdateBlock] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["updates", b"updates"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UpdateBlocks: _TypeAlias = UpdateBlocks  # noqa: Y015
+
+@_typing.final
 class AdvanceBlocks(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
