@@ -267,7 +267,12 @@ class Repair(Section):
         description="Most that repair reads and writes on each device a second while clients are idle; beside them it "
         "goes slower by itself.",
     )
-    concurrent_blocks: int = Field(default=4, ge=1, le=64, description="Blocks rebuilt at once.")
+    concurrent_blocks: int = Field(
+        default=4,
+        ge=1,
+        le=64,
+        description="Blocks of full size that this node rebuilds at once; of small ones up to 16 times as many.",
+    )
 
 
 class Gc(Section):

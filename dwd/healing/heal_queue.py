@@ -5,17 +5,19 @@ Losing an entry loses nothing: metadata is the authority, and the walk finds the
 
 from __future__ import annotations
 
-import heapq
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
-from itertools import count
 
 from dwd.base.clock import Clock
-from dwd.base.ids import BlockId, GroupId
+from dwd.base.ids import BlockId, GroupId, NodeId
+from dwd.base.units import MIB
 from dwd.healing.core.needs import Cause, Urgency
+from dwd.healing.orders import ORDER_BLOCKS_MAX
 from dwd.meta.core.shard.rows import OwnedBlock
 
 QUEUE_MAX = 8_192
+BATCH_BYTES = 64 * MIB
+"""A batch is full once its blocks are so long."""
 PARKED_MAX = 10_000
 PARKED_SECONDS = 5.0
 PARKED_SECONDS_MAX = 600.0
@@ -33,6 +35,8 @@ class Item:
     urgency: Urgency
     margin: int
     since_ms: int
+    target: NodeId | None = None
+    """The node that is likely to make its fragments."""
 
     @property
     def block(self) -> BlockId:
@@ -60,11 +64,13 @@ class HealQueue:
 
     def __init__(self, clock: Clock, on_offer: Callable[[], None] | None = None) -> None:
         self._clock = clock
-        self._items: dict[BlockId, tuple[Item, int]] = {}
-        self._heap: list[tuple[tuple[int, int], int, BlockId]] = []
-        self._numbers = count()
+        self._items: dict[BlockId, Item] = {}
+        self._lines: dict[tuple[int, int], dict[tuple[GroupId, NodeId | None], dict[BlockId, Item]]] = {}
+        """The same items by rank, then by shard and target. The line whose turn is next comes first."""
         self._working: set[BlockId] = set()
         self.parked: dict[BlockId, Parked] = {}
+        self.retries = 0
+        """Counts how often all were to be tried again, so that blocks under way at that moment do not miss it."""
         self.on_offer = on_offer
 
     def __len__(self) -> int:
@@ -78,29 +84,37 @@ class HealQueue:
             return True
         known = self._items.get(block)
         if known is not None:
-            if known[0].rank == item.rank:
-                self._items[block] = (item, known[1])
+            if (known.rank, known.group, known.target) == (item.rank, item.group, item.target):
+                self._enter(item)
                 return True
-            del self._items[block]
+            self._remove(known)
         if len(self._items) >= QUEUE_MAX and not self._make_room(item):
             return False
-        number = next(self._numbers)
-        self._items[block] = (item, number)
-        heapq.heappush(self._heap, (item.rank, number, block))
+        self._enter(item)
         if self.on_offer is not None:
             self.on_offer()
         return True
 
-    def take(self) -> Item | None:
-        """The most urgent; it is being worked on until `done`."""
-        while self._heap:
-            _, number, block = heapq.heappop(self._heap)
-            found = self._items.get(block)
-            if found is not None and found[1] == number:
-                del self._items[block]
-                self._working.add(block)
-                return found[0]
-        return None
+    def take(self, busy: Container[NodeId | None] = ()) -> list[Item]:
+        """Return the most urgent batch of one shard and one target that is not `busy`. Lines of one rank take turns,
+        and nothing else is begun while exposed blocks wait. Each item is being worked on until `done`.
+        """
+        ranks = sorted(self._lines)
+        for rank in [rank for rank in ranks if rank[0] == Urgency.EXPOSED] or ranks:
+            lines = self._lines[rank]
+            turn = next(((group, target) for group, target in lines if target not in busy), None)
+            if turn is not None:
+                line = lines[turn] = lines.pop(turn)
+                batch: list[Item] = []
+                size = 0
+                while line and len(batch) < ORDER_BLOCKS_MAX and size < BATCH_BYTES:
+                    item = next(iter(line.values()))
+                    self._remove(item)
+                    self._working.add(item.block)
+                    batch.append(item)
+                    size += item.owned.stored.length
+                return batch
+        return []
 
     def done(self, item: Item) -> None:
         self._working.discard(item.block)
@@ -108,8 +122,8 @@ class HealQueue:
     def keep(self, groups: Iterable[GroupId]) -> None:
         """What other nodes lead is their work."""
         kept = set(groups)
-        for block in [b for b, (item, _) in self._items.items() if item.group not in kept]:
-            del self._items[block]
+        for item in [item for item in self._items.values() if item.group not in kept]:
+            self._remove(item)
         for block in [b for b, rests in self.parked.items() if rests.item.group not in kept]:
             del self.parked[block]
 
@@ -127,6 +141,7 @@ class HealQueue:
 
     def unpark(self, block: BlockId | None = None) -> int:
         """One, or all: they are offered again at once. How many."""
+        self.retries += block is None
         chosen = list(self.parked) if block is None else [block] if block in self.parked else []
         for found in chosen:
             _ = self.offer(self.parked.pop(found).item)
@@ -145,8 +160,21 @@ class HealQueue:
         """Drop the least urgent for something more urgent."""
         if item.urgency is Urgency.MOVE:
             return False
-        worst = max(self._items.values(), key=lambda found: (found[0].rank, found[1]))[0]
-        if worst.rank <= item.rank:
+        worst = max(self._lines)
+        if worst <= item.rank:
             return False
-        del self._items[worst.block]
+        line = next(reversed(self._lines[worst].values()))
+        self._remove(next(reversed(line.values())))
         return True
+
+    def _enter(self, item: Item) -> None:
+        self._items[item.block] = item
+        self._lines.setdefault(item.rank, {}).setdefault((item.group, item.target), {})[item.block] = item
+
+    def _remove(self, item: Item) -> None:
+        lines, name = self._lines[item.rank], (item.group, item.target)
+        del self._items[item.block], lines[name][item.block]
+        if not lines[name]:
+            del lines[name]
+        if not lines:
+            del self._lines[item.rank]

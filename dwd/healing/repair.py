@@ -1,8 +1,8 @@
-"""Making one block whole again, and moving it to where the newest layout wants it: one procedure for both.
+"""Makes blocks whole again, and moves them to where the newest layout wants them: one procedure for both.
 
-A fragment whose place changes is copied from where it is; only what is missing or cannot be read is decoded from the
-others. Fragments are written and read back before the row names them, the row changes by compare-and-swap, and only
-then is what it no longer names deleted.
+The shard's leader plans where each fragment goes, and orders it from the node that is to hold it
+(`dwd.healing.rebuild`). Fragments are written and read back before the row names them, the row changes by
+compare-and-swap, and only then is what it no longer names deleted. Each step is taken once for a whole batch.
 
 Invariants, which make it safe at any point and any number of times at once:
 * a row begins to name a place only after a copy was written there for that very change: no copy that was lying about is
@@ -13,35 +13,43 @@ Invariants, which make it safe at any point and any number of times at once:
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from itertools import chain
 
-from dwd.base.blocks import Handoff, Owner, StoredBlock
+import structlog
+
+from dwd.base import wire
+from dwd.base.blocks import Handoff, StoredBlock
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, Corrupt, DwError, InvariantViolation, NotFound
-from dwd.base.ids import DeviceId, GroupId, LayoutEpoch, stamp_of
-from dwd.blocks.reading import BlockReader, locations, mismatch
-from dwd.blocks.store import encode_block, memory_of
-from dwd.devices.fragments import CopyKey, Fragments, Purpose, PutFragment
-from dwd.devices.volumes.fragment import FragmentHead, FragmentKey, encode_head
-from dwd.healing.core.needs import World, world_of
+from dwd.base.errors import Conflict, Corrupt, DeadlineExceeded, DwError, NotFound, Unavailable
+from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, hex_id, stamp_of
+from dwd.blocks.reading import locations
+from dwd.devices.fragments import CopyKey, Fragments
+from dwd.devices.volumes.fragment import FragmentKey
+from dwd.healing.core.needs import World, maker_of, world_of
 from dwd.healing.gc import delete_all
+from dwd.healing.orders import BlockOrder, FragmentAt, RebuildOrder, Rebuilds, RebuiltBlock
+from dwd.healing.rebuild import Rebuilder
 from dwd.healing.recount import Recount
 from dwd.healing.reencode import Anew, Reencoder
+from dwd.healing.together import side_by_side, update_rows
 from dwd.meta.catalogue import BlockCatalogue
+from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.placement.core.layout import Layout
 from dwd.placement.core.profiles import parse_scheme
 from dwd.placement.core.substitutes import substitute
 from dwd.placement.topology import DeviceHealth, Topology
-from dwd.runtime.budget import ByteBudget
-from dwd.runtime.files import Buffer
 
 DEAD_AFTER_MS = 600_000
 DELETE_SECONDS = 10.0
+ORDER_SHARE = 0.5
+"""An order gets this share of the time that is left, so that another node can be tried and the rows be changed."""
+
+_log = structlog.get_logger("dwd.blocks")
 
 
 class Outcome(Enum):
@@ -53,6 +61,10 @@ class Outcome(Enum):
     """Nothing can be done before devices come back or the layout changes."""
     GONE = "gone"
     """The block was deleted or changed meanwhile."""
+    LATER = "later"
+    """Its turn did not come on the node that is to rebuild it."""
+    FAILED = "failed"
+    """The account's error says why."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -66,6 +78,10 @@ class Account:
     written: set[tuple[int, DeviceId]] = field(default_factory=set)
     read_bytes: int = 0
     written_bytes: int = 0
+    error: DwError | None = None
+
+    def fail(self, error: DwError) -> None:
+        self.outcome, self.error = Outcome.FAILED, error
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,108 +95,182 @@ class _Plan:
         return [(index, device) for index in self.make if (device := self.final[index]) is not None]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Batch:
+    """What the blocks of one repair share. No fragment was written for them before `began`."""
+
+    group: GroupId
+    layout: Layout
+    urgent: bool
+    began: Stamp
+    deadline: float
+
+
 @dataclass(slots=True, kw_only=True)
 class _Work:
     """One block under repair, and which devices would not take it: each is asked once."""
 
-    group: GroupId
-    row: StoredBlock
-    owner: Owner
+    owned: OwnedBlock
     layout: Layout
     world: World
     places: Mapping[int, DeviceId]
     target: tuple[DeviceId, ...]
-    purpose: Purpose
-    deadline: float
     account: Account
-    ready: dict[int, tuple[bytes, Buffer]] = field(default_factory=dict)
-    """Head and content of fragments, as they will be written."""
     refused: set[DeviceId] = field(default_factory=set)
+    refusal: DwError | None = None
     unread: set[int] = field(default_factory=set)
     """Fragments that could not be had from where the row says."""
-    errors: list[DwError] = field(default_factory=list)
+    here: bool = False
+    """The target cannot make the fragments, so this node makes them and sends them there."""
+
+    @property
+    def row(self) -> StoredBlock:
+        return self.owned.stored
+
+    def take(self, order: BlockOrder, report: RebuiltBlock) -> None:
+        """Enter a report that tells of no failure."""
+        account = self.account
+        account.decoded |= report.decoded
+        account.read.update((at.index, at.device) for at in report.read)
+        account.read_bytes += report.read_bytes
+        account.written.update((at.index, at.device) for at in report.written)
+        account.written_bytes += len(report.written) * parse_scheme(self.row.profile).fragment_length(self.row.length)
+        self.unread.update(report.unread)
+        self.refused.update(at.device for at in order.make if at not in report.written)
+        if report.refusal and self.refusal is None:
+            self.refusal = wire.decode(report.refusal)
 
 
 class Repairer:
-    """`readers` read blocks for repair, and for urgent repair: told apart from clients by the devices."""
+    """Leads repairs. `rebuilder` makes fragments on this node, and `others` reaches those of the other nodes."""
 
     def __init__(
         self,
         *,
         topology: Topology,
         fragments: Fragments,
-        readers: Mapping[Purpose, BlockReader],
+        rebuilder: Rebuilder,
+        others: Rebuilds,
         anew: Reencoder,
-        memory: ByteBudget,
         catalogue: BlockCatalogue,
         clock: Clock,
         dead_after_ms: int = DEAD_AFTER_MS,
     ) -> None:
-        self._topology, self._fragments, self._readers = topology, fragments, readers
-        self._reader = readers[Purpose.REPAIR]
+        self._topology, self._fragments = topology, fragments
+        self._rebuilder, self._others, self._anew = rebuilder, others, anew
         self._catalogue, self._clock, self._dead_after_ms = catalogue, clock, dead_after_ms
-        self._anew, self._memory = anew, memory
         self._recount = Recount(topology=topology, fragments=fragments, clock=clock)
 
-    def world(self) -> World:
-        """The cluster now."""
-        return world_of(
-            self._topology.layout().epoch, self._topology.devices(), self._clock.unix_ms(), self._dead_after_ms
-        )
+    async def repair(
+        self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool = False
+    ) -> list[Account]:
+        """Repair up to ORDER_BLOCKS_MAX blocks, and tell what became of each. Raises Unavailable without a layout."""
+        layout, now_ms = self._topology.layout(), self._clock.unix_ms()
+        world = world_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
+        batch = _Batch(group=group, layout=layout, urgent=urgent, began=stamp_of(now_ms), deadline=deadline)
+        accounts, works = [Account() for _ in blocks], []
+        for owned, account in zip(blocks, accounts, strict=True):
+            try:
+                upgraded = await self._anew.upgrade(self._catalogue, group, owned, deadline=deadline)
+                if upgraded is not None:
+                    account.decoded = upgraded is Anew.STORED
+                    account.outcome = Outcome.WHOLE if account.decoded else Outcome.GONE
+                    continue
+                places = locations(self._topology, owned.stored)
+            except DwError as error:
+                account.fail(error)
+                continue
+            target = layout.places(owned.stored.block, parse_scheme(owned.stored.profile).fragments)
+            works.append(_Work(owned=owned, layout=layout, world=world, places=places, target=target, account=account))
+        await self._advance(batch, works)
+        return accounts
 
-    async def repair(self, group: GroupId, owned: OwnedBlock, *, deadline: float, urgent: bool = False) -> Account:
-        """Raises Unavailable, Corrupt (cannot be read now), Busy, NoSpace, StorageFailed, DeadlineExceeded."""
-        upgraded = await self._anew.upgrade(self._catalogue, group, owned, deadline=deadline)
-        if upgraded is not None:
-            stored = upgraded is Anew.STORED
-            return Account(outcome=Outcome.WHOLE if stored else Outcome.GONE, decoded=stored)
-        purpose = Purpose.URGENT if urgent else Purpose.REPAIR
-        size = memory_of(parse_scheme(owned.stored.profile), owned.stored.length)
-        async with self._memory.holding(size, deadline=deadline, line=purpose):
-            return await self._make_whole(group, owned, purpose, deadline)
-
-    async def _make_whole(self, group: GroupId, owned: OwnedBlock, purpose: Purpose, deadline: float) -> Account:
-        row, layout = owned.stored, self._topology.layout()
-        work = _Work(
-            group=group,
-            row=row,
-            owner=Owner(bucket=owned.bucket, key=owned.key),
-            layout=layout,
-            world=self.world(),
-            places=locations(self._topology, row),
-            target=layout.places(row.block, parse_scheme(row.profile).fragments),
-            purpose=purpose,
-            deadline=deadline,
-            account=Account(),
-        )
-        began = stamp_of(self._clock.unix_ms())
-        plan = self._plan(work)
-        while missing := [place for place in plan.wanted() if place not in work.account.written]:
-            await self._fetch(work, [index for index, _ in missing])
-            await self._put(work, missing)
+    async def _advance(self, batch: _Batch, works: Sequence[_Work]) -> None:
+        """Commit the blocks that have all their fragments, and order what the others lack, all side by side."""
+        ready: list[tuple[_Work, _Plan]] = []
+        orders: dict[NodeId, list[tuple[_Work, BlockOrder]]] = {}
+        for work in works:
             plan = self._plan(work)
-        new = _row(row, plan, work.target, layout.epoch)
-        if new == row:
-            if work.errors and not work.account.written:
-                raise work.errors[0]
-            short = row.not_as_wanted or not work.world.dead.isdisjoint(work.places.values())
-            work.account.outcome = Outcome.WAITING if short else Outcome.WHOLE
-            return work.account
-        await self._verify(work, plan)
-        left = await self._left(work, plan)
+            make = tuple(FragmentAt(index=i, device=d) for i, d in plan.wanted() if (i, d) not in work.account.written)
+            if make:
+                target = self._topology.devices()[maker_of(work.row, [at.device for at in make])].node
+                order = BlockOrder(owned=work.owned, make=make, unread=tuple(sorted(work.unread)))
+                orders.setdefault(self._topology.local_node if work.here else target, []).append((work, order))
+            else:
+                ready.append((work, plan))
+        steps = [self._order(batch, *each) for each in orders.items()]
+        await side_by_side([*steps, self._commit(batch, ready)] if ready else steps)
+
+    async def _order(self, batch: _Batch, node: NodeId, ordered: Sequence[tuple[_Work, BlockOrder]]) -> None:
+        """Have a node make fragments, and go on with the blocks. Each pass writes a fragment, gives up a device or
+        takes the block over, so the passes end.
+        """
+        again = []
+        for (work, order), report in zip(ordered, await self._ask(batch, node, [o for _, o in ordered]), strict=True):
+            if report is None:
+                work.account.outcome = Outcome.LATER
+                continue
+            failure = wire.decode(report.failure) if report.failure else None
+            if failure is None:
+                work.take(order, report)
+            elif node == self._topology.local_node or isinstance(failure, Corrupt):
+                work.account.fail(failure)
+                continue
+            else:
+                work.here = True
+            again.append(work)
+        await self._advance(batch, again)
+
+    async def _ask(self, batch: _Batch, node: NodeId, blocks: Sequence[BlockOrder]) -> list[RebuiltBlock | None]:
+        """Return a report for each block, or None where it was not begun. A node's silence counts as its device's
+        refusal, unless the block has other targets that are not to blame.
+        """
+        order = RebuildOrder(blocks=tuple(blocks), layout_epoch=batch.layout.epoch, urgent=batch.urgent)
+        now = self._clock.monotonic()
+        deadline = now + ORDER_SHARE * (batch.deadline - now)
         try:
-            made = began if work.account.written else stamp_of(0)
-            await self._catalogue.update_block(group, row, new, made=made, deadline=deadline)
-        except NotFound:
-            await self._forget_all(work)
-            work.account.outcome = Outcome.GONE
-            return work.account
-        except Conflict:
-            work.account.outcome = Outcome.GONE  # somebody else repaired it: what we wrote may be what its row names
-            return work.account
-        await self._forget(left)
-        work.account.outcome = Outcome.BETTER if new.not_as_wanted else Outcome.WHOLE
-        return work.account
+            if node == self._topology.local_node:
+                report = await self._rebuilder.rebuild(order, deadline=deadline)
+            else:
+                report = await self._others.rebuild(node, order, deadline=deadline)
+        except DwError as error:
+            _log.info("an order to rebuild was not carried out", node=hex_id(node), error=str(error))
+            why, silent = wire.encode(error), isinstance(error, (Unavailable, DeadlineExceeded))
+            refused, failed = RebuiltBlock(refusal=why), RebuiltBlock(failure=why)
+            return [refused if silent and len(block.make) == 1 else failed for block in blocks]
+        return [*report.blocks, *[None] * (len(blocks) - len(report.blocks))]
+
+    async def _commit(self, batch: _Batch, ready: Sequence[tuple[_Work, _Plan]]) -> None:
+        """Change the rows, then delete the copies that they gave up."""
+        changed, updates = [], []
+        for work, plan in ready:
+            new = _row(work.row, plan, work.target, batch.layout.epoch)
+            if new != work.row:
+                changed.append((work, plan))
+                updates.append(UpdateBlock(old=work.row, new=new, made=batch.began if work.account.written else NEVER))
+            elif work.refusal is not None and not work.account.written:
+                work.account.fail(work.refusal)
+            else:
+                short = new.not_as_wanted or not work.world.dead.isdisjoint(work.places.values())
+                work.account.outcome = Outcome.WAITING if short else Outcome.WHOLE
+        left = await self._left(changed, batch.deadline)
+        errors = await update_rows(self._catalogue, batch.group, updates, deadline=batch.deadline)
+        swapped: set[BlockId] = set()
+        deleted: dict[DeviceId, list[FragmentKey]] = {}
+        for (work, _), update, error in zip(changed, updates, errors, strict=True):
+            if error is None:
+                swapped.add(work.row.block)
+                work.account.outcome = Outcome.BETTER if update.new.not_as_wanted else Outcome.WHOLE
+            elif isinstance(error, NotFound):  # its id never comes back: so goes what was written for it
+                work.account.outcome = Outcome.GONE
+                for index, device in work.account.written:
+                    deleted.setdefault(device, []).append(FragmentKey(work.row.block, index))
+            elif isinstance(error, Conflict):  # somebody else repaired it: what we wrote may be what its row names
+                work.account.outcome = Outcome.GONE
+            else:
+                work.account.fail(error)
+        await self._forget({device: [c for c in copies if c.key.block in swapped] for device, copies in left.items()})
+        await side_by_side([delete_all(self._fragments, self._clock, *each) for each in deleted.items()])
 
     def _plan(self, work: _Work) -> _Plan:
         """Where each fragment will be: no two on one device, bar those that lie so already and can go nowhere else."""
@@ -224,10 +314,12 @@ class Repairer:
 
     def _takes(self, device: DeviceId, work: _Work) -> bool:
         view = self._topology.devices().get(device)
-        return view is not None and view.writable and self._reader.answers(device) and device not in work.refused
+        return view is not None and view.writable and self._rebuilder.answers(device) and device not in work.refused
 
     def _lend(self, work: _Work, final: list[DeviceId | None], make: list[int]) -> None:
         """Find places for fragments that are nowhere good and whose own device cannot take them."""
+        if None not in final:
+            return
         devices = self._topology.devices()
         order = dict.fromkeys(chain(work.layout.device_list(work.layout.partition_of(work.row.block)), sorted(devices)))
         nodes = {device: view.node for device, view in devices.items()}
@@ -238,152 +330,29 @@ class Repairer:
                     final[index] = found
                     make.append(index)
 
-    async def _fetch(self, work: _Work, indexes: Collection[int]) -> None:
-        """Have these fragments ready: as copies, or all at once decoded when one of them cannot be copied."""
-        wanted = [index for index in indexes if index not in work.ready]
-        if wanted and all(self._copyable(work, index) for index in wanted):
-            async with asyncio.TaskGroup() as group:
-                for index in wanted:
-                    _ = group.create_task(self._copy(work, index))
-        if any(index not in work.ready for index in wanted):
-            await self._decode(work)
-
-    def _copyable(self, work: _Work, index: int) -> bool:
-        source = work.places.get(index)
-        return source is not None and index not in work.unread and self._reader.answers(source)
-
-    async def _copy(self, work: _Work, index: int) -> None:
-        row, source = work.row, work.places[index]
-        length = parse_scheme(row.profile).fragment_length(row.length)
-        try:
-            got = await self._fragments.get(
-                source,
-                FragmentKey(row.block, index),
-                offset=0,
-                length=length,
-                deadline=work.deadline,
-                purpose=work.purpose,
-            )
-        except (NotFound, Corrupt) as error:
-            work.errors.append(error)
-            work.unread.add(index)
-            return
-        except DwError as error:
-            work.errors.append(error)
-            return
-        if mismatch(got.head, row) or got.head.key.index != index or len(got.content) != length:
-            work.errors.append(Corrupt("blocks.fragment_stale", "a fragment is not of this block"))
-            work.unread.add(index)
-            return
-        work.account.read.add((index, source))
-        work.account.read_bytes += length
-        work.ready[index] = (_head(got.head, work), got.content)
-
-    async def _decode(self, work: _Work) -> None:
-        row = work.row
-        if work.unread:  # known to be gone or wrong: not asked for again
-            row = replace(row, missing=tuple(sorted({*row.missing, *work.unread})))
-        views = await self._readers[work.purpose].read(
-            row, owner=work.owner, offset=0, length=row.length, deadline=work.deadline
-        )
-        profile = parse_scheme(row.profile)
-        encoded = encode_block(row.block, profile, b"".join(views), work.layout, work.owner)
-        work.ready = {i: (encoded.heads[i], encoded.contents[i]) for i in range(profile.fragments)}
-        work.account.decoded = True
-        work.account.read_bytes += profile.data * profile.fragment_length(row.length)
-        work.account.read.update((i, d) for i, d in work.places.items() if i < profile.data and i not in work.unread)
-
-    async def _put(self, work: _Work, places: Collection[tuple[int, DeviceId]]) -> None:
-        async with asyncio.TaskGroup() as group:
-            for index, device in places:
-                _ = group.create_task(self._put_one(work, index, device))
-
-    async def _put_one(self, work: _Work, index: int, device: DeviceId) -> None:
-        if index not in work.ready:
-            raise InvariantViolation("a fragment is written that was not read")
-        head, content = work.ready[index]
-        fragment = PutFragment(
-            device=device,
-            key=FragmentKey(work.row.block, index),
-            layout_epoch=work.layout.epoch,
-            head=head,
-            content=content,
-            purpose=work.purpose,
-        )
-        try:
-            await self._fragments.put(fragment, deadline=work.deadline)
-        except DwError as error:
-            work.refused.add(device)
-            work.errors.append(error)
-        else:
-            work.account.written.add((index, device))
-            work.account.written_bytes += len(content)
-
-    async def _verify(self, work: _Work, plan: _Plan) -> None:
-        """Read back what was written, where it was written. Raises Unavailable, Corrupt."""
-        asked = {device: (work.row.block,) for index, device in work.account.written if plan.final[index] == device}
-        held = await self._recount.ask(asked, verify=True, deadline=work.deadline)
-        for index, device in work.account.written:
-            if plan.final[index] != device:
-                continue
-            answer = held.get(device)
-            if answer is None:
-                raise work.errors[0] if work.errors else _unverified(work.row, device)
-            found = answer.get((work.row.block, index))
-            if found is None or found.sound is not True:
-                raise Corrupt("blocks.copy_unsound", f"the copy just written to device {device:016x} cannot be read")
-
-    async def _left(self, work: _Work, plan: _Plan) -> dict[DeviceId, list[CopyKey]]:
-        """The copies that the new row gives up, as they are before it does."""
-        leaving: dict[DeviceId, list[int]] = {}
-        for index, device in work.places.items():
-            if plan.final[index] not in {None, device}:
-                leaving.setdefault(device, []).append(index)
-        asked = dict.fromkeys(leaving, (work.row.block,))
-        held = await self._recount.ask(asked, verify=False, deadline=work.deadline)
-        found: dict[DeviceId, list[CopyKey]] = {}
-        for device, indexes in leaving.items():
-            answer = held.get(device) or {}
-            copies = [
-                CopyKey(FragmentKey(work.row.block, index), answer[work.row.block, index].copy)
-                for index in indexes
-                if (work.row.block, index) in answer
-            ]
-            if copies:
-                found[device] = copies
-        return found
+    async def _left(self, changed: Sequence[tuple[_Work, _Plan]], deadline: float) -> dict[DeviceId, list[CopyKey]]:
+        """Return the copies that the new rows give up, as they are before the rows change."""
+        leaving: dict[DeviceId, list[tuple[BlockId, int]]] = {}
+        for work, plan in changed:
+            for index, device in work.places.items():
+                if plan.final[index] not in {None, device}:
+                    leaving.setdefault(device, []).append((work.row.block, index))
+        asked = {device: [block for block, _ in keys] for device, keys in leaving.items()}
+        held = await self._recount.ask(asked, verify=False, deadline=deadline)
+        return {
+            device: [CopyKey(found[key].key, found[key].copy) for key in keys if key in found]
+            for device, keys in leaving.items()
+            if (found := held.get(device))
+        }
 
     async def _forget(self, left: Mapping[DeviceId, list[CopyKey]]) -> None:
-        """Best effort: what stays is a stray of a device that did not answer."""
-        for device, copies in left.items():
-            try:
+        """Delete copies as far as their devices answer. What stays is a stray."""
+
+        async def forget(device: DeviceId, copies: list[CopyKey]) -> None:
+            with suppress(DwError):
                 await self._fragments.delete_copies(device, copies, deadline=self._clock.monotonic() + DELETE_SECONDS)
-            except DwError:
-                continue
 
-    async def _forget_all(self, work: _Work) -> None:
-        """The block is gone, and its id never comes back: so goes what was written for it."""
-        for index, device in work.account.written:
-            _ = await delete_all(self._fragments, self._clock, device, (FragmentKey(work.row.block, index),))
-
-
-def _unverified(row: StoredBlock, device: DeviceId) -> DwError:
-    return Corrupt("blocks.copy_unverified", f"device {device:016x} does not answer for block {row.block.hex()}")
-
-
-def _head(head: FragmentHead, work: _Work) -> bytes:
-    """The story of a fragment that moves: the same but for its place."""
-    return encode_head(
-        key=head.key,
-        profile=parse_scheme(head.scheme),
-        block_length=head.block_length,
-        block_crc32c=head.block_crc32c,
-        length=head.length,
-        partition=work.layout.partition_of(head.key.block),
-        layout_epoch=work.layout.epoch,
-        owner=head.owner,
-        pages=head.pages,
-    )
+        await side_by_side([forget(device, copies) for device, copies in left.items() if copies])
 
 
 def _row(row: StoredBlock, plan: _Plan, target: tuple[DeviceId, ...], epoch: LayoutEpoch) -> StoredBlock:

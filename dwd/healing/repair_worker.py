@@ -6,31 +6,36 @@ What fails parks with a reason and is tried again later; it never stops the rest
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from collections import Counter, deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 
 import structlog
 
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
-from dwd.base.ids import GroupId
+from dwd.base.ids import GroupId, NodeId
 from dwd.blocks.reports import Reports
 from dwd.healing.core.needs import Urgency
 from dwd.healing.heal_queue import HealQueue, Item
 from dwd.healing.ledger import Entry, Ledger, RepairState
+from dwd.healing.presence import without
 from dwd.healing.repair import Account, Outcome, Repairer
 from dwd.healing.walker import Walker
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.observability import metrics
+from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 CALL_SECONDS = 10.0
-BLOCK_SECONDS = 60.0
+BATCH_SECONDS = 180.0
+BATCHES_MAX = 24
+TARGET_BATCHES_MAX = 3
+"""A target has the next batch at hand while one is read back and the rows of another are changed."""
 TURN_SECONDS = 2.0
-"""How long one piece of work goes on taking blocks."""
+"""How long one piece of work goes on handing out batches. They outlast it, so a slow target holds up no other."""
 RATE_SECONDS = 10.0
 """What a rate is told over."""
 RECENT_MAX = 4_096
@@ -64,7 +69,7 @@ class Healed:
 
 
 class RepairWorker:
-    """Worker "blocks.repair". `at_once`: blocks healed side by side."""
+    """Worker "blocks.repair". It hands out batches and takes their accounts; `close` ends those under way."""
 
     name = "blocks.repair"
     idle_seconds = 5.0
@@ -78,61 +83,73 @@ class RepairWorker:
         walker: Walker,
         ledger: Ledger,
         clock: Clock,
-        at_once: int = 4,
     ) -> None:
         self._repairer, self._catalogue, self._queue = repairer, catalogue, queue
         self._walker, self._ledger, self._clock = walker, ledger, clock
-        self._at_once = at_once
+        self._tasks = Tasks(self.name, lambda _name, _error: None)  # `work` raises what a batch raised
+        self._batches: dict[asyncio.Task[None], NodeId | None] = {}
         self.healed = Healed()
 
     async def work(self) -> Progress:
-        """Side by side, until the queue is empty or this turn is over."""
+        """Keep every target busy until nothing is left or this turn is over."""
         until = self._clock.monotonic() + TURN_SECONDS
-        done = 0
+        while (left := until - self._clock.monotonic()) > 0:
+            self._hand_out()
+            if not self._batches:
+                return Progress.IDLE
+            done, _ = await asyncio.wait(self._batches, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                del self._batches[task]
+                task.result()
+        return Progress.BUSY
 
-        async def one_after_another() -> None:
-            nonlocal done
-            while self._clock.monotonic() < until:
-                item = self._queue.take()
-                if item is None:
-                    return
-                try:
-                    await self._heal(item)
-                finally:
-                    self._queue.done(item)
-                done += 1
+    async def close(self) -> None:
+        await self._tasks.close()
 
-        async with asyncio.TaskGroup() as tasks:
-            for _ in range(self._at_once):
-                _ = tasks.create_task(one_after_another())
-        return Progress.BUSY if len(self._queue) else Progress.IDLE
-
-    async def _heal(self, item: Item) -> None:
-        if item.group not in self._catalogue.groups():
-            return
-        began = self._clock.monotonic()
-        account = Account()
-        try:
-            owned = await self._row(item)
-            if owned is None:
+    def _hand_out(self) -> None:
+        while len(self._batches) < BATCHES_MAX:
+            busy = {target for target, count in Counter(self._batches.values()).items() if count >= TARGET_BATCHES_MAX}
+            items = self._queue.take(busy)
+            if not items:
                 return
-            account = await self._repairer.repair(
-                item.group, owned, deadline=began + BLOCK_SECONDS, urgent=item.urgency is Urgency.EXPOSED
-            )
-        except DwError as error:
-            parked = self._queue.park(item, error.code, error.message)
-            self.healed.failures += 1
-            _REPAIRS.add(1, cause=item.cause.value, outcome="failed")
-            _log.warning("block could not be healed", block=item.block.hex(), cause=item.cause.value, error=str(error))
-            self._note(item, account, began, RepairState.FAILED, f"{error.code}: {error.message}", parked.tries + 1)
-            return
-        self._account(item, owned, account, began)
+            self._batches[self._tasks.spawn(self._heal(items), name="batch")] = items[0].target
 
-    async def _row(self, item: Item) -> OwnedBlock | None:
-        """As it is now: the one in the queue may be old."""
-        deadline = self._clock.monotonic() + CALL_SECONDS
-        found = await self._catalogue.find(item.group, (item.block,), deadline=deadline)
-        return found.blocks[0] if found.blocks else None
+    async def _heal(self, items: Sequence[Item]) -> None:
+        began, retries = self._clock.monotonic(), self._queue.retries
+        try:
+            healed = await self._repair(items, began) if items[0].group in self._catalogue.groups() else []
+        except DwError as error:
+            healed = [(item.owned, Account(outcome=Outcome.FAILED, error=error)) for item in items]
+        finally:
+            for item in items:
+                self._queue.done(item)
+        waiting = {item.block: item for item in items}
+        for owned, account in healed:
+            item = waiting.pop(owned.stored.block)
+            if account.error is not None:
+                self._failed(item, account.error, began)
+            elif account.outcome is not Outcome.LATER:
+                self._account(item, owned, account, began)
+            elif not self._queue.offer(item):
+                self._walker.dropped(item.group)
+            if self._queue.retries != retries:
+                _ = self._queue.unpark(item.block)
+        for block in waiting:  # deleted meanwhile, or another node's work now
+            _ = self._queue.parked.pop(block, None)
+
+    async def _repair(self, items: Sequence[Item], began: float) -> list[tuple[OwnedBlock, Account]]:
+        """Repair the blocks by their rows as they are now: those in the queue may be old."""
+        group, urgent = items[0].group, items[0].urgency is Urgency.EXPOSED
+        found = await self._catalogue.find(group, tuple(item.block for item in items), deadline=began + CALL_SECONDS)
+        accounts = await self._repairer.repair(group, found.blocks, deadline=began + BATCH_SECONDS, urgent=urgent)
+        return list(zip(found.blocks, accounts, strict=True))
+
+    def _failed(self, item: Item, error: DwError, began: float) -> None:
+        parked = self._queue.park(item, error.code, error.message)
+        self.healed.failures += 1
+        _REPAIRS.add(1, cause=item.cause.value, outcome=Outcome.FAILED.value)
+        _log.warning("block could not be healed", block=item.block.hex(), cause=item.cause.value, error=str(error))
+        self._note(item, Account(), began, RepairState.FAILED, f"{error.code}: {error.message}", parked.tries + 1)
 
     def _account(self, item: Item, owned: OwnedBlock, account: Account, began: float) -> None:
         _REPAIRS.add(1, cause=item.cause.value, outcome=account.outcome.value)
@@ -205,11 +222,7 @@ class ReportWorker:
         waiting = deque(self._reports.take(self._page))
         while waiting:
             report = waiting.popleft()
-            old = report.block
-            missing = tuple(sorted({*old.missing, *report.indexes}))
-            new = replace(
-                old, missing=missing, handoffs=tuple(h for h in old.handoffs if h.index not in report.indexes)
-            )
+            old, new = report.block, without(report.block, report.indexes)
             try:
                 await self._catalogue.update_block(
                     self._group_of(report.owner), old, new, deadline=self._clock.monotonic() + CALL_SECONDS

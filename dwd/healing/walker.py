@@ -24,7 +24,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex
 from dwd.blocks.reading import locations
-from dwd.healing.core.needs import Verdict, World, judge, world_of
+from dwd.healing.core.needs import Verdict, World, judge, maker_of, world_of
 from dwd.healing.heal_queue import QUEUE_MAX, HealQueue, Item
 from dwd.healing.presence import Presence
 from dwd.healing.tally import BUCKETS_MAX, Counting, Tally, summed
@@ -166,6 +166,13 @@ class Walker:
             if verdict is not None:
                 done.walk.counting.healed(row, verdict)
 
+    def dropped(self, group: GroupId) -> None:
+        """Walk the shard again once the queue has room: it could not take back a block that was handed out."""
+        if group in self._finished:
+            self._finished[group].walk.overflowed = True
+        if group in self._walks:
+            self._walks[group].overflowed = True
+
     async def work(self) -> Progress:
         world, groups = self._world(), self._catalogue.groups()
         self._keep(groups)
@@ -273,6 +280,8 @@ class Walker:
         if verdict.advance:
             behind.append(row)
         elif verdict.cause is not None:
+            homes = [home for _, _, home in verdict.moves]
+            maker = self._topology.devices().get(maker_of(row, homes)) if homes else None
             item = Item(
                 group=group,
                 owned=owned,
@@ -280,6 +289,7 @@ class Walker:
                 urgency=verdict.urgency,
                 margin=verdict.margin,
                 since_ms=since,
+                target=None if maker is None else maker.node,
             )
             walk.overflowed |= not self._queue.offer(item)
 

@@ -35,6 +35,7 @@ from dwd.meta.core.shard.placing import commands as placing_commands
 from dwd.meta.core.shard.shared import conflict_commands, survey_queries
 from dwd.meta.core.shard.shared import queries as shared_queries
 from dwd.meta.core.shard.strong import commands as strong_commands
+from dwd.pb.blocks.v1 import rebuilds_pb2
 from dwd.pb.failover.v1 import probes_pb2
 from dwd.pb.federation.v1 import links_pb2
 from dwd.pb.geo.v1 import lending_pb2, offers_pb2, quorum_pb2, tree_pb2, voting_pb2
@@ -67,6 +68,7 @@ _MESSAGES = (
     quorum_pb2,
     probes_pb2,
     placing_pb2,
+    rebuilds_pb2,
     records_pb2,
     shard_pb2,
     shared_pb2,

@@ -149,7 +149,7 @@ class Background:
             stack.push_async_callback(store.close)
             catalogue = ClientCatalogue(metadata.client)
             healing = await stack.enter_async_context(
-                open_healing(essentials, storage, topology, store, router, catalogue)
+                open_healing(essentials, network, storage, topology, store, router, catalogue)
             )
             reports = NodeBlockReports(
                 devices=storage.devices,

@@ -17,14 +17,17 @@ from dwd.healing.heal_queue import HealQueue
 from dwd.healing.healing import HealParts
 from dwd.healing.ledger import Ledger
 from dwd.healing.presence import Presence
+from dwd.healing.rebuild import Rebuilder
 from dwd.healing.recount import Recount
 from dwd.healing.reencode import Reencoder
 from dwd.healing.repair import Repairer
 from dwd.healing.repair_worker import RepairWorker
+from dwd.healing.rpc.rebuilds import GrpcRebuilds, serve_rebuilds
 from dwd.healing.walker import Walker
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.view import ControlView
 from dwd.node.essentials import Essentials
+from dwd.node.network import Network
 from dwd.node.storage import Storage
 from dwd.observability import metrics
 from dwd.placement.policies import tier_of
@@ -34,6 +37,7 @@ from dwd.placement.topology import Topology
 @asynccontextmanager
 async def open_healing(
     essentials: Essentials,
+    network: Network,
     storage: Storage,
     topology: Topology,
     store: ErasureBlockStore,
@@ -43,6 +47,15 @@ async def open_healing(
     """Put together what heals blocks. Raises StorageFailed: the ledger cannot be opened."""
     settings, clock = essentials.settings, essentials.clock
     dead_after_ms = int(settings.blocks.dead_after_seconds * 1000)
+    rebuilder = Rebuilder(
+        topology=topology,
+        fragments=router,
+        readers={purpose: store.repair_reader(purpose) for purpose in (Purpose.REPAIR, Purpose.URGENT)},
+        memory=store.background,
+        clock=clock,
+        at_once=settings.repair.concurrent_blocks,
+    )
+    serve_rebuilds(network.server, rebuilder, clock)
     ledger = Ledger(essentials.paths.heal_ledger, vfs=essentials.vfs)
     try:
         queue = HealQueue(clock)
@@ -58,25 +71,22 @@ async def open_healing(
         repairer = Repairer(
             topology=topology,
             fragments=router,
-            readers={purpose: store.repair_reader(purpose) for purpose in (Purpose.REPAIR, Purpose.URGENT)},
+            rebuilder=rebuilder,
+            others=GrpcRebuilds(network.channels, clock),
             anew=Reencoder(store),
-            memory=store.background,
             catalogue=catalogue,
             clock=clock,
             dead_after_ms=dead_after_ms,
         )
         worker = RepairWorker(
-            repairer=repairer,
-            catalogue=catalogue,
-            queue=queue,
-            walker=walker,
-            ledger=ledger,
-            clock=clock,
-            at_once=settings.repair.concurrent_blocks,
+            repairer=repairer, catalogue=catalogue, queue=queue, walker=walker, ledger=ledger, clock=clock
         )
         _measure(walker, queue, clock)
         storage.fragments.pacing.ceiling = float(settings.repair.bytes_per_second)
-        yield HealParts(walker=walker, worker=worker, queue=queue, ledger=ledger, pacing=storage.fragments.pacing)
+        try:
+            yield HealParts(walker=walker, worker=worker, queue=queue, ledger=ledger, pacing=storage.fragments.pacing)
+        finally:
+            await worker.close()
     finally:
         ledger.flush(ledger.take(), clock.unix_ms())
         ledger.close()

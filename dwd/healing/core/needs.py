@@ -105,6 +105,11 @@ def is_dead(view: DeviceView, now_ms: int, dead_after_ms: int) -> bool:
     return view.health is DeviceHealth.DOWN and now_ms - view.down_since_ms >= dead_after_ms
 
 
+def maker_of(row: StoredBlock, targets: Sequence[DeviceId]) -> DeviceId:
+    """Choose the target whose node makes all new fragments of the block, so that it is read and decoded only once."""
+    return targets[row.block[-1] % len(targets)]
+
+
 def judge(
     row: StoredBlock,
     where: Mapping[int, DeviceId],

@@ -1,7 +1,8 @@
 """A small cluster in which repair, rebalance, collection and the orphan sweep run side by side with clients, one step
 at a time in an order that a seed decides.
 
-Real: the shard's state machine (SQLite), Repairer, GcWorker, OrphanWorker, encoding. In memory: devices, the wire.
+Real: the shard's state machine (SQLite), Repairer, Rebuilder, GcWorker, OrphanWorker, encoding.
+In memory: devices, the wire.
 Every call on a device or the shard is a message that waits until the seed delivers it, also after its caller was
 killed, as a request that is under way is carried out all the same; answers go to whoever still waits.
 
@@ -11,7 +12,7 @@ Law: a fragment that a live row names is never deleted. Checked at every deletio
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random  # noqa: TID251 - seeded, in a test
@@ -19,7 +20,7 @@ from typing import Any
 
 from dwd.base.balance import Balancer, Strategy
 from dwd.base.blocks import Owner, StoredBlock
-from dwd.base.errors import DwError, NotFound, Unavailable
+from dwd.base.errors import DeadlineExceeded, DwError, NotFound, Unavailable, VersionRefused
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, stamp_of
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.blocks.reading import locations
@@ -29,11 +30,16 @@ from dwd.blocks.store import encode_block
 from dwd.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey, decode_head
 from dwd.healing.gc import GcOptions, GcWorker
+from dwd.healing.orders import RebuildOrder, RebuildReport
 from dwd.healing.orphans import OrphanOptions, OrphanWorker
-from dwd.healing.repair import DEAD_AFTER_MS, Outcome, Repairer
-from dwd.meta.core.shard.commands import NEVER, AckGc, AdvanceBlocks, DeleteObject, PutObject, UpdateBlock
+from dwd.healing.rebuild import Rebuilder
+from dwd.healing.repair import DEAD_AFTER_MS, Repairer
+from dwd.meta.core.apply import SetVersion
+from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, DeleteObject, PutObject
 from dwd.meta.core.shard.queries import BlockPage, FindBlocks, GcPage, GetCounts, RepairPage
+from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.placement.core.layout import LayoutDevice
 from dwd.placement.core.placement import plan_layout
 from dwd.placement.core.profiles import parse_scheme
@@ -51,6 +57,8 @@ PROFILE = "rs-2-1"
 DATA = bytes(range(256)) * 2
 GRACE = float(ORPHAN_GRACE_SECONDS)
 LINGER_SHARE = 0.8
+TIMEOUT_SHARE = 0.15
+EARLIER_RELEASE = NodeId(2)
 SETTLE_TURNS = 12
 """Turns of the loop after which every task waits for a message."""
 
@@ -102,10 +110,13 @@ class World:
     def __init__(self, path: Path, seed: int) -> None:
         self.random, self.clock, self.wire = Random(seed), ManualClock(), Wire()
         self.shard = Group(path)
+        for version in range(OLDEST + 1, NEWEST + 1):
+            self.shard.send(SetVersion(version=version))
         self.clock.set_unix_ms(self.shard.now_ms)
         self.shared = MemoryTopology()
         self.shelves: dict[DeviceId, Shelf] = {}
         self.copies = 0
+        self.orders_time_out = True
         self.next_device = 0
         self.destroyed: set[tuple[DeviceId, FragmentKey]] = set()
         self.rows: dict[BlockId, StoredBlock] = {}
@@ -206,16 +217,15 @@ class World:
         self._start(work())
 
     def repair(self) -> None:
-        """Of some row, as some leader (of now or of before) knows it."""
+        """Repair some rows together, as some leader (of now or of before) knows them."""
         if self.rows:
-            row = self.random.choice(sorted(self.rows.values(), key=lambda r: r.block))
-            self._start(self._repair(row))
+            rows = sorted(self.rows.values(), key=lambda r: r.block)
+            self._start(self._repair(*self.random.sample(rows, self.random.randint(1, len(rows)))))
 
-    async def _repair(self, row: StoredBlock) -> Outcome:
-        account = await self.repairer().repair(GROUP, OwnedBlock(stored=row, bucket="b", key="a"), deadline=1e12)
-        return account.outcome
+    async def _repair(self, *rows: StoredBlock) -> None:
+        await self.repairer().repair(GROUP, [OwnedBlock(stored=r, bucket="b", key="a") for r in rows], deadline=1e12)
 
-    def repairer(self) -> Repairer:
+    def rebuilder(self) -> Rebuilder:
         fragments = self.fragments()
         readers = {
             purpose: repair_reader(
@@ -229,16 +239,22 @@ class World:
             )
             for purpose in (Purpose.REPAIR, Purpose.URGENT)
         }
+        memory = ByteBudget(self.clock, 1 << 26)
+        return Rebuilder(
+            topology=self.topology(), fragments=fragments, readers=readers, memory=memory, clock=self.clock
+        )
+
+    def repairer(self) -> Repairer:
         nothing: Any = NothingAnew()
         return Repairer(
             topology=self.topology(),
-            fragments=fragments,
-            readers=readers,
+            fragments=self.fragments(),
+            rebuilder=self.rebuilder(),
+            others=SimRebuilds(self),
             anew=nothing,
             catalogue=SimCatalogue(self),
             clock=self.clock,
             dead_after_ms=DEAD_AFTER_MS,
-            memory=ByteBudget(self.clock, 1 << 26),
         )
 
     def collect(self) -> None:
@@ -265,7 +281,7 @@ class World:
     def fragments(self) -> SimFragments:
         return SimFragments(self)
 
-    def _start(self, work: Awaitable[Any]) -> None:
+    def _start(self, work: Coroutine[Any, Any, Any]) -> None:
         async def quietly() -> None:
             try:
                 await work
@@ -275,6 +291,7 @@ class World:
                 return
 
         self.actors.append(self.tasks.spawn(quietly(), name="actor"))
+        self.actors[-1].add_done_callback(lambda _: work.close())  # it may be killed before it begins
 
     # --- time passes
 
@@ -334,6 +351,31 @@ class World:
 class NothingAnew:
     async def upgrade(self, *_: Any, **__: Any) -> None:
         return None
+
+
+class SimRebuilds:
+    """Implements `Rebuilds`. A target is an actor of its own: it may be killed, and it outlives its leader."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+
+    async def rebuild(self, node: NodeId, order: RebuildOrder, *, deadline: float) -> RebuildReport:
+        world, reports = self._world, []
+        if node == EARLIER_RELEASE:
+            raise VersionRefused("rpc.unknown_method", "not known")
+
+        async def target() -> None:
+            await world.wire.send(lambda: _reach(world, DeviceId(node)))
+            report = await world.rebuilder().rebuild(order, deadline=deadline)
+            await world.wire.send(lambda: reports.append(report))
+
+        world._start(target())
+        if world.orders_time_out and world.random.random() < TIMEOUT_SHARE:
+            raise DeadlineExceeded("rpc.deadline", "no answer in time")
+        await asyncio.wait(world.actors[-1:])
+        if not reports:
+            raise Unavailable("rpc.unavailable", "the target died")
+        return reports[0]
 
 
 class SimFragments:
@@ -453,6 +495,10 @@ class SimCatalogue:
         self, group: GroupId, old: StoredBlock, new: StoredBlock, *, made: Stamp = NEVER, deadline: float
     ) -> None:
         await self._world.wire.send(lambda: self._world.command(UpdateBlock(old=old, new=new, made=made)))
+
+    async def update_blocks(self, group: GroupId, updates: tuple[UpdateBlock, ...], *, deadline: float) -> int:
+        receipt = await self._world.wire.send(lambda: self._world.command(UpdateBlocks(updates=updates)))
+        return int(receipt.count)
 
     async def replace_block(self, group: GroupId, old: StoredBlock, new: StoredBlock, *, deadline: float) -> None:
         raise NotImplementedError

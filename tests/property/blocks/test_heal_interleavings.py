@@ -14,10 +14,12 @@ from dwd.base.ids import Stamp
 from dwd.blocks.reading import locations
 from dwd.devices.fragments import CopyKey
 from dwd.devices.volumes.fragment import FragmentKey
+from dwd.healing import repair
 from dwd.healing.orphans import OrphanWorker
 from dwd.healing.repair import Repairer
-from dwd.meta.core.shard.commands import UpdateBlock
+from dwd.healing.together import update_rows
 from dwd.meta.core.shard.queries import GcPage
+from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.placement.topology import DeviceHealth
 from tests.property.blocks.heal_world import GRACE, KEYS, LawBroken, World
 
@@ -152,6 +154,7 @@ async def chase(world: World) -> None:
 
 async def converge(world: World) -> None:
     """Nothing else happens any more: healing alone."""
+    world.orders_time_out = False
     up(world)
     for device, view in world.shared.views.items():
         if view.health is not DeviceHealth.LOST:
@@ -237,6 +240,21 @@ def delete_before_commit(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Repairer, "_left", hasty)
 
 
+def silence_is_success(patch: pytest.MonkeyPatch) -> None:
+    """The leader takes for written what it ordered, whatever the target reports."""
+    take = repair._Work.take
+    patch.setattr(repair._Work, "take", lambda work, order, got: take(work, order, replace(got, written=order.make)))
+
+
+def a_batch_is_never_refused(patch: pytest.MonkeyPatch) -> None:
+    """The leader deletes the old copies of a whole batch although some of its rows were refused."""
+
+    async def careless(*arguments: Any, deadline: float) -> list[None]:
+        return [None for _ in await update_rows(*arguments, deadline=deadline)]
+
+    patch.setattr(repair, "update_rows", careless)
+
+
 def one_proof_is_enough(patch: pytest.MonkeyPatch) -> None:
     """The orphan sweep removes what was disowned once."""
 
@@ -247,7 +265,9 @@ def one_proof_is_enough(patch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.campaign
-@pytest.mark.parametrize("mutant", [delete_before_commit, one_proof_is_enough])
+@pytest.mark.parametrize(
+    "mutant", [delete_before_commit, silence_is_success, a_batch_is_never_refused, one_proof_is_enough]
+)
 async def test_broken_rule_is_found_when_everything_interleaves(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mutant: Callable[[pytest.MonkeyPatch], None]
 ) -> None:

@@ -41,6 +41,7 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
 from tests.twins.memory_blocks import MemoryCluster, NodeTopology
 from tests.twins.memory_catalogue import CatalogueOwner, MemoryCatalogue
+from tests.twins.memory_rebuilds import MemoryRebuilds
 
 OWNER = Owner(bucket="b", key="k")
 BIG = os.urandom(300_001)
@@ -71,13 +72,13 @@ class Heal:
             "clock": cluster.clock,
         }
         self.recounting = Recount(**common)
-        readers = {purpose: self.store.repair_reader(purpose) for purpose in (Purpose.REPAIR, Purpose.URGENT)}
-        self.reader = readers[Purpose.REPAIR]
+        self.rebuilds = MemoryRebuilds(cluster)
+        self.reader = self.rebuilds.of(NODE)._readers[Purpose.REPAIR]
         self.repairer = Repairer(
             **common,
-            readers=readers,
+            rebuilder=self.rebuilds.of(NODE),
+            others=self.rebuilds,
             anew=Reencoder(self.store),
-            memory=self.store.background,
             catalogue=self.catalogue,
         )
         self.queue, self.ledger = HealQueue(cluster.clock), Ledger(":memory:")
@@ -299,7 +300,7 @@ async def test_repair_deletes_nothing_but_what_its_own_update_gave_up(tmp_path: 
             heal.reader.latencies.failed(home)
         cluster.topology.set_health(loan.device, DeviceHealth.DOWN, since_ms=cluster.clock.unix_ms())
         owned = OwnedBlock(stored=block, bucket="b", key="k")
-        account = await heal.repairer.repair(GroupId(1), owned, deadline=cluster.soon)
+        (account,) = await heal.repairer.repair(GroupId(1), [owned], deadline=cluster.soon)
         assert account.outcome is Outcome.WAITING
         assert await cluster.device(home).get(got.head.key, 0, 1)
 
@@ -480,7 +481,9 @@ async def test_background_work_stays_within_its_bytes_when_repair_scrub_and_veri
         heal = Heal(cluster)
         blocks = [await heal.put() for _ in range(12)]
         one = memory_of(parse_scheme("rs-4-2"), len(BIG))
-        memory = heal.repairer._memory = ByteBudget(cluster.clock, 2 * one)
+        memory = ByteBudget(cluster.clock, 2 * one)
+        for node in cluster.node_ids:
+            heal.rebuilds.of(node)._memory = memory
         held = {node: ByteBudget(cluster.clock, PIECE_BYTES) for node in cluster.node_ids}
         for node, local in cluster.wire.services.items():
             local.background = held[node]
@@ -494,7 +497,7 @@ async def test_background_work_stays_within_its_bytes_when_repair_scrub_and_veri
         async with asyncio.timeout(60), asyncio.TaskGroup() as group:
             for block in blocks:
                 owned = OwnedBlock(stored=block, bucket=OWNER.bucket, key=OWNER.key)
-                _ = group.create_task(heal.repairer.repair(GroupId(1), owned, deadline=cluster.soon))
+                _ = group.create_task(heal.repairer.repair(GroupId(1), [owned], deadline=cluster.soon))
             _ = group.create_task(heal.recounting.recount(blocks, verify=True, deadline=cluster.soon))
             _ = group.create_task(scrub.work())
         assert one < memory.peak <= 2 * one, "more blocks were repaired at once than there is room for"

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from dwd.base.errors import Unavailable
 from dwd.base.ids import NodeId
 from dwd.blocks.reading import locations
 from dwd.devices.fragments import CopyKey
+from dwd.devices.service import LocalFragments
 from dwd.devices.volume_workers import SweptHere
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.healing.core.needs import Cause, Urgency
 from dwd.healing.ledger import RepairState, Wanted
 from dwd.healing.orphans import OrphanOptions, OrphanWorker
-from dwd.healing.repair import Repairer
 from dwd.placement.topology import DeviceHealth
 from dwd.runtime.worker import Progress
 from tests.twins.memory_blocks import MemoryCluster, NodeTopology
@@ -86,8 +86,6 @@ async def test_copies_that_no_other_device_can_take_are_stranded_and_wait_once_t
 
 
 def _draining(view: Any) -> Any:
-    from dataclasses import replace  # noqa: PLC0415 - one line of a helper
-
     return replace(view, writable=False)
 
 
@@ -102,13 +100,13 @@ async def test_the_old_copy_stays_when_the_new_one_cannot_be_read_back(
             cluster.topology.views[device] = _draining(cluster.topology.views[device])
         cluster.topology.relayout()
 
-        async def unreadable(*_: Any) -> None:
-            raise Unavailable("test.unreadable", "cannot be read back")
+        async def unreadable(_self: Any, _device: Any, held: Any, _deadline: float) -> Any:
+            return replace(held, sound=False)
 
-        monkeypatch.setattr(Repairer, "_verify", unreadable)
+        monkeypatch.setattr(LocalFragments, "_verified", unreadable)
         before = dict(heal.catalogue.rows)
         await heal.walker.work()
-        await heal.repairs.work()
+        await heal.run(heal.repairs)
         moved = [b for b in blocks if heal.catalogue.rows[b.block] != before[b.block]]
         assert all(heal.catalogue.rows[b.block].handoffs == () for b in moved)
         assert heal.queue.parked
@@ -138,8 +136,7 @@ async def test_the_most_exposed_blocks_are_first_when_much_is_to_be_done(tmp_pat
         cluster.topology.relayout()
         while await heal.walker.work() is Progress.BUSY:
             continue
-        first = heal.queue.take()
-        assert first is not None
+        (first,) = heal.queue.take()
         assert (first.block, first.urgency, first.margin) == (exposed.block, Urgency.EXPOSED, 0)
 
 

@@ -24,6 +24,7 @@ from dwd.node.jobs import job_kinds
 from dwd.node.paths import Paths
 from dwd.pb.addresses.v1 import addresses_pb2
 from dwd.pb.admin.v1 import admin_pb2
+from dwd.pb.blocks.v1 import rebuilds_pb2
 from dwd.pb.meta.v1 import meta_pb2
 from dwd.pb.raft.v1 import raft_pb2
 from dwd.runtime.clock import SystemClock
@@ -47,7 +48,10 @@ def wire_files() -> list[Any]:
     return [importlib.import_module(module.name) for module in walked if module.name.endswith("_pb2")]
 
 
-INNER = (*methods_of(raft_pb2, meta_pb2, addresses_pb2), *(f"/{wire.SERVICE}/{name}" for name in ("Exchange", "Probe")))
+INNER = (
+    *methods_of(raft_pb2, meta_pb2, addresses_pb2, rebuilds_pb2),
+    *(f"/{wire.SERVICE}/{name}" for name in ("Exchange", "Probe")),
+)
 LISTED = tuple(METHODS)
 JOIN = f"{PREFIX}Admin/Join"
 

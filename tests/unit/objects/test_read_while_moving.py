@@ -11,7 +11,6 @@ from typing import Any
 from dwd.base.ids import NodeId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import Policy
-from dwd.devices.fragments import Purpose
 from dwd.healing.reencode import Reencoder
 from dwd.healing.repair import Outcome, Repairer
 from dwd.meta.catalogue import ClientCatalogue
@@ -20,6 +19,7 @@ from dwd.objects.service import ObjectService
 from dwd.objects.values import ObjectHeaders
 from dwd.runtime.files import Buffer
 from tests.twins.memory_blocks import MemoryCluster, NodeTopology
+from tests.twins.memory_rebuilds import MemoryRebuilds
 from tests.twins.meta_nodes import soon
 from tests.twins.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN
@@ -51,13 +51,13 @@ class Movers:
     def __init__(self, cluster: MemoryCluster, node: ObjectNode) -> None:
         self._cluster, self._node = cluster, node
         self._catalogue = ClientCatalogue(node.meta)
-        store = cluster.stores[HERE]
+        store, rebuilds = cluster.stores[HERE], MemoryRebuilds(cluster)
         self._repairer = Repairer(
             topology=NodeTopology(cluster.topology, HERE),
             fragments=cluster.router(HERE),
             anew=Reencoder(store),
-            memory=store.background,
-            readers={purpose: store.repair_reader(purpose) for purpose in (Purpose.REPAIR, Purpose.URGENT)},
+            rebuilder=rebuilds.of(HERE),
+            others=rebuilds,
             catalogue=self._catalogue,
             clock=cluster.clock,
         )
@@ -72,8 +72,7 @@ class Movers:
         self.use(nodes)
         (group,) = self._node.meta.holders("bkt")
         page = await self._node.meta.read_group(group, BlockPage(first=0, last=0xFFFF), deadline=soon())
-        for owned in page.blocks:
-            account = await self._repairer.repair(group, owned, deadline=soon())
+        for account in await self._repairer.repair(group, page.blocks, deadline=soon()):
             assert account.outcome is Outcome.WHOLE
         assert {view.node for view in self._cluster.topology.views.values() if await self._holds(view)} == set(nodes)
 
