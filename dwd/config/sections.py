@@ -262,7 +262,7 @@ class Repair(Section):
     """Making data fully redundant again after a loss."""
 
     bytes_per_second: Size = Field(
-        default=256 * MIB,
+        default=2_048 * MIB,
         ge=64 * KIB,
         description="Most that repair reads and writes on each device a second while clients are idle; beside them it "
         "goes slower by itself.",

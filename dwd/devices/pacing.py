@@ -25,6 +25,7 @@ from dwd.base.units import MIB
 from dwd.runtime.pacing import TokenBucket
 
 CEILING_BYTES = 256 * MIB
+"""The most that feedback allows in a second beside clients, however high the ceiling is without them."""
 FLOOR_BYTES = 2 * MIB
 """A second: what repair may always do, or it would never end beside busy clients."""
 LOOK_SECONDS = 0.25
@@ -61,6 +62,7 @@ class DevicePacer:
         self._looked_at = clock.monotonic()
         self._bucket = TokenBucket(clock, rate=self._rate, burst=BLOCK_BYTES)
         self._urgent = TokenBucket(clock, rate=self._rate, burst=BLOCK_BYTES)
+        self._turns = {False: asyncio.Lock(), True: asyncio.Lock()}
 
     @property
     def rate(self) -> float:
@@ -75,12 +77,13 @@ class DevicePacer:
         self._waits.append((now, seconds))
 
     async def admit(self, size: int, *, urgent: bool) -> None:
-        """Returns when repair may move so many bytes."""
+        """Return when repair may move so many bytes. Callers go in turn, so small ones do not starve a large one."""
         bucket = self._urgent if urgent else self._bucket
-        self._look()
-        while pause := bucket.take(size):
-            await asyncio.sleep(min(pause, LOOK_SECONDS))
+        async with self._turns[urgent]:
             self._look()
+            while pause := bucket.take(size):
+                await asyncio.sleep(min(pause, LOOK_SECONDS))
+                self._look()
 
     def _look(self) -> None:
         now = self._clock.monotonic()
@@ -92,10 +95,10 @@ class DevicePacer:
             self._rate = fixed
             self._set(urgent=URGENT_FACTOR * fixed)
             return
-        ceiling = self._pacing.ceiling
+        ceiling = min(self._pacing.ceiling, CEILING_BYTES)
         waits = sorted(seconds for at, seconds in self._waits if now - at <= WINDOW_SECONDS)
         if not waits:
-            self._rate = ceiling
+            self._rate = self._pacing.ceiling
         elif self._calm_left > 0:
             self._calm_left -= 1
             self._rate = FLOOR_BYTES

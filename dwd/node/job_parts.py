@@ -5,6 +5,7 @@ from __future__ import annotations
 from dwd.admin.context import RegionParts
 from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.fragments import FragmentRouter
+from dwd.devices.pacing import CEILING_BYTES
 from dwd.dr.parts import DrParts
 from dwd.fleet.gather import Survey
 from dwd.fleet.rpc.certificates import GrpcCertificates
@@ -40,7 +41,7 @@ def job_parts(
         devices=GrpcDeviceFleet(essentials.identity.node_id, network.channels),
         store=store,
         topology=topology,
-        reencode_bytes_per_second=essentials.settings.repair.bytes_per_second,
+        reencode_bytes_per_second=min(essentials.settings.repair.bytes_per_second, CEILING_BYTES),
         nodes=Nodes(metadata.client, GrpcCertificates(network.channels), essentials.clock),
         places=places,
         regions=regions,

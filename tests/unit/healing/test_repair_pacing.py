@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from dwd.base.ids import DeviceId
@@ -83,3 +85,22 @@ async def test_rate_is_what_an_operator_says_whatever_clients_wait() -> None:
     assert await disk.clients(5.0, looks=8) == 50 * MIB
     disk.pacing.fixed = None
     assert await disk.clients(5.0, looks=8) < 50 * MIB
+
+
+async def test_a_high_ceiling_counts_only_when_clients_are_idle() -> None:
+    disk = Disk()
+    disk.pacing.ceiling = 2_048 * MIB
+    assert await disk.clients(0.02, looks=60) == pacing.CEILING_BYTES
+    disk.clock.advance(10)
+    await disk.pacer.admit(1, urgent=False)
+    assert disk.pacer.rate == 2_048 * MIB
+
+
+async def test_a_small_fragment_waits_its_turn_when_a_large_one_came_first() -> None:
+    disk = Disk()
+    await disk.pacer.admit(3 * MIB, urgent=False)
+    async with asyncio.TaskGroup() as tasks:
+        waiting = [tasks.create_task(disk.pacer.admit(size, urgent=False)) for size in (2 * MIB, 1)]
+        await tasks.create_task(disk.pacer.admit(1, urgent=True))
+        assert not any(task.done() for task in waiting)
+        disk.clock.advance(1)
