@@ -72,6 +72,8 @@ class PassedRequests:
 class _Request:
     """One request, and the `BodySource` of its body."""
 
+    ready = False
+
     def __init__(self) -> None:
         self.fed = asyncio.Queue[bytes | DwError](1)
         self._steps = asyncio.Queue[bytes | Exception](1)
