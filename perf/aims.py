@@ -2,48 +2,86 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 
 KIB, MIB = 1024, 1024 * 1024
-STORED_PER_BYTE = 1.5
-"""Bytes that 4+2 writes for one byte of an object."""
+SIZES = (4 * KIB, 64 * KIB, MIB, 16 * MIB)
+LARGE, CROWD, LISTED_KEYS = 128 * MIB, 64, 10_000
 
-PEER, DISK, STREAM, HEALTHY = "SeaweedFS", "disk ÷ 1.5", "gRPC stream", "healthy"
+SEAWEEDFS, CEPH, HEALTHY = "SeaweedFS", "Ceph", "healthy"
+
+
+class State(StrEnum):
+    """How our cluster runs; peers always run as usual."""
+
+    USUAL = ""
+    DEGRADED = "two dead"
+    CLEAR = "bulk clear"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Aim:
-    """At least `ratio` of the yardstick, of objects of at least `size_min` and at most `size_max` bytes."""
+class Case:
+    """What a store is asked to do."""
 
     verb: str
-    yardstick: str
-    ratio: float
-    size_min: int
-    size_max: int = 1 << 62
-    degraded: bool = False
-
-    def covers(self, verb: str, size: int, *, degraded: bool) -> bool:
-        return self.verb == verb and self.size_min <= size <= self.size_max and self.degraded == degraded
+    size: int
+    concurrency: int
+    state: State = State.USUAL
 
 
-AIMS: Sequence[Aim] = (
-    Aim(verb="put", yardstick=PEER, ratio=1.0, size_min=4 * KIB, size_max=4 * KIB),
-    Aim(verb="get", yardstick=PEER, ratio=1.0, size_min=4 * KIB, size_max=4 * KIB),
-    Aim(verb="put", yardstick=PEER, ratio=1.5, size_min=64 * KIB, size_max=64 * KIB),
-    Aim(verb="get", yardstick=PEER, ratio=0.8, size_min=64 * KIB, size_max=64 * KIB),
-    Aim(verb="put", yardstick=PEER, ratio=2.0, size_min=MIB),
-    Aim(verb="put", yardstick=DISK, ratio=0.8, size_min=16 * MIB),
-    Aim(verb="get", yardstick=PEER, ratio=0.5, size_min=MIB),
-    Aim(verb="get", yardstick=STREAM, ratio=0.6, size_min=MIB),
-    Aim(verb="get", yardstick=HEALTHY, ratio=0.8, size_min=MIB, degraded=True),
-)
-"""4 KiB PUT is of five voters."""
+OF_SEAWEEDFS = {
+    "put": dict(zip(SIZES, (1.0, 1.5, 2.5, 3.0), strict=True)),
+    "get": dict(zip(SIZES, (1.5, 1.0, 1.0, 0.9), strict=True)),
+    "list": {KIB: 1.5},
+    "delete": {KIB: 1.0},
+}
+CLEAR_OF_SEAWEEDFS, OF_CEPH, DEGRADED_OF_HEALTHY = 1.0, 1.5, 0.8
 
+
+def ratios_wanted(case: Case) -> dict[str, float | None]:
+    """Return the yardsticks of a case, each with the least ratio to its rate; None where there is no aim."""
+    if case.state is State.DEGRADED:
+        return {HEALTHY: DEGRADED_OF_HEALTHY}
+    if case.state is State.CLEAR:
+        return {SEAWEEDFS: CLEAR_OF_SEAWEEDFS}
+    lone_sync = case == Case(verb="put", size=4 * KIB, concurrency=1)  # SeaweedFS does not wait for the disk
+    return {SEAWEEDFS: None if lone_sync else OF_SEAWEEDFS[case.verb].get(case.size), CEPH: OF_CEPH}
+
+
+def of_etcd(verb: str, concurrency: int) -> float:
+    """Return the least ratio to etcd's rate of commits ("put") or of linearizable reads."""
+    if verb == "put":
+        return 0.6 if concurrency == 1 else 1.0
+    return 1.3
+
+
+BUDGET_MS = {
+    (verb, size): budget
+    for verb, budgets in (("put", (0.9, 2.2, 8.0, 90.0)), ("get", (0.35, 0.7, 2.2, 18.0)))
+    for size, budget in zip(SIZES, budgets, strict=True)
+}
+"""The processor time that all six daemons may use for one operation."""
+CONSENSUS_BUDGET_US = {"put": 150, "get": 50}
+"""The same for three members, with a `CROWD` of requests at once."""
+
+P95_OF_P50_MAX = 3.0
+"""With a `CROWD` of requests at once."""
+MEMORY_OF_ALL_MIB_MAX = 1228
+"""What six daemons may hold for a `CROWD` of requests of 16 MiB: 1.2 GiB."""
 MEMORY_MIB_MAX = 400
-"""Of one daemon, at concurrency 64 with objects of 128 MiB."""
+"""What one daemon may hold for a `CROWD` of `LARGE` requests."""
+IDLE_PERCENT_MAX = 3.0
+"""The share of one core that six idle daemons may use."""
 
 REBUILD_OF_DISK = 0.5
 """Of the disk's sequential write rate, while a lost node is rebuilt and clients are idle."""
 REBUILD_P99_MAX = 2.0
 """Clients' p99 during a rebuild, of theirs before."""
+
+
+def judged(value: float, *, least: float | None = None, most: float | None = None, digits: int = 2) -> str:
+    """Write a figure with its aim in brackets, and an exclamation mark where it misses that."""
+    aim = least or most
+    missed = (least is not None and value < least) or (most is not None and value > most)
+    return f"{value:.{digits}f}" + (f" ({aim:g})" if aim else "") + ("!" if missed else "")

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import os
 import shutil
 import sys
 import tempfile
@@ -127,7 +128,7 @@ def main(arguments: Iterable[str] | None = None) -> None:
     console = Console()
     if not console.is_terminal:
         console = Console(width=WIDTH_IN_FILES)
-    figures = Figures()
+    figures = Figures(notes=[f"load average at the start: {os.getloadavg()[0]:.2f}"])
     folder = Path(tempfile.mkdtemp(prefix="dwd-consensus-"))
     with contextlib.ExitStack() as ending:
         ending.callback(shutil.rmtree, folder, ignore_errors=True)

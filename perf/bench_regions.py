@@ -167,7 +167,7 @@ async def beside_seaweedfs(folder: Path, scale: Scale, ours: dict[int, Lags]) ->
     if weed is None:
         tell("SeaweedFS", "left out: it cannot be installed")
         return
-    tell(seaweedfs.NOTE, "")
+    tell(seaweedfs.SeaweedFS.note, "")
     async with sites(weed, folder, BUCKET, trip_ms=TRIP_MS) as (near, far):
         await lag(near, far, MIB, 1, 1)  # its volumes are made, and the synchroniser has connected
         for size, one in ours.items():

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+import boto3
+from botocore.config import Config
 
 from perf import s3_load
 
 DWCTL = [sys.executable, "-m", "dwctl.main"]
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 MIB_KIB = 1024
+COMPLAINTS = 8
 WITHOUT_NUMBER = 1 << 30
 """A count that no run reaches: it ends by its time."""
 
@@ -49,9 +54,52 @@ class Memory:
 
     now_mib: float
     peak_mib: float
+    peaks_mib: float
+    """The sum of all daemons' peaks, which is at least what they ever held together."""
 
 
-class Cluster:
+class Store:
+    """Daemons that serve S3 as `s3` says, ours or a peer's."""
+
+    name: str
+    s3: dict[str, Any]
+    pids: list[int]
+
+    def make_bucket(self, bucket: str) -> None:
+        client = boto3.client(
+            "s3",
+            endpoint_url=self.s3["endpoint"],
+            aws_access_key_id=self.s3["access_key"],
+            aws_secret_access_key=self.s3["secret_key"],
+            region_name=self.s3["region"],
+            config=Config(s3={"addressing_style": "path"}),
+        )
+        client.create_bucket(Bucket=bucket)
+
+    def ask(self, *, spread: bool = False, **load: Any) -> s3_load.Result:
+        """Load the first gateway, or with `spread` all of them. `load` holds the other fields of `s3_load.Load`."""
+        endpoints = self.s3["endpoints"] if spread else [self.s3["endpoint"]]
+        keys = {name: self.s3[name] for name in ("access_key", "secret_key", "region")}
+        return s3_load.run(s3_load.Load(endpoints=endpoints, **keys, **load))
+
+    def cpu_seconds(self) -> float:
+        """Return the user and system time of all daemons so far."""
+        return sum(cpu_seconds(member) for family in families(self.pids) for member in family)
+
+    def memory(self) -> Memory:
+        daemons = [[resident_mib(member) for member in family] for family in families(self.pids)]
+        peaks = [sum(peak for _, peak in daemon) for daemon in daemons]
+        largest = max(sum(now for now, _ in daemon) for daemon in daemons)
+        return Memory(now_mib=largest, peak_mib=max(peaks), peaks_mib=sum(peaks))
+
+    def forget_peak(self) -> None:
+        """Let peaks count from now. Source: proc(5), /proc/PID/clear_refs, value 5."""
+        for family in families(self.pids):
+            for member in family:
+                Path(f"/proc/{member}/clear_refs").write_text("5")
+
+
+class Cluster(Store):
     """The daemons of one `dwctl dev` directory."""
 
     name = "dwd"
@@ -102,21 +150,15 @@ class Cluster:
         stored: int = 0,
     ) -> s3_load.Result:
         """Load the first node, as `s3_load.Load` says. Exits when objects that were to be read later are not stored."""
-        result = s3_load.run(
-            s3_load.Load(
-                endpoints=[self.s3["endpoint"]],
-                access_key=self.s3["access_key"],
-                secret_key=self.s3["secret_key"],
-                region=self.s3["region"],
-                bucket=bucket,
-                prefix=f"{size}",
-                verb=verb,
-                size=size,
-                concurrency=concurrency,
-                seconds=seconds,
-                count=count,
-                stored=stored,
-            )
+        result = self.ask(
+            bucket=bucket,
+            prefix=f"{size}",
+            verb=verb,
+            size=size,
+            concurrency=concurrency,
+            seconds=seconds,
+            count=count,
+            stored=stored,
         )
         if verb == "put" and count < WITHOUT_NUMBER and len(result.latencies) < count:
             sys.exit(f"{len(result.latencies)} of {count} objects were stored: {result.errors[:1]}")
@@ -130,21 +172,31 @@ class Cluster:
         self.s3 = {**self.s3, "endpoints": self.s3["endpoints"][:-count]}
         self.pids = self.pids[:-count]
 
+    def complaints(self) -> str:
+        """Return the last warnings, errors and changes of leaders of each daemon: its log goes with the folder."""
+        told = []
+        for log in sorted(self.folder.glob("*/*.log")):
+            lines = log.read_text(errors="replace").splitlines()
+            told += [line for line in lines if '"level":"info"' not in line or "leadership" in line][-COMPLAINTS:]
+        return "\n".join(told)
+
     def down(self) -> None:
         dwctl(self.folder, "dev", "down", "--dir", str(self.folder), check=False, root=self._root)
 
-    def cpu_seconds(self) -> float:
-        """User and system time of all daemons so far."""
-        return sum(cpu_seconds(pid) for pid in self.pids)
 
-    def memory(self) -> Memory:
-        found = [resident_mib(pid) for pid in self.pids]
-        return Memory(now_mib=max(now for now, _ in found), peak_mib=max(peak for _, peak in found))
+def families(pids: Iterable[int]) -> list[list[int]]:
+    """Return each process with its descendants: a daemon's workers count as its own."""
+    children: dict[int, list[int]] = {}
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):  # the process has just ended
+            state, parent, *_ = stat.read_bytes().rpartition(b")")[2].split()
+            if state != b"Z":
+                children.setdefault(int(parent), []).append(int(stat.parent.name))
 
-    def forget_peak(self) -> None:
-        """Let `peak_mib` count from now. Source: proc(5), /proc/PID/clear_refs, value 5."""
-        for pid in self.pids:
-            Path(f"/proc/{pid}/clear_refs").write_text("5")
+    def below(pid: int) -> list[int]:
+        return [pid, *(member for child in children.get(pid, ()) for member in below(child))]
+
+    return [below(pid) for pid in pids]
 
 
 def cpu_seconds(pid: int) -> float:

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import json
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
+from rich import box
 from rich.console import Console
 from rich.table import Table
 
-from perf.aims import AIMS, DISK, HEALTHY, MEMORY_MIB_MAX, PEER, STORED_PER_BYTE, STREAM, Aim
+from perf import aims
+from perf.aims import CEPH, CROWD, HEALTHY, MIB, SEAWEEDFS, Case, State, judged
 from perf.cluster import Memory
 from perf.disk import Disk
 from perf.limits import DATA, PARITY, Limits
@@ -26,183 +29,158 @@ FEW = 10
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cell:
-    """One verb at one size and concurrency, of one system. Milliseconds; `server_ms` is processor time of all its
-    processes an operation; `peak_mib` of the largest daemon of ours, of all processes of others.
-    """
+    """One case of one system. `server_ms` is the processor time of all its processes for one operation."""
 
     system: str
-    verb: str
-    size: int
-    concurrency: int
-    degraded: bool = False
+    case: Case
+    spread: bool
+    """The client talked to all gateways, not only to the first."""
     operations: int
     errors: int
     ops_s: float
-    mb_s: float
     p50_ms: float
+    p95_ms: float
     p99_ms: float
     server_ms: float
     client_ms: float
-    peak_mib: float
+    memory: Memory
 
     @classmethod
     def of(
-        cls,
-        system: str,
-        verb: str,
-        size: int,
-        concurrency: int,
-        result: Result,
-        *,
-        server_seconds: float,
-        memory: Memory,
-        degraded: bool = False,
+        cls, system: str, case: Case, result: Result, *, spread: bool, server_seconds: float, memory: Memory
     ) -> Cell:
         count = len(result.latencies)
         ordered = sorted(result.latencies) or [0.0]
+        p50, p95, p99 = (ordered[int(len(ordered) * share)] * 1e3 for share in (0.5, 0.95, 0.99))
         return cls(
             system=system,
-            verb=verb,
-            size=size,
-            concurrency=concurrency,
-            degraded=degraded,
+            case=case,
+            spread=spread,
             operations=count,
             errors=len(result.errors),
             ops_s=count / result.seconds,
-            mb_s=count * size / result.seconds / 1e6,
-            p50_ms=ordered[len(ordered) // 2] * 1e3,
-            p99_ms=ordered[min(len(ordered) - 1, int(len(ordered) * 0.99))] * 1e3,
+            p50_ms=p50,
+            p95_ms=p95,
+            p99_ms=p99,
             server_ms=server_seconds / max(1, count) * 1e3,
             client_ms=result.cpu / max(1, count) * 1e3,
-            peak_mib=memory.peak_mib,
+            memory=memory,
         )
 
-    @property
-    def rate(self) -> float:
-        return self.ops_s if self.size <= SMALL_BYTES_MAX else self.mb_s
+    def rate(self) -> str:
+        small = self.case.size <= SMALL_BYTES_MAX
+        rate = self.ops_s if small else self.ops_s * self.case.size / 1e6
+        errors = f", {self.errors} errors" if self.errors else ""
+        return f"{rate:.{0 if rate >= FEW else 1}f}{'/s' if small else ' MB/s'}{errors}"
 
-    def key(self) -> tuple[str, int, int]:
-        return (self.verb, self.size, self.concurrency)
+    def told(self) -> str:
+        return (
+            f"{self.rate()}, p50 {self.p50_ms:.1f} ms, p95 {self.p95_ms:.1f} ms, servers {self.server_ms:.2f} ms, "
+            f"client {self.client_ms:.2f} ms, {self.memory.peaks_mib:.0f} MiB"
+        )
 
 
 @dataclass(slots=True, kw_only=True)
 class Report:
     """`idle_cpu_percent` is of one core, for all daemons together."""
 
+    load_average: float
     disk: Disk
     limits: Limits
     idle_cpu_percent: float = 0.0
     idle_mib: float = 0.0
     cells: list[Cell] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    failures: list[str] = field(default_factory=list)
 
-    def yardstick(self, aim: Aim, cell: Cell) -> float | None:
-        """What the aim is measured by, in the cell's unit; None when it was not measured."""
-        match aim.yardstick:
-            case value if value == PEER:
-                return self._rate_of(PEER, cell)
-            case value if value == HEALTHY:
-                return self._rate_of(OURS, cell)
-            case value if value == DISK:
-                return self.disk.write_mb_s / STORED_PER_BYTE
-            case value if value == STREAM:
-                return self.limits.stream_mb_s
-            case _:
-                return None
+    @contextlib.contextmanager
+    def stage(self, name: str) -> Iterator[None]:
+        """Note how long a stage took, and how it failed: the others are still worth measuring."""
+        began = time.monotonic()
+        try:
+            yield
+        except (SystemExit, Exception) as error:  # noqa: BLE001 - it is shown, and decides the exit status
+            self.failures.append(f"{name} FAILED: {type(error).__name__}: {error}")
+        self.notes.append(f"{name} took {time.monotonic() - began:.0f} s")
 
-    def judged(self, cell: Cell) -> Iterator[tuple[Aim, float]]:
-        """The aims of one of our cells, each with the ratio reached."""
-        for aim in AIMS:
-            if cell.system == OURS and aim.covers(cell.verb, cell.size, degraded=cell.degraded):
-                of = self.yardstick(aim, cell)
-                if of:
-                    yield aim, cell.rate / of
-
-    def document(self) -> dict[str, Any]:
-        found = dataclasses.asdict(self)
-        for cell, values in zip(self.cells, found["cells"], strict=True):
-            values["ratios"] = {aim.yardstick: {"ratio": ratio, "aim": aim.ratio} for aim, ratio in self.judged(cell)}
-        return found
+    def ratio(self, cell: Cell, yardstick: str) -> float | None:
+        """Return the cell's rate by the yardstick's; None where that was not measured."""
+        usual = dataclasses.replace(cell.case, state=State.USUAL)
+        other = self._cell(OURS, usual, spread=cell.spread) if yardstick == HEALTHY else self._cell(yardstick, usual)
+        return cell.ops_s / other.ops_s if other and other.operations else None
 
     def write(self, path: Path) -> None:
-        path.write_text(json.dumps(self.document(), indent=1))
+        document = dataclasses.asdict(self)
+        for cell, values in zip(self.cells, document["cells"], strict=True):
+            wanted = aims.ratios_wanted(cell.case) if cell.system == OURS else {}
+            values["ratios"] = {name: {"ratio": self.ratio(cell, name), "aim": aim} for name, aim in wanted.items()}
+        path.write_text(json.dumps(document, indent=1))
 
     def show(self, console: Console) -> None:
-        table = Table(title="S3 on six daemons, rs-4-2, every answer after fsync", title_justify="left")
-        for head in ("", "size", "at once", "dwd", "peer", "p50 ms", "p99 ms", "server ms", "peer ms", "peak MiB"):
-            table.add_column(head, justify="right", no_wrap=True)
-        table.add_column("of the yardstick (aim)", no_wrap=True)
-        last = 0
-        for cell in self.cells:
-            if cell.system != OURS:
-                continue
-            if cell.size != last:
-                table.add_section()
-                last = cell.size
-            table.add_row(*self._row(cell))
+        title = "S3 on six daemons, rs-4-2, every answer after fsync. Client on all nodes | on one; (aim), ! missed"
+        table = Table("", title=title, title_justify="left", box=box.SIMPLE_HEAD)
+        for head in (OURS, SEAWEEDFS, CEPH, f"of {SEAWEEDFS}", f"of {CEPH}", f"of {HEALTHY}", "p95 / p50"):
+            table.add_column(head, justify="right")
+        for cell in self._ours():
+            if cell.spread and cell.case.size != aims.LARGE:
+                table.add_row(*self._row(cell))
         console.print(table)
-        disk, limits = self.disk, self.limits
+        limits, idle = self.limits, judged(self.idle_cpu_percent, most=aims.IDLE_PERCENT_MAX, digits=1)
         for line in (
-            _disk_line(disk),
+            *self._memory(),
+            f"idle: {idle} % of a core for all daemons, the largest has {self.idle_mib:.0f} MiB",
+            f"load average at the start: {self.load_average:.2f}",
+            _disk_line(self.disk),
             f"{DATA}+{PARITY}: ISA-L {limits.isal_mb_s:.0f} MB/s as writes call it, pyeclib {limits.pyeclib_mb_s:.0f}",
             f"one mutual-TLS gRPC stream: {limits.stream_mb_s:.0f} MB/s, {limits.stream_ms_mib:.2f} ms of CPU a MiB",
-            f"idle: {self.idle_cpu_percent:.1f} % of a core for all daemons, the largest has {self.idle_mib:.0f} MiB",
-            f"memory: the largest daemon peaked at {self._peak():.0f} MiB (aim {MEMORY_MIB_MAX})",
             *self.notes,
+            *self.failures,
         ):
-            console.print(line, highlight=False)
+            console.print(line)
 
     def beside(self, other: str) -> Table:
-        """This tree's cells beside those of another: rates, and processor time of the servers an operation."""
-        table = Table(title=f"beside {other}: above 1 is more, of the rate better, of the others worse")
-        for head in ("", "size", "at once", "rate", "p50", "p99", "server ms"):
-            table.add_column(head, justify="right", no_wrap=True)
-        for cell in self.cells:
-            before = self._cell_of(other, cell)
-            if cell.system == OURS and not cell.degraded and before is not None and before.operations:
-                ratios = (
-                    cell.rate / before.rate,
-                    cell.p50_ms / before.p50_ms,
-                    cell.p99_ms / before.p99_ms,
-                    cell.server_ms / before.server_ms,
-                )
-                head = (cell.verb.upper(), size_name(cell.size), str(cell.concurrency))
-                table.add_row(*head, *(f"{ratio:.2f}" for ratio in ratios))
+        """Compare this tree's cells with those of another: rates, latencies, and processor time of the servers."""
+        title = f"beside {other}: above 1 is more, of the rate better, of the others worse"
+        table = Table("", "rate", "p50", "p99", "server ms", title=title, box=box.SIMPLE_HEAD)
+        for cell in self._ours():
+            before = self._cell(other, cell.case, spread=cell.spread)
+            if before is not None and before.operations:
+                ratios = (getattr(cell, of) / getattr(before, of) for of in ("ops_s", "p50_ms", "p99_ms", "server_ms"))
+                table.add_row(case_name(cell.case), *(f"{ratio:.2f}" for ratio in ratios))
         return table
 
-    def _row(self, cell: Cell) -> tuple[str, ...]:
-        peer = self._cell_of(PEER, cell)
-        judged = ", ".join(f"{ratio:.2f} of {aim.yardstick} ({aim.ratio:g})" for aim, ratio in self.judged(cell))
-        errors = f"; {cell.errors} errors" if cell.errors else ""
-        return (
-            f"{cell.verb.upper()}{', two dead' if cell.degraded else ''}",
-            size_name(cell.size),
-            str(cell.concurrency),
-            _rate(cell),
-            _rate(peer) if peer and not cell.degraded else "",
-            f"{cell.p50_ms:.1f}",
-            f"{cell.p99_ms:.1f}",
-            f"{cell.server_ms:.2f}",
-            f"{peer.server_ms:.2f}" if peer and not cell.degraded else "",
-            f"{cell.peak_mib:.0f}",
-            judged + errors,
-        )
+    def _row(self, cell: Cell) -> Iterator[str]:
+        case, wanted = cell.case, aims.ratios_wanted(cell.case)
+        both = [each for each in (cell, self._cell(OURS, case, spread=False)) if each]
+        yield case_name(case)
+        yield " | ".join(each.rate() for each in both)
+        for name in (SEAWEEDFS, CEPH):
+            yield peer.rate() if (peer := self._cell(name, case)) else ""
+        for name in (SEAWEEDFS, CEPH, HEALTHY):
+            ratios = (self.ratio(each, name) for each in both if name in wanted)
+            yield " | ".join(judged(ratio, least=wanted[name]) for ratio in ratios if ratio is not None)
+        most = aims.P95_OF_P50_MAX if case.concurrency == CROWD else None
+        yield " | ".join(judged(each.p95_ms / each.p50_ms, most=most, digits=1) for each in both if each.operations)
 
-    def _peak(self) -> float:
-        return max((cell.peak_mib for cell in self.cells if cell.system == OURS), default=0.0)
+    def _memory(self) -> Iterator[str]:
+        for cell in self._ours():
+            case, large = cell.case, cell.case.size == aims.LARGE
+            if case.concurrency == CROWD and case.size >= 16 * MIB and case.state is State.USUAL:
+                of_all = judged(cell.memory.peaks_mib, most=None if large else aims.MEMORY_OF_ALL_MIB_MAX, digits=0)
+                of_one = judged(cell.memory.peak_mib, most=aims.MEMORY_MIB_MAX if large else None, digits=0)
+                how = ("" if cell.spread else ", one node") + (f", {cell.errors} errors" if cell.errors else "")
+                yield f"memory, {case_name(case)}{how}: the peaks add up to {of_all} MiB, the largest is {of_one} MiB"
 
-    def _rate_of(self, system: str, cell: Cell) -> float | None:
-        found = self._cell_of(system, cell)
-        return found.rate if found else None
+    def _ours(self) -> list[Cell]:
+        return [cell for cell in self.cells if cell.system == OURS]
 
-    def _cell_of(self, system: str, cell: Cell) -> Cell | None:
-        matching = (c for c in self.cells if c.system == system and not c.degraded and c.key() == cell.key())
-        return next(matching, None)
+    def _cell(self, system: str, case: Case, *, spread: bool = True) -> Cell | None:
+        return next((c for c in self.cells if (c.system, c.case, c.spread) == (system, case, spread)), None)
 
 
-def _rate(cell: Cell) -> str:
-    number = f"{cell.rate:.0f}" if cell.rate >= FEW else f"{cell.rate:.1f}"
-    return f"{number}/s" if cell.size <= SMALL_BYTES_MAX else f"{number} MB/s"
+def case_name(case: Case) -> str:
+    what = f"{aims.LISTED_KEYS:,} keys" if case.verb == "list" else size_name(case.size)
+    return f"{case.verb.upper()} {what} at {case.concurrency}" + (f", {case.state}" if case.state else "")
 
 
 def _disk_line(disk: Disk) -> str:

@@ -1,12 +1,13 @@
 """One client process that loads S3: as many requests at once as asked for, spread over all endpoints.
 
-The client is `obstore` (Rust), which costs little of the two cores it shares with the cluster. `run` starts processes
-of this module; each takes a JSON `Load` as its argument and prints a JSON `Result`.
+The client is `obstore` (Rust), which costs little of the two cores it shares with the cluster. `run` starts a process
+of this module, which takes a JSON `Load` on its input and prints a JSON `Result`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import json
 import os
@@ -24,13 +25,22 @@ from obstore.store import S3Store
 MIB = 1024 * 1024
 SINGLE_BYTES_MAX = 16 * MIB
 """Larger objects are stored in parts of this size, as real clients do."""
+WHOLE_BYTES_MAX = MIB
+"""Larger objects are read in pieces of this size, which costs the client least."""
 PARTS_AT_ONCE = 4
-TIMEOUT = "60s"
+TIMEOUT = "120s"
+PAGE_KEYS = 1_000
+ENVIRONMENT = {
+    "TOKIO_WORKER_THREADS": "2",
+    "MALLOC_MMAP_THRESHOLD_": str(32 * MIB),
+    "MALLOC_TRIM_THRESHOLD_": str(1024 * MIB),
+}
+"""The client keeps its buffers: paging them in anew would take processor time from the servers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Load:
-    """`verb` is "put" or "get". Ends after `seconds` or `count` objects, whichever comes first."""
+    """`verb` is "put", "get", "delete" or "list". Ends after `seconds` or `count` operations, whichever comes first."""
 
     endpoints: Sequence[str]
     access_key: str
@@ -44,7 +54,11 @@ class Load:
     seconds: float
     count: int
     stored: int = 0
-    """For "get": objects 0 … stored-1 exist."""
+    """For "get" and "list": objects 0 … stored-1 exist. One operation of "list" reads all their keys."""
+    first: int = 0
+    """The number of the first object."""
+    abandon: bool = False
+    """Gives up what is under way after `seconds`, instead of waiting for it."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -63,7 +77,7 @@ class Client:
     def __init__(self, load: Load) -> None:
         self._load = load
         self._stores = [_store(load, url) for url in load.endpoints]
-        self._content = random.Random(load.prefix).randbytes(load.size + 4096)
+        self._content = memoryview(random.Random(load.prefix).randbytes(load.size + 4096))
         self._next = 0
         self._result = Result()
 
@@ -71,16 +85,18 @@ class Client:
         began, cpu = time.perf_counter(), time.process_time()
         self._ends = began + self._load.seconds
         workers = (self._worker(self._stores[n % len(self._stores)]) for n in range(self._load.concurrency))
-        await asyncio.gather(*workers)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._load.seconds if self._load.abandon else None):
+                await asyncio.gather(*workers)
         self._result.seconds = time.perf_counter() - began
         self._result.cpu = time.process_time() - cpu
         return self._result
 
     async def _worker(self, store: S3Store) -> None:
         load, result = self._load, self._result
-        operation = self._put if load.verb == "put" else self._get
+        operation = {"put": self._put, "get": self._get, "delete": self._delete, "list": self._list}[load.verb]
         while self._next < load.count and time.perf_counter() < self._ends:
-            number = self._next
+            number = load.first + self._next
             self._next += 1
             began = time.perf_counter()
             try:
@@ -92,7 +108,7 @@ class Client:
 
     async def _put(self, store: S3Store, number: int) -> None:
         start = number % 4096
-        content = memoryview(self._content)[start : start + self._load.size]
+        content = self._content[start : start + self._load.size]
         single = self._load.size <= SINGLE_BYTES_MAX
         await obstore.put_async(
             store,
@@ -106,47 +122,39 @@ class Client:
     async def _get(self, store: S3Store, number: int) -> None:
         number %= self._load.stored
         answer = await obstore.get_async(store, f"{self._load.prefix}/{number}")
-        if self._load.size <= SINGLE_BYTES_MAX:
+        if self._load.size <= WHOLE_BYTES_MAX:
             content = memoryview(await answer.bytes_async())
             size, first = len(content), bytes(content[:16])
         else:
             size, first = 0, b""
-            async for chunk in answer.stream(min_chunk_size=MIB):
+            async for chunk in answer.stream(min_chunk_size=WHOLE_BYTES_MAX):
                 first = first or bytes(memoryview(chunk)[:16])
                 size += len(chunk)
         if size != self._load.size or first != self._content[number % 4096 :][: min(16, self._load.size)]:
             raise ValueError(f"object {number} came back wrong")
 
+    async def _delete(self, store: S3Store, number: int) -> None:
+        await obstore.delete_async(store, f"{self._load.prefix}/{number}")
 
-def run(load: Load, *, processes: int = 1) -> Result:
-    """Load from several processes at once; their results as one."""
-    shares = [
-        dataclasses.replace(
-            load,
-            prefix=f"{load.prefix}-{number}",
-            concurrency=max(1, load.concurrency // processes),
-            count=max(1, load.count // processes),
-            stored=load.stored // processes,
-        )
-        for number in range(processes)
-    ]
-    running = [
-        subprocess.Popen(
-            [sys.executable, __file__, json.dumps(dataclasses.asdict(share))], stdout=subprocess.PIPE, text=True
-        )
-        for share in shares
-    ]
-    total = Result()
-    for process in running:
-        output, _ = process.communicate()
-        if process.returncode != 0:
-            sys.exit(f"a client failed ({process.returncode})")
-        part = Result(**json.loads(output))
-        total.seconds = max(total.seconds, part.seconds)
-        total.cpu += part.cpu
-        total.latencies += part.latencies
-        total.errors += part.errors
-    return total
+    async def _list(self, store: S3Store, _number: int) -> None:
+        keys = sum([len(page) async for page in obstore.list(store, self._load.prefix, chunk_size=PAGE_KEYS)])
+        if keys != self._load.stored:
+            raise ValueError(f"{keys} of {self._load.stored} keys were listed")
+
+
+def run(load: Load) -> Result:
+    """Load from a process of its own."""
+    done = subprocess.run(
+        [sys.executable, __file__],
+        input=json.dumps(dataclasses.asdict(load)),
+        stdout=subprocess.PIPE,
+        text=True,
+        env=ENVIRONMENT | dict(os.environ),
+        check=False,
+    )
+    if done.returncode != 0:
+        sys.exit(f"the client failed ({done.returncode})")
+    return Result(**json.loads(done.stdout))
 
 
 def _store(load: Load, url: str) -> Any:
@@ -157,14 +165,14 @@ def _store(load: Load, url: str) -> Any:
         secret_access_key=load.secret_key,
         region=load.region,
         virtual_hosted_style_request=False,
+        disable_bulk_delete=True,
         client_options={"allow_http": True, "timeout": TIMEOUT},
         retry_config={"max_retries": 0},
     )
 
 
 if __name__ == "__main__":
-    os.environ.setdefault("TOKIO_WORKER_THREADS", "2")
-    asked = Load(**json.loads(sys.argv[1]))
+    asked = Load(**json.load(sys.stdin))
     sys.stdout.write(json.dumps(dataclasses.asdict(asyncio.run(Client(asked).run()))))
     sys.stdout.flush()
     os._exit(0)  # the client's own threads may still end a request, and abort when the interpreter goes first

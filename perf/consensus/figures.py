@@ -13,6 +13,8 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
+from perf.aims import CONSENSUS_BUDGET_US, CROWD, judged, of_etcd
+
 YARDSTICK = "etcd"
 
 
@@ -114,7 +116,7 @@ class Figures:
             console.print(note, highlight=False, soft_wrap=True)
 
     def _rates(self) -> Table:
-        table = Table(title="Three members, 256-byte values, one client process", title_justify="left")
+        table = Table(title="Three members, 256-byte values, one client process; (aim), ! missed", title_justify="left")
         for head in (
             "",
             "at once",
@@ -133,15 +135,16 @@ class Figures:
             here = (cell.verb, cell.concurrency)
             if last not in {("", 0), here}:
                 table.add_section()
-            ratio = self.ratio(cell)
+            ratio, ours = self.ratio(cell), cell.system == "dwd"
+            budget = CONSENSUS_BUDGET_US[cell.verb] if ours and cell.concurrency == CROWD else None
             table.add_row(
                 *(("commits" if cell.verb == "put" else "reads", str(cell.concurrency)) if here != last else ("", "")),
                 cell.system,
                 f"{cell.rate:.0f}",
-                "" if ratio is None else f"{ratio:.2f}",
+                "" if ratio is None else judged(ratio, least=of_etcd(*here) if ours else None),
                 f"{cell.quantile_ms(0.5):.2f}",
                 f"{cell.quantile_ms(0.99):.2f}",
-                f"{cell.member_us():.0f}",
+                judged(cell.member_us(), most=budget, digits=0),
                 f"{cell.client_us():.0f}",
                 str(cell.errors or ""),
             )
