@@ -1,116 +1,103 @@
-"""What a request costs: processor time of the daemons, by daemon and thread, and what they do for it, by counting.
+"""What a request costs beside its budget: processor time of the daemons, and what they do for it, by counting.
 
-Starts a cluster in a temporary directory, sends N requests of one kind after another to its first node, and ends it.
-Times are taken while nothing counts, what an idle cluster uses is taken off, and the least of all rounds is shown: what
-else runs on the machine can only add to it. Counts are taken in a round of their own.
+`make perf-cost` runs this. It starts a cluster in a temporary directory and sends requests of one kind after another to
+its first node. Times are taken while nothing counts, what an idle cluster uses is taken off, and the least of all
+rounds is shown: what else runs on the machine can only add to it. Counts and shares have rounds of their own.
 
-`--against TREE` does the same with the code of another tree, rounds of both in turn, and shows the ratio. It is the way
-to find what became dearer: `--functions 30` lists the Python functions whose time differs most.
+`--against TREE` does the same with the code of another tree, rounds of both in turn. It is the way to find what became
+dearer: `--functions 30` lists the Python functions whose calls differ most.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
-import re
+import os
 import shutil
 import sys
 import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-import boto3
-from botocore.config import Config
+from rich import box
 from rich.console import Console
 from rich.table import Table
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from perf import s3_load
-from perf.cluster import Cluster
-from perf.meter import Counts, Function, Meter, Used
+from perf import profilers
+from perf.aims import BUDGET_MS, KIB, MIB, SIZES
+from perf.cluster import WITHOUT_NUMBER, Cluster
+from perf.meter import Meter, Used
 from perf.report import size_name
 
-KIB, MIB = 1024, 1024 * 1024
-SIZES = (4 * KIB, 64 * KIB, MIB, 16 * MIB)
-BYTES_A_ROUND, COUNT_MAX, COUNT_MIN = 384 * MIB, 2_000, 16
-"""How many requests a round has: as many as these bytes, within bounds."""
-IN_FLIGHT_BYTES_MAX = 512 * MIB
-ROUND_SECONDS_MAX = 300.0
-IDLE_SECONDS = 5.0
-WIDTH_IN_FILES = 150
+BUCKET, GATEWAY = "cost", "n1"
+STORED_BYTES, STORED_MAX = 64 * MIB, 128
+"""Reads go round so many objects."""
+IN_FLIGHT_BYTES_MAX = 64 * MIB
+PUT_BYTES_MAX = 192 * MIB
+"""A round stores no more."""
+IDLE_SECONDS, WARM_SECONDS, FLAME_SECONDS, STORE_SECONDS_MAX = 2.0, 0.3, 3.0, 120.0
+WIDTH_IN_FILES = 170
+COUNTED = ("tasks", "timers", "hand-overs", "messages", "system calls", "fsyncs", "SQL", "page faults")
+MOVED = {"bytes sent": "KiB sent", "bytes read or written": "KiB r/w"}
+LEGEND = """\
+All figures are for one operation and of all daemons. Counts include what runs meanwhile, such as heartbeats.
+Python is the interpreter; C is all other libraries, compiled cores too. Hand-overs are calls from threads into a loop.
+Messages and KiB sent are of the streams between nodes. KiB r/w went through read(2), write(2) and their kin for files.
+Copies within a process are not counted; page faults show those into new memory. Dashes need `perf` and its rights."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
-    """Requests of one kind."""
+    """Requests of one kind, and how long a round of them takes."""
 
     verb: str
     size: int
     concurrency: int
-    count: int
+    seconds: float
 
     @property
     def name(self) -> str:
-        return f"{self.verb} {size_name(self.size)} at {self.concurrency}"
+        return f"{self.verb.upper()} {size_name(self.size)} at {self.concurrency}"
+
+    @property
+    def stored(self) -> int:
+        return max(1, min(STORED_MAX, STORED_BYTES // self.size))
 
 
 @dataclass(slots=True)
 class Cost:
-    """What one kind of request cost in one system, an operation: the round with the least time, and its counts."""
+    """What one operation cost in one system. `rounds` holds milliseconds by thread, `calls` is by function."""
 
-    operations: int
-    rounds: list[Used] = field(default_factory=list)
-    counts: Counts = field(default_factory=Counts)
-    system_calls: Counter[str] = field(default_factory=Counter)
+    system: str
+    rounds: list[dict[str, float]] = field(default_factory=list)
+    counts: dict[str, float] = field(default_factory=dict)
+    samples: Counter[str] = field(default_factory=Counter)
+    calls: dict[str, float] = field(default_factory=dict)
 
-    def least(self) -> Used:
-        return min(self.rounds, key=Used.total)
+    @property
+    def threads(self) -> dict[str, float]:
+        return min(self.rounds, key=lambda threads: sum(threads.values()))
 
-    def milliseconds(self) -> dict[str, float]:
-        """By what it was used for."""
-        found: Counter[str] = Counter()
-        for (node, thread), seconds in self.least().seconds.items():
-            found["all daemons"] += seconds
-            found["its gateway" if node == FIRST else "the others"] += seconds
-            found[f"  {'gateway' if node == FIRST else 'others'}: {thread}"] += seconds
-        return {name: seconds / self.operations * 1e3 for name, seconds in found.items()}
-
-    def counted(self) -> dict[str, float]:
-        found = {**self.counts.counted, "Python calls": self.counts.python_calls()}
-        found |= {f"system calls: {name}": count for name, count in self.system_calls.items()}
-        return {name: count / self.operations for name, count in found.items()}
-
-
-FIRST = "n1"
+    @property
+    def ms(self) -> float:
+        return sum(self.threads.values())
 
 
 class System:
     """A cluster of one tree, and its meter."""
 
-    def __init__(self, scratch: Path, nodes: int, profile: str, root: Path | None) -> None:
-        counts = scratch / "counts"
-        environment = Meter.environment(counts)
-        self.cluster = Cluster.up(scratch / "cluster", nodes=nodes, profile=profile, root=root, environment=environment)
-        self.name = self.cluster.name if root is None else root.name
-        self._meter = Meter(dict(zip(self.cluster.names, self.cluster.pids, strict=True)), counts)
+    def __init__(self, cluster: Cluster, folder: Path) -> None:
+        self.name = cluster.name
+        self._cluster, self._folder = cluster, folder
+        self._meter = Meter(dict(zip(cluster.names, cluster.pids, strict=True)), folder)
         self._idle = Used()
         self._round = 0
-        self._stored: dict[int, tuple[str, int]] = {}
-        self._bucket = f"cost-{time.time_ns():x}"
-        s3 = self.cluster.s3
-        client = boto3.client(
-            "s3",
-            endpoint_url=s3["endpoint"],
-            aws_access_key_id=s3["access_key"],
-            aws_secret_access_key=s3["secret_key"],
-            region_name=s3["region"],
-            config=Config(s3={"addressing_style": "path"}),
-        )
-        client.create_bucket(Bucket=self._bucket)
+        cluster.make_bucket(BUCKET)
 
     def rest(self) -> None:
         """See what the cluster uses when nobody asks for anything."""
@@ -119,162 +106,160 @@ class System:
 
     def prepare(self, kind: Kind) -> None:
         """Have something to read, and everything warm."""
-        if kind.verb == "get" and kind.size not in self._stored:
-            stored = f"stored-{kind.size}"
-            self._load(Kind(verb="put", size=kind.size, concurrency=8, count=kind.count), stored)
-            self._stored[kind.size] = (stored, kind.count)
-        self._load(Kind(verb=kind.verb, size=kind.size, concurrency=kind.concurrency, count=kind.concurrency))
+        if kind.verb == "get":
+            self._cluster.load(
+                BUCKET, "put", kind.size, concurrency=kind.concurrency, seconds=STORE_SECONDS_MAX, count=kind.stored
+            )
+        self._load(replace(kind, seconds=WARM_SECONDS))
 
     def time(self, kind: Kind, cost: Cost) -> None:
         with self._meter.timed() as used:
-            self._load(kind)
-        cost.rounds.append(used.without(self._idle))
+            operations = self._load(kind)
+        threads: dict[str, float] = {}
+        for (node, thread), seconds in used.without(self._idle).seconds.items():
+            name = f"{'gateway' if node == GATEWAY else 'others'}: {thread}"
+            threads[name] = threads.get(name, 0.0) + seconds / operations * 1e3
+        cost.rounds.append(threads)
 
     def count(self, kind: Kind, cost: Cost) -> None:
-        with self._meter.counted() as cost.counts:
-            self._load(kind)
-        with self._meter.traced() as cost.system_calls:
-            self._load(kind)
+        with profilers.traced(self._cluster.pids, self._folder) as traced, self._meter.counted() as counted:
+            operations = self._load(kind)
+        cost.counts = {name: count / operations for name, count in {**counted, **traced}.items()}
+        with profilers.sampled(self._cluster.pids, self._folder) as cost.samples:
+            self._load(replace(kind, seconds=kind.seconds / 2))
 
-    def _load(self, kind: Kind, prefix: str | None = None) -> None:
-        s3, stored = self.cluster.s3, 0
+    def profile(self, kind: Kind, cost: Cost) -> None:
+        with self._meter.profiled() as calls:
+            operations = self._load(kind)
+        cost.calls = {name: count / operations for name, count in calls.items()}
+
+    def flame(self, kind: Kind, folder: Path) -> None:
+        """Draw the gateway and one other node."""
+        folder.mkdir(parents=True, exist_ok=True)
+        stem = f"{kind.verb}-{size_name(kind.size).replace(' ', '')}"
+        roles = zip(self._cluster.pids, ("gateway", "other"), strict=False)
+        with profilers.flames({pid: folder / f"{stem}-{role}.svg" for pid, role in roles}):
+            self._load(replace(kind, seconds=FLAME_SECONDS))
+
+    def _load(self, kind: Kind) -> int:
+        """Run a round, and return its operations. Exits with the daemons' warnings when one of them fails."""
         self._round += 1
-        if kind.verb == "get":
-            prefix, stored = self._stored[kind.size]
-        load = s3_load.Load(
-            endpoints=s3["endpoints"][:1],
-            access_key=s3["access_key"],
-            secret_key=s3["secret_key"],
-            region=s3["region"],
-            bucket=self._bucket,
-            prefix=prefix or f"{kind.verb}-{self._round}",
+        reads = kind.verb == "get"
+        result = self._cluster.ask(
+            bucket=BUCKET,
+            prefix=f"{kind.size}" if reads else f"round-{self._round}",
             verb=kind.verb,
             size=kind.size,
             concurrency=kind.concurrency,
-            seconds=ROUND_SECONDS_MAX,
-            count=kind.count,
-            stored=stored,
+            seconds=kind.seconds,
+            count=WITHOUT_NUMBER if reads else max(1, PUT_BYTES_MAX // kind.size),
+            stored=kind.stored,
         )
-        result = s3_load.run(load)
-        if result.errors or len(result.latencies) != kind.count:
-            sys.exit(f"{self.name}: {kind.name}: {len(result.latencies)} of {kind.count}; {result.errors[:3]}")
+        if result.errors:
+            sys.exit(f"{self.name}: {kind.name}: {result.errors[0]}\n{self._cluster.complaints()}")
+        return len(result.latencies)
 
 
-def measure(systems: Sequence[System], kind: Kind, rounds: int, *, counting: bool) -> list[Cost]:
-    """What the kind costs in each system."""
-    costs = [Cost(kind.count) for _ in systems]
+def measure(systems: Sequence[System], kind: Kind, options: argparse.Namespace) -> list[Cost]:
+    """Return what the kind costs in each system."""
+    pairs = [(system, Cost(system.name)) for system in systems]
     for system in systems:
         system.prepare(kind)
-    for number in range(rounds):
-        pairs = list(zip(systems, costs, strict=True))
+    for number in range(options.rounds):
         for system, cost in pairs if number % 2 == 0 else reversed(pairs):
             system.time(kind, cost)
-    if counting:
-        for system, cost in zip(systems, costs, strict=True):
+    for system, cost in pairs:
+        if not options.no_counts:
             system.count(kind, cost)
-    return costs
+        if options.functions:
+            system.profile(kind, cost)
+    if options.flame:
+        systems[0].flame(kind, options.flame)
+    return [cost for _, cost in pairs]
 
 
-def show(console: Console, kind: Kind, names: Sequence[str], costs: Sequence[Cost], functions: int) -> None:
-    table = Table(title=f"{kind.name}, {kind.count} requests a round", title_justify="left")
-    table.add_column("an operation")
-    for name in names:
-        table.add_column(name, justify="right")
-    if len(costs) > 1:
-        table.add_column("ratio", justify="right")
-    times, counts = [cost.milliseconds() for cost in costs], [cost.counted() for cost in costs]
-    ordered = sorted(
-        set().union(*times), key=lambda name: (name.lstrip() != name, -max(each.get(name, 0.0) for each in times))
-    )
-    for name in ordered:
-        if max(each.get(name, 0.0) for each in times) >= SHOWN_OF_ALL * times[0]["all daemons"]:
-            _row(table, f"{name}, ms", [each.get(name, 0.0) for each in times])
-    for name in sorted(set().union(*counts)):
-        _row(table, name, [each.get(name, 0.0) for each in counts])
-    console.print(table)
-    if functions:
-        console.print(_functions(costs, names, functions))
-
-
-SHOWN_OF_ALL = 0.005
-"""Threads that use less of the whole are not shown."""
-
-
-def _row(table: Table, name: str, values: Sequence[float]) -> None:
-    ratio = [f"{values[0] / values[1]:.2f}" if values[1] else "-"] if len(values) > 1 else []
-    table.add_row(name, *(f"{value:.3f}" for value in values), *ratio)
-
-
-def _functions(costs: Sequence[Cost], names: Sequence[str], limit: int) -> Table:
-    """The functions of most time, or where there are two systems, of the largest difference."""
-    merged = [_by_name(cost) for cost in costs]
-    keys = set().union(*merged)
-    nothing = (0.0, 0.0)
-
-    def weight(key: str) -> float:
-        values = [each.get(key, nothing)[1] for each in merged]
-        return abs(values[0] - values[1]) if len(values) > 1 else values[0]
-
-    table = Table(title="Python functions of the main threads: calls, own microseconds (while profiled)")
-    table.add_column("function")
-    for name in names:
-        table.add_column(f"{name}: calls", justify="right")
-        table.add_column("µs", justify="right")
-    for key in sorted(keys, key=weight, reverse=True)[:limit]:
-        cells = (f"{value:.2f}" for each in merged for value in each.get(key, nothing))
-        table.add_row(key, *cells)
+def summary(measured: dict[Kind, list[Cost]]) -> Table:
+    """Make the table of all kinds; the row of another tree says what this one costs of it."""
+    table = Table(box=box.SIMPLE_HEAD, padding=0)
+    table.add_column(no_wrap=True)
+    for head in ("ms", "budget", "ratio", *profilers.SHARES, *COUNTED, *MOVED.values()):
+        table.add_column(head, justify="right")
+    for kind, (ours, *others) in measured.items():
+        budget = BUDGET_MS.get((kind.verb, kind.size))
+        judged = (f"{budget:g}", f"{ours.ms / budget:.2f}") if budget else ("", "")
+        table.add_row(kind.name, f"{ours.ms:.2f}", *judged, *_counted(ours))
+        for other in others:
+            table.add_row(f"  {other.system}", f"{other.ms:.2f}", "", f"{ours.ms / other.ms:.2f}", *_counted(other))
     return table
 
 
-def _by_name(cost: Cost) -> dict[str, tuple[float, float]]:
-    """Calls and own microseconds an operation, by the module and name of a function: lines differ between trees."""
-    found: dict[str, tuple[float, float]] = {}
-    for function, (calls, own) in cost.counts.functions.items():
-        name = _told(function)
-        before = found.get(name, (0.0, 0.0))
-        found[name] = (before[0] + calls / cost.operations, before[1] + own / cost.operations * 1e6)
-    return found
+def _counted(cost: Cost) -> list[str]:
+    samples, counts = cost.samples, cost.counts
+    return [
+        *(f"{samples[name] / samples.total():.0%}" if samples else "-" for name in profilers.SHARES),
+        *(f"{counts[name]:.1f}" if name in counts else "-" for name in COUNTED),
+        *(f"{counts[name] / KIB:.0f}" if name in counts else "-" for name in MOVED),
+    ]
 
 
-def _told(function: Function) -> str:
-    file, _, name = function
-    short = re.sub(r".*/(?=dwd/)|.*/site-packages/|.*/python3\.\d+/", "", file)
-    return re.sub(r" at 0x[0-9a-f]+", "", name if file == "~" else f"{short}:{name}")
+def details(title: str, columns: dict[str, dict[str, float]], limit: int) -> Table:
+    """Make a table of the largest figures, or where there are two systems, of the largest differences."""
+    table = Table(title, *columns, box=box.SIMPLE_HEAD)
+    table.add_row("all", *(f"{sum(column.values()):.2f}" for column in columns.values()))
+    rows = {name: [column.get(name, 0.0) for column in columns.values()] for name in set().union(*columns.values())}
+    for name in sorted(rows, key=lambda name: -abs(rows[name][0] - sum(rows[name][1:])))[:limit]:
+        table.add_row(name, *(f"{value:.2f}" for value in rows[name]))
+    return table
 
 
-def main(arguments: Iterable[str] | None = None) -> None:
+def _options(arguments: Iterable[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--against", type=Path, help="another tree of this project, measured beside this one")
     parser.add_argument("--nodes", type=int, default=6)
     parser.add_argument("--profile", default=None, help="of the bucket; default: rs-4-2 on six nodes, else auto")
     parser.add_argument("--sizes", type=int, nargs="+", default=SIZES, help="object sizes in bytes")
-    parser.add_argument("--concurrency", type=int, default=16, help="requests at once")
+    parser.add_argument("--concurrency", type=int, default=16, help="requests at once, of 64 MiB at most")
     parser.add_argument("--verbs", nargs="+", choices=("put", "get"), default=("put", "get"))
-    parser.add_argument("--count", type=int, help="requests of a round")
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--functions", type=int, default=0, help="list so many Python functions")
+    parser.add_argument("--seconds", type=float, default=1.2, help="of a round")
+    parser.add_argument("--rounds", type=int, default=2)
+    parser.add_argument("--threads", type=int, default=0, help="list the time of so many threads")
+    parser.add_argument("--functions", type=int, default=0, help="list the calls of so many Python functions")
+    parser.add_argument("--flame", type=Path, metavar="DIR", help="write flame graphs of each kind there, by py-spy")
     parser.add_argument("--no-counts", action="store_true", help="take times only")
     options = parser.parse_args(list(arguments) if arguments is not None else None)
-    console = Console()
-    if not console.is_terminal:
-        console = Console(width=WIDTH_IN_FILES)
+    if options.flame and shutil.which("py-spy") is None:
+        parser.error("--flame needs py-spy on the PATH: pipx install py-spy")
+    return options
+
+
+def main(arguments: Iterable[str] | None = None) -> None:
+    options = _options(arguments)
+    console = Console(width=None if sys.stdout.isatty() else WIDTH_IN_FILES, highlight=False, markup=False)
+    console.print(f"load average at the start: {os.getloadavg()[0]:.2f}")
     profile = options.profile or ("rs-4-2" if options.nodes >= 6 else "auto")
-    scratch = Path(tempfile.mkdtemp(prefix="dwd-cost-"))
-    with contextlib.ExitStack() as ending:
-        ending.callback(shutil.rmtree, scratch, ignore_errors=True)
+    with tempfile.TemporaryDirectory(prefix="dwd-cost-") as scratch, contextlib.ExitStack() as ending:
         systems: list[System] = []
         for root in (None, options.against.resolve()) if options.against else (None,):
-            systems.append(System(scratch / f"{len(systems)}", options.nodes, profile, root))
-            ending.callback(systems[-1].cluster.down)
+            folder = Path(scratch, f"{len(systems)}")
+            environment = Meter.environment(folder)
+            cluster = Cluster.up(
+                folder / "dwd", nodes=options.nodes, profile=profile, root=root, environment=environment
+            )
+            ending.callback(cluster.down)
+            systems.append(System(cluster, folder))
         for system in systems:
             system.rest()
+        measured: dict[Kind, list[Cost]] = {}
+        ending.callback(lambda: console.print(summary(measured), LEGEND))
         for size in options.sizes:
             concurrency = max(1, min(options.concurrency, IN_FLIGHT_BYTES_MAX // size))
-            count = options.count or max(COUNT_MIN, concurrency, min(COUNT_MAX, BYTES_A_ROUND // size))
             for verb in options.verbs:
-                kind = Kind(verb=verb, size=size, concurrency=concurrency, count=count)
-                costs = measure(systems, kind, options.rounds, counting=not options.no_counts)
-                show(console, kind, [system.name for system in systems], costs, options.functions)
+                kind = Kind(verb=verb, size=size, concurrency=concurrency, seconds=options.seconds)
+                costs = measured[kind] = measure(systems, kind, options)
+                if options.threads:
+                    console.print(details(f"{kind.name}: ms", {c.system: c.threads for c in costs}, options.threads))
+                if options.functions:
+                    console.print(details(f"{kind.name}: calls", {c.system: c.calls for c in costs}, options.functions))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""What daemons used, from outside and from inside: processor time by thread, system calls, and what they counted."""
+"""What daemons used, from outside and from inside: processor time by thread, and what they counted."""
 
 from __future__ import annotations
 
@@ -7,28 +7,21 @@ import json
 import os
 import pstats
 import re
-import shutil
-import signal
-import subprocess
 import time
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
-from perf.cluster import cpu_seconds
-from perf.counting.sitecustomize import COUNT, DUMP, FOLDER
+from perf.cluster import cpu_seconds, families
+from perf.counting.sitecustomize import FOLDER, ORDER, SIGNAL
 
 COUNTING = Path(__file__).parent / "counting"
-DUMP_SECONDS = 30.0
-POLL_SECONDS = 0.02
-CALLS = ("sendmsg", "recvmsg", "write", "read", "pwritev", "preadv", "pread64", "fdatasync", "futex", "epoll_pwait")
-"""System calls that are counted by name; the others only in the sum."""
+ANSWER_SECONDS = 30.0
+POLL_SECONDS = 0.005
 _DEVICE = re.compile(r"[0-9a-f]{6,}_?\d*")
-_ALL = "raw_syscalls:sys_enter"
-
-Function = tuple[str, int, str]
-"""As `pstats` names one: file, line, name."""
+_FOLDERS = re.compile(r".*/(?=dwd/)|.*/site-packages/|.*/python3\.\d+/")
 
 
 @dataclass(slots=True)
@@ -38,25 +31,11 @@ class Used:
     seconds: Counter[tuple[str, str]] = field(default_factory=Counter)
     elapsed: float = 0.0
 
-    def total(self) -> float:
-        return sum(self.seconds.values())
-
     def without(self, idle: Used) -> Used:
         """What remains when what an idle cluster uses in the same time is taken off."""
         share = self.elapsed / idle.elapsed if idle.elapsed else 0.0
         left = {key: max(0.0, used - idle.seconds[key] * share) for key, used in self.seconds.items()}
         return Used(Counter(left), self.elapsed)
-
-
-@dataclass(slots=True)
-class Counts:
-    """What the main threads counted, and calls and own seconds of every Python function."""
-
-    counted: Counter[str] = field(default_factory=Counter)
-    functions: dict[Function, tuple[int, float]] = field(default_factory=dict)
-
-    def python_calls(self) -> int:
-        return sum(count for count, _ in self.functions.values())
 
 
 class Meter:
@@ -81,39 +60,36 @@ class Meter:
         used.elapsed = time.monotonic() - began
 
     @contextlib.contextmanager
-    def counted(self) -> Iterator[Counts]:
-        """What the daemons count inside. It slows them down: take no times at once."""
-        counts = Counts()
-        for pid in self._pids.values():
-            os.kill(pid, COUNT)
+    def counted(self) -> Iterator[Counter[str]]:
+        """Count what the daemons do inside. It slows them down a little: take no times at once."""
+        counts: Counter[str] = Counter()
+        self._order("count")
+        before = self._moved_bytes()
         yield counts
-        for pid in self._pids.values():
-            os.kill(pid, DUMP)
-        for pid in self._pids.values():
-            self._gather(pid, counts)
+        counts["bytes read or written"] = self._moved_bytes() - before
+        counts.update(self._order("stop"))
 
     @contextlib.contextmanager
-    def traced(self) -> Iterator[Counter[str]]:
-        """Counts the system calls made inside, by name, with `perf stat`; none where it is not installed or allowed."""
-        found: Counter[str] = Counter()
-        perf = shutil.which("perf")
-        if perf is None:
-            yield found
-            return
-        events = ",".join((_ALL, *(f"syscalls:sys_enter_{name}" for name in CALLS)))
-        command = (perf, "stat", "-x", ",", "-e", events, "-p", ",".join(map(str, self._pids.values())))
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
-        yield found
-        process.send_signal(signal.SIGINT)
-        _, said = process.communicate()
-        for line in said.splitlines():
-            value, _, event, *_rest = [*line.split(","), "", ""][:4]
-            if value.isdigit():
-                found["all" if event == _ALL else event.rpartition("sys_enter_")[2]] += int(value)
+    def profiled(self) -> Iterator[Counter[str]]:
+        """Count the calls of the main threads inside, by file and function: lines differ between trees."""
+        calls: Counter[str] = Counter()
+        self._order("profile")
+        yield calls
+        self._order("stop")
+        profile: Any = pstats.Stats(*(str(self._folder / f"{pid}.prof") for pid in self._pids.values()))
+        for (file, _, name), (_, count, *_times) in profile.stats.items():
+            calls[re.sub(r" at 0x[0-9a-f]+", "", name) if file == "~" else f"{_FOLDERS.sub('', file)}:{name}"] += count
+
+    def _moved_bytes(self) -> int:
+        lines = (
+            line.split() for pid in self._pids.values() for line in Path(f"/proc/{pid}/io").read_text().splitlines()
+        )
+        return sum(int(count) for name, count in lines if name in {"rchar:", "wchar:"})
 
     def _seconds(self) -> dict[tuple[str, str], float]:
         found: Counter[tuple[str, str]] = Counter()
-        for name, pid in self._pids.items():
+        for name, (pid, *workers) in zip(self._pids, families(self._pids.values()), strict=True):
+            found[name, "worker processes"] = sum(map(cpu_seconds, workers))
             threads = 0
             for task in Path(f"/proc/{pid}/task").iterdir():
                 with contextlib.suppress(OSError):  # the thread has just ended
@@ -124,19 +100,22 @@ class Meter:
             found[name, "ended threads"] = max(0.0, cpu_seconds(pid) - threads / 1e9)
         return dict(found)
 
-    def _gather(self, pid: int, counts: Counts) -> None:
-        document, profile = self._folder / f"{pid}.json", self._folder / f"{pid}.prof"
-        deadline = time.monotonic() + DUMP_SECONDS
-        while not document.exists():
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"daemon {pid} counted nothing")
-            time.sleep(POLL_SECONDS)
-        counts.counted.update(json.loads(document.read_text()))
-        for function, (_, calls, own, *_rest) in pstats.Stats(str(profile)).stats.items():  # type: ignore[attr-defined]
-            before = counts.functions.get(function, (0, 0.0))
-            counts.functions[function] = (before[0] + calls, before[1] + own)
-        document.unlink()
-        profile.unlink()
+    def _order(self, order: str) -> Counter[str]:
+        """Have all daemons carry out an order, and return the sum of their counts."""
+        (self._folder / ORDER).write_text(order)
+        for pid in self._pids.values():
+            os.kill(pid, SIGNAL)
+        counts: Counter[str] = Counter()
+        deadline = time.monotonic() + ANSWER_SECONDS
+        for name, pid in self._pids.items():
+            answer = self._folder / f"{pid}.json"
+            while not answer.exists():
+                if time.monotonic() > deadline:
+                    raise TimeoutError(f"{name} did not answer the order to {order}")
+                time.sleep(POLL_SECONDS)
+            counts.update(json.loads(answer.read_text()))
+            answer.unlink()
+        return counts
 
 
 def _kind_of(thread: str) -> str:

@@ -1,7 +1,7 @@
 """Counts inside a daemon what its processor time does not tell. Python imports it where PYTHONPATH names this folder.
 
-It works on daemons of any tree, and costs nothing until it is told to count: `COUNT` begins, `DUMP` writes a
-JSON document and a profile of the main thread to the folder that `FOLDER` names, and ends.
+It works on daemons of any tree, and costs nothing until it is told to count. On `SIGNAL` a daemon carries out the order
+in the folder that `FOLDER` names ("count", "profile" or "stop") and answers there with a JSON document.
 """
 
 from __future__ import annotations
@@ -12,14 +12,22 @@ import ctypes
 import json
 import os
 import signal
+import sys
 import threading
-import time
 from collections import Counter
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-FOLDER = "COUNTS_FOLDER"
-COUNT, DUMP = signal.SIGUSR1, signal.SIGUSR2
+FOLDER, ORDER = "COUNTS_FOLDER", "order"
+SIGNAL = signal.SIGUSR1
+OF_THE_LOOP = {"create_task": "tasks", "call_later": "timers", "call_soon_threadsafe": "hand-overs"}
+"""What a call of each method counts as. uvloop's `call_at` calls `call_later`."""
+CARRIERS = {
+    "dwd.rpc.exchange.grpc_carriers": ("GrpcStream", "GrpcOneWay", "GrpcServed"),
+    "dwd.rpc.exchange.socket_carrier": ("SocketCarrier",),
+}
+"""Each call of their `write` is a message. A module that the daemon has not imported is passed over."""
 _PR_SET_NAME = 15
 _NAME_BYTES = 15
 
@@ -29,66 +37,60 @@ class Counting:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._profile: cProfile.Profile | None = None
-        self._loop: Any = None
-        self._plain: type[Any] | None = None
+        self._counts: Counter[str] = Counter()
+        self._ending = ExitStack()
 
-    def begin(self, *_: object) -> None:
-        """Count from now on, on the loop that runs in the main thread."""
-        self._loop = loop = asyncio.get_running_loop()
-        self._plain = type(loop)
-        loop.__class__ = counting_class(self._plain, COUNTS)
-        COUNTS.clear()
-        self._profile = cProfile.Profile(time.thread_time_ns, 1e-9)
-        self._profile.enable()
+    def signalled(self, *_: object) -> None:
+        """Obey between two callbacks of the loop: a signal may arrive in the middle of anything."""
+        asyncio.get_running_loop().call_soon_threadsafe(self._obey)
 
-    def end(self, *_: object) -> None:
-        """Write what was counted, and count no longer."""
-        if self._profile is None:
-            return
-        self._profile.disable()
-        self._loop.__class__ = self._plain
-        profile, self._profile = self._profile, None
-        profile.dump_stats(self._folder / f"{os.getpid()}.prof")
+    def _obey(self) -> None:
+        orders = {"count": self._count, "profile": self._profile, "stop": self._ending.close}
+        orders[(self._folder / ORDER).read_text()]()
         unfinished = self._folder / f"{os.getpid()}.unfinished"
-        unfinished.write_text(json.dumps(COUNTS))
+        unfinished.write_text(json.dumps(self._counts))
         unfinished.rename(self._folder / f"{os.getpid()}.json")
 
+    def _count(self) -> None:
+        self._counts = Counter(dict.fromkeys((*OF_THE_LOOP.values(), "messages", "bytes sent"), 0))
+        for method, what in OF_THE_LOOP.items():
+            self._count_calls(type(asyncio.get_running_loop()), method, what)
+        for module in CARRIERS.keys() & sys.modules.keys():
+            for name in CARRIERS[module]:
+                self._count_calls(getattr(sys.modules[module], name), "write", "messages")
+        before = statements()
+        self._ending.callback(lambda: self._counts.update(SQL=(statements() - before).total()))
 
-COUNTS: Counter[str] = Counter()
+    def _count_calls(self, owner: type[Any], method: str, what: str) -> None:
+        plain = getattr(owner, method)
+
+        def counted(*arguments: Any, **options: Any) -> Any:
+            self._counts[what] += 1
+            if what == "messages":
+                self._counts["bytes sent"] += size_of(arguments[1])
+            return plain(*arguments, **options)
+
+        setattr(owner, method, counted)
+        self._ending.callback(setattr, owner, method, plain)
+
+    def _profile(self) -> None:
+        """Count calls. Their processor time is not asked for: that would be a system call at each call and return."""
+        profile = cProfile.Profile()
+        self._ending.callback(profile.dump_stats, self._folder / f"{os.getpid()}.prof")
+        self._ending.enter_context(profile)
 
 
-def counting_class(plain: type[Any], counts: Counter[str]) -> type[Any]:
-    """An event loop like `plain` whose work is counted: its layout is the same, so that a running loop can become
-    one.
-    """
+def statements() -> Counter[Any]:
+    """Return how many statements each open SQLite connection has run: each is looked up in its cache once."""
+    caches = {connection: connection.cache_stats() for connection in sys.modules["apsw"].connections()}
+    return Counter({connection: cache["hits"] + cache["misses"] for connection, cache in caches.items()})
 
-    class CountingLoop(plain):  # type: ignore[misc]
-        def create_task(self, *arguments: Any, **options: Any) -> Any:
-            counts["tasks"] += 1
-            return super().create_task(*arguments, **options)
 
-        def call_later(self, *arguments: Any, **options: Any) -> Any:
-            counts["timers"] += 1
-            return super().call_later(*arguments, **options)
-
-        def call_at(self, *arguments: Any, **options: Any) -> Any:
-            counts["timers"] += 1
-            return super().call_at(*arguments, **options)
-
-        def call_soon(self, *arguments: Any, **options: Any) -> Any:
-            counts["call_soon"] += 1
-            return super().call_soon(*arguments, **options)
-
-        def call_soon_threadsafe(self, *arguments: Any, **options: Any) -> Any:
-            counts["from threads"] += 1
-            return super().call_soon_threadsafe(*arguments, **options)
-
-        def run_in_executor(self, *arguments: Any, **options: Any) -> Any:
-            counts["to threads"] += 1
-            return super().run_in_executor(*arguments, **options)
-
-    return CountingLoop
+def size_of(message: Any) -> int:
+    """Return the bytes of a buffer, a protobuf message, or a sequence of them."""
+    if isinstance(message, (list, tuple)):
+        return sum(map(size_of, message))
+    return int(message.ByteSize()) if hasattr(message, "ByteSize") else len(message)
 
 
 def name_threads() -> None:
@@ -107,9 +109,7 @@ def install() -> None:
     folder = os.environ.get(FOLDER)
     if folder is None:
         return
-    counting = Counting(Path(folder))
-    _ = signal.signal(COUNT, counting.begin)
-    _ = signal.signal(DUMP, counting.end)
+    _ = signal.signal(SIGNAL, Counting(Path(folder)).signalled)
     name_threads()
 
 
