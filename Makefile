@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
 #   users        setup run demo demo-regions demo-recovery test
-#   developers   proto fmt lint type unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf docs check lock clean
+#   developers   proto fmt lint type unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-cost docs check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -21,7 +21,7 @@ PYTEST := $(PY) -m pytest
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf docs check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-cost docs check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -142,24 +142,11 @@ EXAMPLES ?= 25
 fuzz-rest: $(S3_READY) ## schemathesis against a node's REST API, from its own OpenAPI: EXAMPLES an operation, from SEED
 	$(PY) -m tests.openapi.run $(S3_VENV)/bin/schemathesis --max-examples $(EXAMPLES) --seed $(SEED)
 
-perf: $(READY) ## measure a six-node cluster through S3 beside SeaweedFS and what disk and wire allow, consensus beside etcd and PySyncObj, snapshots, what groups cost, and how long starts take
-	$(PY) perf/bench_store.py
-	$(PY) perf/bench_fairness.py
-	$(PY) perf/bench_overload.py
-	TIMED_TURNS=1 $(PYTEST) $$(grep -rl --include="test_*.py" in_short_turns tests)
-	$(PY) perf/bench_slow_device.py
-	$(PY) perf/bench_rebuild.py
-	$(PY) perf/bench_exchange.py
-	$(PY) perf/bench_consensus.py
-	$(PY) perf/bench_snapshot.py
-	$(PY) -m perf.bench_listing --keys 10_000_000
-	$(PY) -m perf.bench_buckets
-	$(PY) -m perf.bench_policies
-	$(PY) perf/bench_groups.py
-	$(PY) -m perf.bench_start
-	$(PY) -m perf.bench_workers
-	$(PY) -m perf.bench_regions
-	$(PY) -m perf.bench_backup
+perf: $(READY) ## all benchmarks, beside SeaweedFS, Ceph and etcd (QUICK=1: short forms; ONLY="store consensus": some)
+	$(PY) -m perf.suite $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
+
+perf-cost: $(READY) ## what a request costs, beside its budget (AGAINST=tree compares; FLAME=folder draws flame graphs)
+	$(PY) perf/cost.py $(if $(AGAINST),--against $(AGAINST)) $(if $(FLAME),--flame $(FLAME))
 
 docs: $(READY) ## write deploy/dwd.toml and docs/commands.md from the code
 	$(PY) tools/docs.py

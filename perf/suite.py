@@ -1,0 +1,63 @@
+"""Runs all benchmarks one after the other, for `make perf`. One that fails or misses an aim does not stop the rest."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+QUICK = {
+    "store": "--quick",
+    "consensus": "--quick",
+    "rebuild": "--quick",
+    "start": "--runs 2",
+    "workers": "--seconds 1.5",
+    "fairness": "--seconds 5",
+    "overload": "--seconds 3",
+    "turns": "",
+    "slow_device": "--seconds 3 --rounds 1",
+    "exchange": "--count 500",
+    "snapshot": "--mib 128 --seconds 3",
+    "listing": "--keys 200_000",
+    "buckets": "--rounds 2 --keys 100_000 --seconds 3",
+    "policies": "",
+    "groups": "--groups 50 100",
+    "regions": "--quick",
+    "backup": "--large 16 --small 3_000 --no-small-peers",
+}
+"""All benchmarks, in order, with the arguments of their short forms."""
+FULL = {"listing": "--keys 10_000_000"}
+
+
+def run(name: str, *, quick: bool) -> str:
+    """Run one benchmark; return how it failed, or nothing."""
+    command, environment = [f"perf.bench_{name}", *(QUICK if quick else FULL).get(name, "").split()], dict(os.environ)
+    if name == "turns":
+        timed = [str(path) for path in sorted(ROOT.glob("tests/**/test_*.py")) if "in_short_turns" in path.read_text()]
+        command, environment["TIMED_TURNS"] = ["pytest", *timed], "1"
+    status = subprocess.run([sys.executable, "-m", *command], cwd=ROOT, env=environment, check=False).returncode
+    return f"failed or missed an aim (status {status})" if status else ""
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--quick", action="store_true", help="run the short form of each")
+    parser.add_argument("--only", nargs="+", choices=QUICK, default=list(QUICK), help="run only these")
+    options = parser.parse_args()
+    ended = []
+    for name in options.only:
+        print(f"\n== {name}, load average {os.getloadavg()[0]:.2f}", flush=True)
+        began = time.monotonic()
+        failure = run(name, quick=options.quick)
+        ended.append((name, time.monotonic() - began, failure))
+    for name, seconds, failure in ended:
+        print(f"{name:<12}{seconds:5.0f} s  {failure}")
+    sys.exit(1 if any(failure for *_, failure in ended) else 0)
+
+
+if __name__ == "__main__":
+    main()
