@@ -128,7 +128,7 @@ class Report:
         limits, idle = self.limits, judged(self.idle_cpu_percent, most=aims.IDLE_PERCENT_MAX, digits=1)
         for line in (
             *self._memory(),
-            f"idle: {idle} % of a core for all daemons, the largest has {self.idle_mib:.0f} MiB",
+            f"idle, just after the start: {idle} % of a core in all, the largest has {self.idle_mib:.0f} MiB",
             f"load average at the start: {self.load_average:.2f}",
             _disk_line(self.disk),
             f"{DATA}+{PARITY}: ISA-L {limits.isal_mb_s:.0f} MB/s as writes call it, pyeclib {limits.pyeclib_mb_s:.0f}",
