@@ -179,6 +179,29 @@ def stat(bucket: BucketArgument, key: KeyArgument, context: ContextOption = None
     output(as_json).table(table("object", ("fact", "value"), rows), as_document(found))
 
 
+@app.command(epilog="Example: dwctl object neighbours photos cat.jpg")
+def neighbours(
+    bucket: BucketArgument,
+    key: KeyArgument,
+    block: Annotated[str, typer.Option(help="A block that `dwctl heal list` names with this key.")] = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show which small objects share a block with this one."""
+    with admin(context) as client:
+        request = client.pb.ListNeighboursRequest(bucket=bucket, key=key, block=block)
+        found = client.ask(client.stub.ListNeighbours, request)
+    sink = output(as_json)
+    if not found.block:
+        sink.value(as_document(found), f"{block} is no shared block" if block else f"{bucket}/{key} shares no block")
+        return
+    columns = (Column(name="start", is_number=True), Column(name="stored", is_number=True), "key")
+    rows = [(str(one.start), format_bytes(one.length), one.key) for one in found.neighbours]
+    sink.table(table("neighbours", columns, rows), as_document(found))
+    alive = f"{format_bytes(found.live_bytes)} of {format_bytes(found.length)} alive"
+    sink.note(f"block {found.block}, {found.profile}: {alive}")
+
+
 @app.command(epilog="Example: dwctl object delete photos 2026/cat.jpg --yes")
 def delete(
     bucket: BucketArgument,

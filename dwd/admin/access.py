@@ -67,6 +67,7 @@ METHODS: Mapping[str, Access] = {
         "Admin/PutObject": _RUN,
         "Admin/GetObject": _READ_CONTENTS,
         "Admin/StatObject": _READ,
+        "Admin/ListNeighbours": _READ,
         "Admin/DeleteObject": _RUN,
         "Admin/ListObjects": _READ,
         "Admin/CreateUser": _ADMIN,

@@ -10,6 +10,7 @@ from dwd.base.ids import BlockId, DeviceId, LayoutEpoch
 
 PLACEMENT_FIRST = 8
 """Bytes [8, 10) of a block id are its 16 placement bits, big-endian."""
+UNNAMED = BlockId(b"")
 DEPOT_MARK = "depot-"
 """How the schemes of blocks begin that lie on other S3 servers (dwd.placement.core.depots)."""
 
@@ -57,6 +58,26 @@ class StoredBlock:
     def not_as_wanted(self) -> bool:
         """Something is to be done before it survives what was promised."""
         return bool(self.handoffs or self.missing or self.wanted)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BundleMember:
+    """What would be the block of a small object, lying from `start` on in a block that it shares: a bundle.
+
+    The other fields mean what they do in `StoredBlock`. `block` is its name, and empty until its shard has taken it in.
+    """
+
+    block: BlockId = UNNAMED
+    start: int
+    length: int
+    crc32c: int
+    plain: int = 0
+    packing: int = 0
+
+    @property
+    def plain_length(self) -> int:
+        """Returns how many bytes of the object it holds."""
+        return self.plain if self.packing else self.length
 
 
 def lies_in_depot(profile: str) -> bool:

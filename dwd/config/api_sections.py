@@ -48,6 +48,13 @@ class S3(Section):
         le=limits.INLINE_BYTES_MAX,
         description="Objects up to this size live in the metadata instead of in blocks: one round instead of two.",
     )
+    bundled_bytes_max: Size = Field(
+        default=limits.BUNDLED_BYTES_DEFAULT,
+        ge=0,
+        le=limits.BUNDLED_BYTES_MAX,
+        description="Objects up to this size that arrive together share a block, which is written and synced once. "
+        "0 gives each object blocks of its own.",
+    )
     requests_max: int = Field(
         default=512,
         ge=1,

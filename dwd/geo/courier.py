@@ -95,7 +95,7 @@ class Courier:
         return (await self._ask([one]))[0] if answer == TAKEN else answer
 
     async def _carry_whole(self, one: Offered, placed: PlacedBlock) -> Acknowledgement:
-        async with self.room.holding(placed.owned.stored.length, deadline=self._patience(), line=Offered):
+        async with self.room.holding(placed.content.length, deadline=self._patience(), line=Offered):
             piece = await self._read(placed)
             return piece if isinstance(piece, Acknowledgement) else (await self._ask([replace(one, block=piece)]))[0]
 
@@ -105,7 +105,7 @@ class Courier:
             return WANTED
         ends = list(accumulate(content.list_sizes))
         for placed in parcel.blocks:
-            async with self.room.holding(placed.owned.stored.length, deadline=self._patience(), line=OfferPiece):
+            async with self.room.holding(placed.content.length, deadline=self._patience(), line=OfferPiece):
                 piece = await self._read(placed)
                 if isinstance(piece, Acknowledgement):
                     return piece

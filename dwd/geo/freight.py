@@ -19,6 +19,7 @@ from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.ids import Stamp
 from dwd.base.limits import INLINE_BYTES_MAX, PACKED_BLOCK_BYTES_MAX
+from dwd.blocks.members import read_member
 from dwd.geo.messages import Offered, Piece
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.put import INLINE_SEALING_BYTES_MAX
@@ -65,14 +66,16 @@ def bare_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) -
 async def read_piece(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
     """Returns an extent as it travels. Raises as `BlockStore.read` does."""
     piece = await read_extent(context, placed, deadline=deadline)
-    return piece if placed.owned.stored.packing else await _beside(context, _compressed, piece)
+    return piece if placed.content.packing else await _beside(context, _compressed, piece)
 
 
 async def read_extent(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
     """Returns an extent as a block of its own. Raises as `BlockStore.read` does."""
     owned = placed.owned
-    stored, owner = owned.stored, Owner(bucket=owned.bucket, key=owned.key)
-    data = await context.blocks.read(stored, owner=owner, offset=0, length=stored.length, deadline=deadline)
+    stored, owner = placed.content, Owner(bucket=owned.bucket, key=owned.key)
+    data = await read_member(
+        context.blocks, owned.stored, placed.member, owner=owner, offset=0, length=stored.length, deadline=deadline
+    )
     piece = Piece(
         data=b"".join(data),
         wire_packing=0,

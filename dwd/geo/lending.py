@@ -80,7 +80,7 @@ class Lender:
         if not blocks:
             raise InvalidArgument("geo.malformed", f"the version has no block at byte {ask.offset}")
         placed = blocks[0]
-        async with courier.room.holding(placed.owned.stored.length, deadline=self._soon(), line=LendBlock):
+        async with courier.room.holding(placed.content.length, deadline=self._soon(), line=LendBlock):
             piece = await freight.read_piece(self._context, placed, deadline=self._soon())
             await courier.throttle.admit(asking.number, len(piece.data))
         return LentBlock(piece=piece, offset=placed.offset, within=placed.within, salt=placed.salt)

@@ -30,6 +30,7 @@ from dwd.meta.core.query import Query
 from dwd.meta.core.shard import aging_commands, class_commands, restore_commands, upload_queries
 from dwd.meta.core.shard import commands as shard_commands
 from dwd.meta.core.shard import queries as shard_queries
+from dwd.meta.core.shard.bundles import commands as bundle_commands
 from dwd.meta.core.shard.history import commands as history_commands
 from dwd.meta.core.shard.placing import commands as placing_commands
 from dwd.meta.core.shard.shared import conflict_commands, survey_queries
@@ -40,6 +41,7 @@ from dwd.pb.failover.v1 import probes_pb2
 from dwd.pb.federation.v1 import links_pb2
 from dwd.pb.geo.v1 import lending_pb2, offers_pb2, quorum_pb2, tree_pb2, voting_pb2
 from dwd.pb.meta.v1 import (
+    bundles_pb2,
     conflict_records_pb2,
     control_pb2,
     federation_pb2,
@@ -69,6 +71,7 @@ _MESSAGES = (
     probes_pb2,
     placing_pb2,
     rebuilds_pb2,
+    bundles_pb2,
     records_pb2,
     shard_pb2,
     shared_pb2,
@@ -254,6 +257,7 @@ _QUERIES = _query_kinds(
     strong_commands,
     history_commands,
     placing_commands,
+    bundle_commands,
     survey_queries,
     federation_commands,
 )

@@ -20,6 +20,7 @@ from dwd.devices.fragments import FragmentRouter
 from dwd.devices.scrub_worker import ScrubWorker
 from dwd.devices.volume_workers import CompactionWorker, IndexWorker, SweptHere
 from dwd.dr.parts import DrParts
+from dwd.healing.bundle_worker import BundleWorker
 from dwd.healing.findings_worker import FindingWorker
 from dwd.healing.gc import GcOptions, GcWorker, LeftoverWorker
 from dwd.healing.healing import HealParts
@@ -352,6 +353,7 @@ class Background:
                 options=GcOptions(blocks_per_second=settings.gc.deletes_per_second),
                 depots=self.depots,
             ),
+            BundleWorker(meta=self.metadata.client, store=self.store, clock=clock),
             LeftoverWorker(leftovers=self.store.leftovers, fragments=self.router, clock=clock),
             OrphanWorker(
                 local=SweptHere(self.storage.fragments),

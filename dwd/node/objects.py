@@ -15,6 +15,7 @@ from dwd.node.control_topology import ControlTopology
 from dwd.node.essentials import Basics
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys
+from dwd.objects.bundler import Bundler
 from dwd.objects.context import Context
 from dwd.objects.quotas import Quotas
 from dwd.objects.rooms import Rooms
@@ -61,6 +62,7 @@ async def open_objects(basics: Basics, meta: MetaClient, store: ErasureBlockStor
                     tasks=tasks,
                     inline_bytes_max=basics.settings.s3.inline_bytes_max,
                     rooms=Rooms(basics.clock),
+                    bundler=Bundler(store, tasks, basics.settings.s3.bundled_bytes_max),
                     rules=Rules(meta),
                     quotas=Quotas(meta, basics.clock),
                 )

@@ -33,6 +33,7 @@ from dwd.meta.core.shard.restore_commands import RestoreVersion
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys, bucket_encryption, object_encryption
+from dwd.objects.bundler import Bundler
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.headers import DEFAULT, decode_headers, decode_more
 from dwd.objects.core.locking import decode_rule, lock_of
@@ -73,6 +74,8 @@ class Context:
     rooms: Rooms
     rules: Rules
     quotas: Quotas
+    bundler: Bundler | None = None
+    """Without one, no objects share a block."""
     judges: Judges = field(default_factory=Judges)
     regions: RegionsSocket = field(default_factory=RegionsSocket)
     restores: RestoresSocket = field(default_factory=RestoresSocket)

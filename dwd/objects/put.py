@@ -5,8 +5,9 @@ from __future__ import annotations
 from dwd.access.wishes import AclWish
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, commands, versions
-from dwd.objects.at_rest import protect
+from dwd.objects.at_rest import Protection, protect
 from dwd.objects.authorisation import visit
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.context import Context, lock_for, propose, require_open_region
@@ -19,9 +20,9 @@ from dwd.objects.encryption import Encryption
 from dwd.objects.judging import judged
 from dwd.objects.new_objects import admit
 from dwd.objects.repeats import first_receipt, once_for
-from dwd.objects.upload import Target, Upload
+from dwd.objects.upload import Stored, Target, Upload
 from dwd.objects.upload_port import Body
-from dwd.objects.values import NO_CONDITION, Caller, ObjectHeaders, ObjectInfo, Precondition
+from dwd.objects.values import NO_CONDITION, Caller, Checksum, ObjectHeaders, ObjectInfo, Precondition
 
 _UNCONDITIONAL = commands.Precondition()
 
@@ -46,7 +47,8 @@ async def put(
     body = await judged(context, row, key, headers, body, deadline=deadline)
     encoded = kept_headers(context, headers)
     protection = protect(context.keys, row, key, encryption, headers)
-    upload = Upload(context, Target(row, key, headers.storage_class), protection.packer, deadline=deadline)
+    target = Target(row, key, headers.storage_class)
+    upload = Upload(context, target, protection.packer, bundler=context.bundler, deadline=deadline)
     stored = await upload.run(body)
     checksum, (inline, sealing) = body.checksum(), protection.seal(stored.inline)
 
@@ -63,6 +65,8 @@ async def put(
             checksum=checksum_text(checksum),
             inline=inline,
             blocks=tuple(stored.blocks),
+            member=stored.member,
+            bundle_key=stored.bundle_key,
             staged=stored.staged,
             precondition=shard_precondition(precondition),
             sealing=sealing,
@@ -71,11 +75,17 @@ async def put(
 
     told = (stored.size, stored.etag, encoded, precondition.if_match, precondition.if_none_match)
     once = once_for(caller, idempotency_key, row, key, "put", *told)
-    receipt = await first_receipt(upload.named_by(propose(context, row, command, deadline=deadline, once=once)))
+    receipt = await first_receipt(upload.commit(lambda: propose(context, row, command, deadline=deadline, once=once)))
     await end_write(majority, receipt.count)
+    return _info(protection, stored, headers, checksum, receipt)
+
+
+def _info(
+    protection: Protection, stored: Stored, headers: ObjectHeaders, checksum: Checksum | None, receipt: Receipt
+) -> ObjectInfo:
     return ObjectInfo(
-        bucket=bucket,
-        key=key,
+        bucket=protection.row.name,
+        key=protection.key,
         size=stored.size,
         etag=stored.etag,
         modified_unix_ms=stamp_ms(receipt.stamp),

@@ -22,6 +22,7 @@ from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, InvalidArg
 from dwd.base.ids import LogIndex
 from dwd.base.units import KIB
 from dwd.blocks.depots import AWAY
+from dwd.blocks.members import read_member
 from dwd.meta.core.shard.queries import GetBlocks, GetObject, GetPartBounds, HeadObject, ObjectAnswer, PartBounds
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
 from dwd.objects.at_rest import Unsealer, check_customer_key
@@ -288,7 +289,7 @@ class Reader:
         return list(pieces)
 
     async def _plain(self, placed: PlacedBlock, position: int, length: int) -> Sequence[Buffer]:
-        stored = placed.owned.stored
+        stored = placed.content
         start = placed.start + position - placed.offset
         end = start + length
         deadline = self._step()
@@ -320,8 +321,14 @@ class Reader:
                 async with self._context.rooms.reading.holding(
                     end - start, deadline=deadline, line=self, lend_after=LEND_SECONDS
                 ):
-                    return await self._context.blocks.read(
-                        stored, owner=owner, offset=start, length=end - start, deadline=deadline
+                    return await read_member(
+                        self._context.blocks,
+                        stored,
+                        placed.member,
+                        owner=owner,
+                        offset=start,
+                        length=end - start,
+                        deadline=deadline,
                     )
             except DeadlineExceeded:
                 raise Unavailable("objects.read_stalled", "the bytes of an object did not come in time") from None
@@ -365,7 +372,7 @@ class Reader:
 
 def _shape(placed: PlacedBlock) -> tuple[int, ...]:
     """Returns what offsets into the stored block depend on. Another region cuts the same version otherwise."""
-    return placed.offset, placed.start, placed.owned.stored.length, placed.owned.stored.packing
+    return placed.offset, placed.start, placed.content.length, placed.content.packing
 
 
 def _joined(pieces: Sequence[memoryview]) -> Buffer:

@@ -23,7 +23,7 @@ KEPT_PER_BYTE_MAX = 3
 def can_share(context: Context, source: Reader, bucket: str, key: str) -> bool:
     """Returns whether a part of that key may name the blocks of the opened range."""
     info, view = source.info, context.meta.view
-    kept = sum(placed.owned.stored.plain_length for placed in source.extents)
+    kept = sum(placed.content.plain_length for placed in source.extents)
     return (
         0 < kept <= KEPT_PER_BYTE_MAX * (source.range.end - source.range.start)
         and not (source.sealing or info.headers.storage_class)

@@ -17,12 +17,17 @@ from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from typing import TypeVar, TypeVarTuple
 
-from dwd.base.blocks import Owner, StoredBlock
-from dwd.base.errors import DwError, InvalidArgument, OutcomeUnknown
+from dwd.base.blocks import BundleMember, Owner, StoredBlock
+from dwd.base.checksum import crc32c
+from dwd.base.errors import Conflict, DwError, InvalidArgument, OutcomeUnknown
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import OBJECT_BYTES_MAX
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.bundles import schema as bundles
+from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED
 from dwd.meta.core.shard.commands import DropStaged, StageBlocks
+from dwd.objects.bundler import Bundler, Lane, Seat
 from dwd.objects.context import Context, policy_for, propose
 from dwd.objects.core.cutter import Cutter
 from dwd.objects.core.packing import Packed, Packer
@@ -54,6 +59,9 @@ class Stored:
     staged: int = 0
     staged_blocks: int = 0
     blocks: list[StoredBlock] = field(default_factory=list)
+    member: BundleMember | None = None
+    bundle_key: str = ""
+    """Both mean what they do in `PutObject`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,19 +83,25 @@ class Upload:
         packer: Callable[[], Packer | None],
         *,
         inline: bool = True,
+        bundler: Bundler | None = None,
         deadline: float,
     ) -> None:
-        """`packer` is asked once, before the first block. `inline`: a small body needs no blocks."""
+        """`packer` is asked once, before the first block. `inline`: a small body needs no blocks. With a `bundler`
+        it may share one, and has to be named through `commit`.
+        """
         self._context = context
         self._row, self._key, self._storage_class = target.row, target.key, target.storage_class
         self._policy = policy_for(context, target.row, target.storage_class)
         self._packer_for = packer
         self._packer: Packer | None = None
         self._position = 0
+        self._single = False
         self._inline_bytes_max = context.inline_bytes_max if inline else -1
         self._deadline = deadline
         self._md5 = hashlib.md5(usedforsecurity=False)
         self._writing: deque[asyncio.Task[StoredBlock]] = deque()
+        self._bundler = bundler
+        self._seated: tuple[Seat, Packed] | None = None
         self.stored = Stored()
 
     async def run(self, body: Body) -> Stored:
@@ -123,12 +137,8 @@ class Upload:
                     del block
                 del chunk  # no room counts it while the next one is waited for
         rest = cutter.rest()
-        if (
-            not self._writing
-            and not self.stored.blocks
-            and not self.stored.staged
-            and len(rest) <= self._inline_bytes_max
-        ):
+        self._single = not self._position
+        if self._single and len(rest) <= self._inline_bytes_max:
             await self._hash(rest)
             self.stored.inline = rest
         elif len(rest):
@@ -154,14 +164,41 @@ class Upload:
         packed = Packed(data=block, packing=0)
         if self._packer is not None:
             packed = await self._beside(len(block), self._packer.pack, block, position)
+        if packed.packing:
+            count_packed(len(block), len(packed.data))
+        plain, bundler = len(block) if packed.packing else 0, self._bundler
+        if bundler is None or not self._may_share(bundler):
+            return await self._write_alone(packed, plain)
+        row = self._row
+        lane = Lane(row.name, row.created, self._context.meta.view.group_of(row.name, self._key), self._policy)
+        written = await bundler.write(lane, self._key, packed.data, deadline=self._deadline)
+        if isinstance(written, StoredBlock):
+            return _holding(written, packed, plain)
+        self._seated, self.stored.bundle_key = (written, packed), written.key
+        self.stored.member = BundleMember(
+            start=written.start,
+            length=len(packed.data),
+            crc32c=crc32c(packed.data),
+            plain=plain,
+            packing=packed.packing,
+        )
+        return written.stored
+
+    def _may_share(self, bundler: Bundler) -> bool:
+        """Returns whether the body is one small block of the standard class, and every node can read bundles."""
+        return (
+            self._single
+            and self.stored.size <= bundler.object_bytes_max
+            and not self._storage_class
+            and self._context.meta.version(CONTROL_GROUP) >= bundles.VERSION
+        )
+
+    async def _write_alone(self, packed: Packed, plain: int) -> StoredBlock:
         owner = Owner(bucket=self._row.name, key=self._key)
         stored = await self._context.blocks.write(
             packed.data, policy=self._policy, owner=owner, deadline=self._deadline
         )
-        if not packed.packing:
-            return stored
-        count_packed(len(block), len(packed.data))
-        return replace(stored, plain=len(block), packing=packed.packing)
+        return _holding(stored, packed, plain)
 
     async def _beside(self, size: int, work: Callable[[*Ts], A], *arguments: *Ts) -> A:
         """`work`, on another thread when it is much."""
@@ -217,6 +254,19 @@ class Upload:
                 await self.discard()
             raise
 
+    async def commit(self, proposing: Callable[[], Awaitable[Receipt]]) -> Receipt:
+        """Does as `named_by`. Where the bundle has closed, the body gets its own block and is proposed again."""
+        seated, member = self._seated, self.stored.member
+        try:
+            return await self.named_by(proposing())
+        except Conflict as error:
+            if seated is None or member is None or error.code != BUNDLE_CLOSED:
+                raise
+        async with self._context.rooms.writing.holding(member.length, deadline=self._deadline, line=self):
+            self.stored.blocks = [await self._write_alone(seated[1], member.plain)]
+        self._seated, self.stored.member, self.stored.bundle_key = None, None, ""
+        return await self.named_by(proposing())
+
     async def discard(self) -> None:
         """Give up what was stored: the list through metadata, the rest on the devices. Best effort and shielded: what
         this misses is found by the abandonment time and the orphan sweep.
@@ -225,7 +275,9 @@ class Upload:
         ended = [task for task in self._writing if task.done() and not task.cancelled()]
         blocks.extend(task.result() for task in ended if task.exception() is None)
         self._writing.clear()
-        if blocks:
+        if self._bundler and self._seated:
+            self._bundler.give_up(self._seated[0])
+        elif blocks:
             self._context.blocks.discard(blocks)
         if self.stored.staged:
             command = DropStaged(bucket=self._row.name, key=self._key, staged=self.stored.staged)
@@ -233,6 +285,10 @@ class Upload:
                 await asyncio.shield(self._context.meta.keyed(command, deadline=self._deadline))
             except DwError:
                 return
+
+
+def _holding(stored: StoredBlock, packed: Packed, plain: int) -> StoredBlock:
+    return replace(stored, plain=plain, packing=packed.packing) if packed.packing else stored
 
 
 def may_have_happened(error: DwError) -> bool:

@@ -52,6 +52,7 @@ def test_objects_travel_whole_through_dwctl(cluster: Cluster, tmp_path: Path) ->
         cluster.dwctl("object", "put", name, "a/b", str(tmp_path / "in")).good()
         stat = cluster.dwctl("object", "stat", name, "a/b").good().json
         assert stat["size"] == len(body)
+        assert not cluster.dwctl("object", "neighbours", name, "a/b").good().json["neighbours"]
         assert [o["key"] for o in cluster.dwctl("object", "list", name).good().json["objects"]] == ["a/b"]
         cluster.dwctl("object", "get", name, "a/b", str(tmp_path / "out")).good()
         assert (tmp_path / "out").read_bytes() == body

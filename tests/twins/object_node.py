@@ -9,10 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
+from dwd.base.limits import BUNDLED_BYTES_DEFAULT
 from dwd.meta.client import MetaClient
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys
+from dwd.objects.bundler import Bundler
 from dwd.objects.context import Context
 from dwd.objects.quotas import Quotas
 from dwd.objects.rooms import Rooms
@@ -63,6 +65,7 @@ async def object_node(
                 tasks=tasks,
                 inline_bytes_max=INLINE_BYTES_MAX,
                 rooms=Rooms(CLOCK),
+                bundler=Bundler(shelf, tasks, BUNDLED_BYTES_DEFAULT),
                 rules=Rules(meta),
                 quotas=Quotas(meta, CLOCK),
             )

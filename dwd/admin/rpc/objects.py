@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, AsyncIterator
 
 from dwd.admin.context import OPERATOR, TRANSFER_SECONDS, AdminContext
 from dwd.base.errors import InvalidArgument
+from dwd.base.ids import BlockId
 from dwd.base.limits import CHUNK_BYTES, LIST_PAGE_MAX
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.bundles.commands import FindBundle
+from dwd.meta.core.shard.queries import GetObject
+from dwd.objects.context import require_object
 from dwd.objects.ports import ObjectReader
 from dwd.objects.values import Checksum, ListRequest, ObjectHeaders, ObjectInfo, Precondition
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -91,6 +97,32 @@ async def list_objects(context: AdminContext, request: pb.ListObjectsRequest) ->
         prefixes=page.prefixes,
         truncated=page.truncated,
         next_after=page.next_after,
+    )
+
+
+async def neighbours(meta: MetaClient, request: pb.ListNeighboursRequest, *, deadline: float) -> pb.ListNeighboursReply:
+    """Tells who lives in the bundle of an object, or in the block that is named. Raises NotFound, InvalidArgument."""
+    bucket, key = request.bucket, request.key
+    if not re.fullmatch(r"([0-9a-f]{32})?", request.block):
+        raise InvalidArgument("admin.block_id", "a block id has 32 hex digits", hint="see `dwctl heal list --json`")
+    block = BlockId(bytes.fromhex(request.block))
+    if not block:
+        answer = await meta.read(GetObject(bucket=bucket, key=key, limit=1), deadline=deadline)
+        require_object(answer, bucket, key)
+        if not answer.blocks or answer.blocks[0].member is None:
+            return pb.ListNeighboursReply()
+        block = answer.blocks[0].owned.stored.block
+    bundle = (await meta.read_group(meta.view.group_of(bucket, key), FindBundle(block=block), deadline=deadline)).bundle
+    if bundle is None or bundle.owned.bucket != bucket:
+        return pb.ListNeighboursReply()
+    stored = bundle.owned.stored
+    living = [pb.Neighbour(key=one.key, start=one.member.start, length=one.member.length) for one in bundle.members]
+    return pb.ListNeighboursReply(
+        block=stored.block.hex(),
+        profile=stored.profile,
+        length=stored.length,
+        live_bytes=sum(one.length for one in living),
+        neighbours=living,
     )
 
 

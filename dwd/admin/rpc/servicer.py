@@ -125,6 +125,9 @@ class AdminServicer(admin_pb2_grpc.AdminServicer):
         )
         return objects.object_message(info)
 
+    async def ListNeighbours(self, request: pb.ListNeighboursRequest, context: Context) -> pb.ListNeighboursReply:
+        return await objects.neighbours(self._context.meta, request, deadline=self._context.deadline())
+
     async def DeleteObject(self, request: pb.DeleteObjectRequest, context: Context) -> pb.DeleteObjectReply:
         deletion = await self._context.objects.delete(
             OPERATOR, request.bucket, request.key, deadline=self._context.deadline()

@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import structlog
 
-from dwd.base.blocks import StoredBlock
+from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.errors import Corrupt, InvariantViolation, NotFound, Unavailable
 from dwd.dr.backup.holds import history_lost
 from dwd.dr.backup.outlook import Outlook
@@ -99,7 +99,7 @@ class Copier:
         """
         if not extents:
             return []
-        saved = [_described(placed, placed.owned.stored) for placed in extents]
+        saved = [_described(placed, placed.content) for placed in extents]
         lacking = await self._blobs.lacking([one.blob for one in saved])
         unreadable: set[bytes] = set()
 
@@ -124,7 +124,7 @@ class Copier:
     async def _read(self, placed: PlacedBlock) -> Piece | None:
         parts, waited = self._parts, False
         while True:
-            deadline, length = parts.deadline(READ_SECONDS), placed.owned.stored.length
+            deadline, length = parts.deadline(READ_SECONDS), placed.content.length
             try:
                 async with parts.objects.rooms.reading.holding(length, deadline=deadline, line=__name__):
                     piece = await read_extent(parts.objects, placed, deadline=deadline)
@@ -153,9 +153,9 @@ class Copier:
         return replace(placed, owned=found.blocks[0])
 
 
-def _described(placed: PlacedBlock, stored: StoredBlock | Piece) -> SavedBlock:
+def _described(placed: PlacedBlock, stored: StoredBlock | BundleMember | Piece) -> SavedBlock:
     return SavedBlock(
-        blob=placed.owned.stored.block + _EXTENT.pack(placed.start, placed.length, stored.crc32c),
+        blob=placed.content.block + _EXTENT.pack(placed.start, placed.length, stored.crc32c),
         length=stored.length,
         crc32c=stored.crc32c,
         plain=stored.plain,

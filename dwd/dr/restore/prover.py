@@ -122,7 +122,7 @@ class Prover:
 
     async def _block(self, placed: PlacedBlock) -> SavedBlock:
         parts = self._parts
-        async with self._budget.holding(placed.owned.stored.length, deadline=parts.deadline(ROOM_SECONDS), line=self):
+        async with self._budget.holding(placed.content.length, deadline=parts.deadline(ROOM_SECONDS), line=self):
             piece = await freight.read_extent(parts.objects, placed, deadline=parts.deadline(BLOCK_SECONDS))
             return SavedBlock(
                 blob=b"",

@@ -23,6 +23,8 @@ from dwd.meta.core.control.remote_commands import RemoteCommand
 from dwd.meta.core.control.shared.commands import FederationCommand
 from dwd.meta.core.shard import classes, cursors, extents, versions
 from dwd.meta.core.shard.aging_commands import AgingCommand
+from dwd.meta.core.shard.bundles import schema as bundles
+from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.class_commands import ClassCommand
 from dwd.meta.core.shard.commands import DELETE_SEEN_VERSION, DeleteSeen
 from dwd.meta.core.shard.extent_commands import SharePart
@@ -53,6 +55,7 @@ SINCE: Mapping[type[object], int] = {
     **dict.fromkeys(typing.get_args(HistoryCommand), history.VERSION),
     **dict.fromkeys(typing.get_args(PlacingCommand), vigils.VERSION),
     SetRecord: records.VERSION,
+    MoveMembers: bundles.VERSION,
     SharePart: extents.VERSION,
     DeleteSeen: DELETE_SEEN_VERSION,
     RestoreVersion: classes.DEPOTS_VERSION,

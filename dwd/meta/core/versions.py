@@ -18,6 +18,7 @@ from dwd.meta.core.control import api_tokens, authorities, documents, operators,
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.shared import schema as shared_control
 from dwd.meta.core.shard import classes, completed, cursors, holdings, part_checksums, versions
+from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.history import schema as history
 from dwd.meta.core.shard.placing import vigils
 from dwd.meta.core.shard.shared import schema as shared_shard
@@ -72,6 +73,7 @@ def _recovery(tx: Tx) -> None:
 
 def _speed(tx: Tx) -> None:
     """Version 14 makes small requests cheaper."""
+    bundles.upgrade(tx)
 
 
 UPGRADES: Mapping[int, Upgrade] = {

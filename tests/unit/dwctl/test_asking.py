@@ -33,7 +33,7 @@ READ = """
     validate test; wait; why;
     backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
-    bucket mirrors
+    bucket mirrors; object neighbours
 """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
 ADD_OR_TUNE = """

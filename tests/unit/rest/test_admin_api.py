@@ -30,6 +30,7 @@ NOT_OFFERED = {
     "Admin/GetObject",
     "Admin/StatObject",
     "Admin/DeleteObject",
+    "Admin/ListNeighbours",
     "Admin/ListObjects",
     "Conflicts/GetConflictSide",  # a stream of bytes
     "Consensus/TellEpoch",  # what dwctl asks before it believes a node

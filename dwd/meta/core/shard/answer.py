@@ -24,6 +24,8 @@ from dwd.meta.core.shard import (
     restores,
     upload_queries,
 )
+from dwd.meta.core.shard.bundles import read as read_bundles
+from dwd.meta.core.shard.bundles.commands import FindBundle, NextDueBundle
 from dwd.meta.core.shard.history import read as read_history
 from dwd.meta.core.shard.history.commands import HistoryPage, HistoryQuery, ScanVersions
 from dwd.meta.core.shard.placing import read as read_placing
@@ -57,6 +59,8 @@ LONG = (
     *get_args(SharedQuery),
     ScanVersions,
     HistoryPage,
+    FindBundle,
+    NextDueBundle,
     InspectVersions,
     ListNews,
     ListVotes,
@@ -130,6 +134,8 @@ def _answer_workers(reader: Reader, query: Query[object]) -> object:  # noqa: C9
             return read_blocks.count_placed(reader, query)
         case queries.ChangesPage():
             return read_changes.changes(reader, query)
+        case FindBundle() | NextDueBundle():
+            return read_bundles.answer(reader, query)
         case InspectVersions():
             return read_placing.inspect(reader, query)
         case queries.GetFences():

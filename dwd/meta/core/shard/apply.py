@@ -22,6 +22,8 @@ from dwd.meta.core.shard import (
     version_changes,
 )
 from dwd.meta.core.shard.aging_commands import ExpireVersions, SetCursor
+from dwd.meta.core.shard.bundles.apply import move_members
+from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.class_commands import MoveVersions, SettleBlocks
 from dwd.meta.core.shard.extent_commands import SharePart
 from dwd.meta.core.shard.history import holds
@@ -94,6 +96,8 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
             return moves.apply(shard, command, at)
         case RestoreVersion():
             return restores.restore_version(shard, command, at)
+        case MoveMembers():
+            return move_members(shard, command, at)
         case SetCursor():
             return cursors.set_cursor(shard, command, at)
         case commands.HoldFence():

@@ -7,7 +7,8 @@ Invariants:
   have taken its fragments. Blocks leased by a list are rows already;
 * all who name a block are objects and lists of one bucket: the one beside its fragments;
 * a block stored anew has a new id, so fragments of two profiles never share one. Objects and lists are not rewritten:
-  they go on naming the first id, and `renamed` says which block that is now.
+  they go on naming the first id, and `renamed` says which block that is now;
+* a name may also be that of a member of a bundle (`bundles.members`), which counts its own references.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, LayoutEpoch, Stamp, 
 from dwd.base.limits import BLOCKS_PER_ROW_MAX, ORPHAN_GRACE_SECONDS
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes
+from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, FenceLayouts, ReplaceBlock
 from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.state import Shard, require_one
@@ -140,12 +142,30 @@ def add(shard: Shard, blocks: Sequence[StoredBlock], bucket: str, key: bytes, st
         _count_in(shard, b, bucket)
 
 
+def add_for_member(shard: Shard, stored: StoredBlock, left: members.MemberRow) -> None:
+    """Writes the row of a block that takes over the name, references and class of a member. It passed `check_new`."""
+    name, stored = left.member.block, replace(stored, plain=left.member.plain, packing=left.member.packing)
+    shard.tx.run(_INSERT, _row(stored, left.refs, left.bucket, left.key, name))
+    shard.tx.run("INSERT INTO renamed VALUES (?, ?)", (name, stored.block))
+    classes.note(shard.tx, (stored.block,), left.storage_class, due=True)
+    _count_in(shard, stored, left.bucket)
+
+
 def share(shard: Shard, name: BlockId) -> None:
-    _change_refs(shard, _named(shard, name), 1)
+    if members.find(shard.tx, name):
+        members.change_refs(shard, name, 1)
+    else:
+        _change_refs(shard, _named(shard, name), 1)
 
 
 def release(shard: Shard, name: BlockId, at: At) -> None:
     """Drop one reference; the last one sends the block to the collector."""
+    if member := members.find(shard.tx, name):
+        if member.refs > 1:
+            members.change_refs(shard, name, -1)
+        elif members.remove(shard, member, at):
+            release(shard, member.bundle, at)
+        return
     row = _named(shard, name)
     if row[REFS] > 1:
         _change_refs(shard, row, -1)
@@ -160,6 +180,10 @@ def reclass(shard: Shard, names: Iterable[BlockId], storage_class: str, *, share
     unless it is to change for all who have `shared` it.
     """
     for name, own in Counter(names).items():
+        if member := members.find(shard.tx, name):
+            if shared or member.refs == own:
+                members.reclass(shard, name, storage_class)
+            continue
         row = _named(shard, name)
         if shared or row[REFS] == own:
             classes.note(shard.tx, (BlockId(row[0]),), storage_class, due=True)

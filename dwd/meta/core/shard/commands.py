@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from dwd.base.blocks import StoredBlock
+from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock, Versioning
 from dwd.meta.core.shard.aging_commands import AgingCommand
+from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.class_commands import ClassCommand
 from dwd.meta.core.shard.extent_commands import SharePart
 from dwd.meta.core.shard.history.commands import HistoryCommand
@@ -77,6 +78,9 @@ class PutObject:
     room: Room | None = None
     """Refused: PermissionDenied meta.quota_exceeded. None: no quota holds."""
     era: int = 0
+    member: BundleMember | None = None
+    bundle_key: str = ""
+    """With `member`, the one block is a bundle whose fragments name this key. Refused: Conflict meta.bundle_closed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -365,6 +369,7 @@ ShardCommand = (
     | AdvanceBlocks
     | FenceLayouts
     | ReplaceBlock
+    | MoveMembers
     | AckGc
     | SealBucket
     | UnsealBucket

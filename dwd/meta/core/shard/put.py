@@ -8,6 +8,7 @@ from dwd.base.units import KIB
 from dwd.base.versions import CURRENT, NULL_VERSION, Versioning
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import blocks, classes, extents, lists, objects, quotas, versions
+from dwd.meta.core.shard.bundles import apply as bundles
 from dwd.meta.core.shard.commands import (
     INLINE_BLOCKS_MAX,
     CompleteUpload,
@@ -33,16 +34,22 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
     check_sealing(command.sealing)
     versions.check(shard, command.versioning, command.lock)
     classes.check(shard.tx, command.storage_class)
-    staged = _check_source(shard, command, key, at)
+    member = command.member
+    first = member is not None and bundles.check_joining(shard, command, member, at)
+    staged = _check_source(shard, command, key, at) if member is None else None
     old = objects.find(shard.tx, command.bucket, key)
     objects.judge(command.precondition, old)
     quotas.check(shard, command.bucket, key, command.size, old, command.versioning, command.room)
 
-    if staged is not None:
+    named: bytes | None = None
+    if member is not None:
+        named = bundles.join(shard, command, member, at, first=first)
+    elif staged is not None:
         lists.append(shard, staged, command.blocks, at, hold=True, storage_class=command.storage_class)
         lists.make_manifest(shard, ((0, staged.list, command.size),))
     elif command.blocks:
         blocks.add(shard, command.blocks, command.bucket, key, command.storage_class)
+        named = extents.encode_whole(command.blocks)
     new = objects.NewObject(
         size=command.size,
         etag=command.etag,
@@ -51,7 +58,7 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
         part_count=command.part_count,
         sealing=command.sealing,
         inline=command.inline,
-        blocks=extents.encode_whole(command.blocks) if staged is None and command.blocks else None,
+        blocks=named,
         manifest=None if staged is None else staged.list,
     )
     name = keep(shard, command, new, old, at)

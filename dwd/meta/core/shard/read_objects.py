@@ -9,6 +9,7 @@ from dataclasses import replace
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.meta.core.shard import blocks, drain, extents, objects, part_checksums, versions
+from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.queries import (
     PAGE_BYTES_MAX,
     QUERY_PAGE_MAX,
@@ -195,12 +196,16 @@ def walk_list(reader: Reader, target: int, base: int, within: int) -> Iterator[P
 def place(reader: Reader, encoded: bytes, base: int, within: int, salt: bytes) -> Iterator[PlacedBlock]:
     """Yields the extents, of which the first begins `within` bytes behind `base`."""
     for block, start, length in extents.decode(encoded):
-        row = blocks.find_named(reader, block)
+        bundled = members.find(reader, block)
+        member = bundled.member if bundled else None
+        row = blocks.find_named(reader, bundled.bundle if bundled else block)
         if row is None:
             raise NotFound("meta.no_such_manifest", "the object was replaced while it was read")
         owned = OwnedBlock(stored=blocks.stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
-        yield PlacedBlock(offset=base + within, owned=owned, within=within, salt=salt, start=start, length=length)
-        within += length or owned.stored.plain_length
+        yield PlacedBlock(
+            offset=base + within, owned=owned, within=within, salt=salt, start=start, length=length, member=member
+        )
+        within += length or (member or owned.stored).plain_length
 
 
 def cover(walk: Iterator[PlacedBlock], offset: int, end: int, limit: int) -> tuple[tuple[PlacedBlock, ...], bool]:

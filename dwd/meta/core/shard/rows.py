@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from dwd.base.blocks import Handoff, StoredBlock
+from dwd.base.blocks import BundleMember, Handoff, StoredBlock
 from dwd.base.ids import BlockId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock
 
@@ -105,11 +105,18 @@ class PlacedBlock:
     """Where the extent begins among the plain bytes of its block."""
     length: int = 0
     """How many of them it has; 0 stands for the whole block."""
+    member: BundleMember | None = None
+    """Where `owned` is a bundle: the part of it that counts as the extent's block. The rest belongs to others."""
+
+    @property
+    def content(self) -> StoredBlock | BundleMember:
+        """Returns what tells the length, checksum and packing of the extent's block."""
+        return self.member or self.owned.stored
 
     @property
     def end(self) -> int:
         """Returns the first byte of the object behind the extent."""
-        return self.offset + (self.length or self.owned.stored.plain_length)
+        return self.offset + (self.length or self.content.plain_length)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,7 @@ from dwd.base.ids import LayoutEpoch, RegionId
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.regions import region_closed
 from dwd.meta.core.shard import classes, holdings
+from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.commands import SALT_BYTES_MAX, SEALING_BYTES_MAX
 from dwd.meta.core.shard.history.recorder import Recorder
 from dwd.meta.core.shard.placing.vigils import Vigils
@@ -41,6 +42,7 @@ class Shard:
         self._holdings_counted: bool | None = None
         self._classes_kept: bool | None = None
         self._depots_known: bool | None = None
+        self._bundles_kept: bool | None = None
         self._counters: dict[str, int] = {}
         self._gates: dict[str, tuple[int, bool]] = {}
         self._regions: dict[str, RegionId] = {}
@@ -128,6 +130,12 @@ class Shard:
         if self._depots_known is None:
             self._depots_known = classes.know_depots(self.tx)
         return self._depots_known
+
+    def keeps_bundles(self) -> bool:
+        """Returns whether the active version lets small objects share blocks."""
+        if self._bundles_kept is None:
+            self._bundles_kept = bundles.are_kept(self.tx)
+        return self._bundles_kept
 
     def region_for(self, bucket: str) -> RegionId:
         """Returns the number of this region where the bucket is shared with others, else 0."""

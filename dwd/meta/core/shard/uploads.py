@@ -140,9 +140,9 @@ def _source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
         raise InvalidArgument("meta.not_shareable", "the range is not one row of extents without a seal; put it anew")
     found = []
     for placed in source.blocks:
-        stored, skipped = placed.owned.stored, max(0, first - placed.offset)
+        stored, skipped = placed.content, max(0, first - placed.offset)
         length = min(end, placed.end) - placed.offset - skipped
-        name = blocks.name_of(shard, stored.block)
+        name = stored.block if placed.member else blocks.name_of(shard, stored.block)
         found.append(extents.Extent(name, placed.start + skipped, 0 if length == stored.plain_length else length))
     return found
 

@@ -100,6 +100,11 @@ class AdminStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.StatObjectRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.Object.FromString,
                 _registered_method=True)
+        self.ListNeighbours = channel.unary_unary(
+                '/dwd.admin.v1.Admin/ListNeighbours',
+                request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.ListNeighboursRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.ListNeighboursReply.FromString,
+                _registered_method=True)
         self.DeleteObject = channel.unary_unary(
                 '/dwd.admin.v1.Admin/DeleteObject',
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.DeleteObjectRequest.SerializeToString,
@@ -232,6 +237,12 @@ class AdminServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListNeighbours(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DeleteObject(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -353,6 +364,11 @@ def add_AdminServicer_to_server(servicer, server):
                     servicer.StatObject,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.StatObjectRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.Object.SerializeToString,
+            ),
+            'ListNeighbours': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListNeighbours,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.ListNeighboursRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.ListNeighboursReply.SerializeToString,
             ),
             'DeleteObject': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteObject,
@@ -752,6 +768,33 @@ class Admin:
             '/dwd.admin.v1.Admin/StatObject',
             dwd_dot_admin_dot_v1_dot_admin__pb2.StatObjectRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_admin__pb2.Object.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListNeighbours(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Admin/ListNeighbours',
+            dwd_dot_admin_dot_v1_dot_admin__pb2.ListNeighboursRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_admin__pb2.ListNeighboursReply.FromString,
             options,
             channel_credentials,
             insecure,

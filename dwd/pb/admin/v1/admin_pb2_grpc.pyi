@@ -51,6 +51,7 @@ class AdminStub:
     PutObject: _grpc.StreamUnaryMultiCallable[_admin_pb2.PutObjectRequest, _admin_pb2.Object]
     GetObject: _grpc.UnaryStreamMultiCallable[_admin_pb2.GetObjectRequest, _admin_pb2.GetObjectReply]
     StatObject: _grpc.UnaryUnaryMultiCallable[_admin_pb2.StatObjectRequest, _admin_pb2.Object]
+    ListNeighbours: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListNeighboursRequest, _admin_pb2.ListNeighboursReply]
     DeleteObject: _grpc.UnaryUnaryMultiCallable[_admin_pb2.DeleteObjectRequest, _admin_pb2.DeleteObjectReply]
     ListObjects: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListObjectsRequest, _admin_pb2.ListObjectsReply]
     CreateUser: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CreateUserRequest, _admin_pb2.User]
@@ -82,6 +83,7 @@ class AdminAsyncStub(AdminStub):
     PutObject: _aio.StreamUnaryMultiCallable[_admin_pb2.PutObjectRequest, _admin_pb2.Object]  # type: ignore[assignment]
     GetObject: _aio.UnaryStreamMultiCallable[_admin_pb2.GetObjectRequest, _admin_pb2.GetObjectReply]  # type: ignore[assignment]
     StatObject: _aio.UnaryUnaryMultiCallable[_admin_pb2.StatObjectRequest, _admin_pb2.Object]  # type: ignore[assignment]
+    ListNeighbours: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListNeighboursRequest, _admin_pb2.ListNeighboursReply]  # type: ignore[assignment]
     DeleteObject: _aio.UnaryUnaryMultiCallable[_admin_pb2.DeleteObjectRequest, _admin_pb2.DeleteObjectReply]  # type: ignore[assignment]
     ListObjects: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListObjectsRequest, _admin_pb2.ListObjectsReply]  # type: ignore[assignment]
     CreateUser: _aio.UnaryUnaryMultiCallable[_admin_pb2.CreateUserRequest, _admin_pb2.User]  # type: ignore[assignment]
@@ -188,6 +190,13 @@ class AdminServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.StatObjectRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.Object, _abc.Awaitable[_admin_pb2.Object]]: ...
+
+    @_abc_1.abstractmethod
+    def ListNeighbours(
+        self,
+        request: _admin_pb2.ListNeighboursRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_admin_pb2.ListNeighboursReply, _abc.Awaitable[_admin_pb2.ListNeighboursReply]]: ...
 
     @_abc_1.abstractmethod
     def DeleteObject(

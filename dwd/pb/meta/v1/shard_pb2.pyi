@@ -372,6 +372,7 @@ class PlacedBlock(_message.Message):
     SALT_FIELD_NUMBER: _builtins.int
     START_FIELD_NUMBER: _builtins.int
     LENGTH_FIELD_NUMBER: _builtins.int
+    MEMBER_FIELD_NUMBER: _builtins.int
     offset: _builtins.int
     within: _builtins.int
     salt: _builtins.bytes
@@ -379,6 +380,8 @@ class PlacedBlock(_message.Message):
     length: _builtins.int
     @_builtins.property
     def owned(self) -> Global___OwnedBlock: ...
+    @_builtins.property
+    def member(self) -> Global___BundleMember: ...
     def __init__(
         self,
         *,
@@ -388,14 +391,51 @@ class PlacedBlock(_message.Message):
         salt: _builtins.bytes = ...,
         start: _builtins.int = ...,
         length: _builtins.int = ...,
+        member: Global___BundleMember | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["owned", b"owned"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_member", b"_member", "member", b"member", "owned", b"owned"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["length", b"length", "offset", b"offset", "owned", b"owned", "salt", b"salt", "start", b"start", "within", b"within"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_member", b"_member", "length", b"length", "member", b"member", "offset", b"offset", "owned", b"owned", "salt", b"salt", "start", b"start", "within", b"within"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__member: _TypeAlias = _typing.Literal["member"]  # noqa: Y015
+    _WhichOneofArgType__member: _TypeAlias = _typing.Literal["_member", b"_member"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__member) -> _WhichOneofReturnType__member | None: ...
+
+Global___PlacedBlock: _TypeAlias = PlacedBlock  # noqa: Y015
+
+@_typing.final
+class BundleMember(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BLOCK_FIELD_NUMBER: _builtins.int
+    START_FIELD_NUMBER: _builtins.int
+    LENGTH_FIELD_NUMBER: _builtins.int
+    CRC32C_FIELD_NUMBER: _builtins.int
+    PLAIN_FIELD_NUMBER: _builtins.int
+    PACKING_FIELD_NUMBER: _builtins.int
+    block: _builtins.bytes
+    start: _builtins.int
+    length: _builtins.int
+    crc32c: _builtins.int
+    plain: _builtins.int
+    packing: _builtins.int
+    def __init__(
+        self,
+        *,
+        block: _builtins.bytes = ...,
+        start: _builtins.int = ...,
+        length: _builtins.int = ...,
+        crc32c: _builtins.int = ...,
+        plain: _builtins.int = ...,
+        packing: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["block", b"block", "crc32c", b"crc32c", "length", b"length", "packing", b"packing", "plain", b"plain", "start", b"start"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___PlacedBlock: _TypeAlias = PlacedBlock  # noqa: Y015
+Global___BundleMember: _TypeAlias = BundleMember  # noqa: Y015
 
 @_typing.final
 class Change(_message.Message):
@@ -604,6 +644,8 @@ class PutObject(_message.Message):
     STORAGE_CLASS_FIELD_NUMBER: _builtins.int
     ROOM_FIELD_NUMBER: _builtins.int
     ERA_FIELD_NUMBER: _builtins.int
+    MEMBER_FIELD_NUMBER: _builtins.int
+    BUNDLE_KEY_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -618,6 +660,7 @@ class PutObject(_message.Message):
     versioning: _control_pb2.Versioning.ValueType
     storage_class: _builtins.str
     era: _builtins.int
+    bundle_key: _builtins.str
     @_builtins.property
     def blocks(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredBlock]: ...
     @_builtins.property
@@ -626,6 +669,8 @@ class PutObject(_message.Message):
     def lock(self) -> Global___Lock: ...
     @_builtins.property
     def room(self) -> Global___Room: ...
+    @_builtins.property
+    def member(self) -> Global___BundleMember: ...
     def __init__(
         self,
         *,
@@ -647,14 +692,21 @@ class PutObject(_message.Message):
         storage_class: _builtins.str = ...,
         room: Global___Room | None = ...,
         era: _builtins.int = ...,
+        member: Global___BundleMember | None = ...,
+        bundle_key: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "inline", b"inline", "lock", b"lock", "precondition", b"precondition", "room", b"room"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "inline", b"inline", "lock", b"lock", "member", b"member", "precondition", b"precondition", "room", b"room"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "blocks", b"blocks", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "checksum", b"checksum", "era", b"era", "etag", b"etag", "headers", b"headers", "inline", b"inline", "key", b"key", "lock", b"lock", "part_count", b"part_count", "precondition", b"precondition", "room", b"room", "sealing", b"sealing", "size", b"size", "staged", b"staged", "storage_class", b"storage_class", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "blocks", b"blocks", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bundle_key", b"bundle_key", "checksum", b"checksum", "era", b"era", "etag", b"etag", "headers", b"headers", "inline", b"inline", "key", b"key", "lock", b"lock", "member", b"member", "part_count", b"part_count", "precondition", b"precondition", "room", b"room", "sealing", b"sealing", "size", b"size", "staged", b"staged", "storage_class", b"storage_class", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__inline: _TypeAlias = _typing.Literal["inline"]  # noqa: Y015
     _WhichOneofArgType__inline: _TypeAlias = _typing.Literal["_inline", b"_inline"]  # noqa: Y015
+    _WhichOneofReturnType__member: _TypeAlias = _typing.Literal["member"]  # noqa: Y015
+    _WhichOneofArgType__member: _TypeAlias = _typing.Literal["_member", b"_member"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__inline) -> _WhichOneofReturnType__inline | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__member) -> _WhichOneofReturnType__member | None: ...
 
 Global___PutObject: _TypeAlias = PutObject  # noqa: Y015
 

@@ -1,0 +1,46 @@
+"""Reading a member of a bundle with the care that a block of its own would get.
+
+A part of it is covered by the checksums of pages, like any range. All of it is checked against its own checksum too.
+"""
+
+from __future__ import annotations
+
+from dwd.base.blocks import BundleMember, Owner, StoredBlock
+from dwd.base.checksum import crc32c
+from dwd.base.errors import Corrupt
+from dwd.blocks.ports import BlockStore
+
+
+async def read_member(
+    store: BlockStore,
+    block: StoredBlock,
+    member: BundleMember | None,
+    *,
+    owner: Owner,
+    offset: int,
+    length: int,
+    deadline: float,
+) -> list[memoryview]:
+    """Returns a range of the member, or without one of the block. Raises as `BlockStore.read` does."""
+    if member is None:
+        return await store.read(block, owner=owner, offset=offset, length=length, deadline=deadline)
+    length = min(length, member.length - offset)
+    views = await store.read(block, owner=owner, offset=member.start + offset, length=length, deadline=deadline)
+    if length < member.length:
+        return views
+    crc = 0
+    for view in views:
+        crc = crc32c(view, crc)
+    if crc == member.crc32c:
+        return views
+    # Only a read of the whole block finds out which fragment is wrong, goes around it and reports it.
+    views = await store.read(block, owner=owner, offset=0, length=block.length, deadline=deadline)
+    return [cut_member(b"".join(views), member)]
+
+
+def cut_member(bundle: bytes, member: BundleMember) -> memoryview:
+    """Returns the verified bytes of a member. Raises Corrupt."""
+    view = memoryview(bundle)[member.start : member.start + member.length]
+    if crc32c(view) != member.crc32c:
+        raise Corrupt("blocks.block_checksum", f"member {member.block.hex()} of a bundle fails its checksum")
+    return view

@@ -1,0 +1,1 @@
+"""Bundles: blocks that hold the bytes of several small objects, their members (ADR 0067)."""

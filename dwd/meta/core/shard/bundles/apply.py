@@ -1,0 +1,94 @@
+"""How members come into bundles: each with its own PutObject, in any order or never, and later by MoveMembers."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.blocks import BundleMember, StoredBlock
+from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.ids import BlockId
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard import blocks
+from dwd.meta.core.shard.bundles import members
+from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED, MEMBERS_MAX, MoveMembers
+from dwd.meta.core.shard.commands import PutObject
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import At
+
+
+def check_joining(shard: Shard, command: PutObject, member: BundleMember, at: At) -> bool:
+    """Returns whether the put is the first of its bundle. Raises InvalidArgument, Conflict."""
+    if len(command.blocks) != 1 or command.staged or command.storage_class or command.inline is not None:
+        raise InvalidArgument("meta.two_sources", "a member lies in one block of the standard class")
+    (stored,) = command.blocks
+    _check_inside(member, stored)
+    if member.plain_length != command.size:
+        raise InvalidArgument("meta.length", f"the member holds {member.plain_length} bytes, not {command.size}")
+    if not shard.keeps_bundles():
+        raise Conflict(BUNDLE_CLOSED, "this shard keeps no bundles yet; store the object anew")
+    if shard.tx.row("SELECT 1 FROM bundles WHERE bundle = ?", (stored.block,)):
+        return False
+    _check_new(shard, stored, at)
+    return True
+
+
+def join(shard: Shard, command: PutObject, member: BundleMember, at: At, *, first: bool) -> BlockId:
+    """Takes in a member that passed `check_joining`, with one reference. Returns its name."""
+    (stored,) = command.blocks
+    if first:
+        _open(shard, stored, command.bucket, command.bundle_key)
+    name = members.new_name(stored.block, at)
+    members.add(shard, name, members.MemberRow(member, stored.block, 1, command.bucket, command.key.encode(), ""))
+    return name
+
+
+def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
+    """Carries out MoveMembers. References and classes are those of now, not those that the proposer saw."""
+    stored = command.stored
+    shard.admit_copy(command.bucket, command.key.encode(), command.bucket_epoch)
+    _check_new(shard, stored, at)
+    moving = _still_there(shard, command)
+
+    alone = len(command.members) == 1 and command.members[0].length == stored.length
+    if not alone:
+        _open(shard, stored, command.bucket, command.key)
+    for row, moved in moving:
+        if members.remove(shard, row, at):
+            blocks.release(shard, row.bundle, at)
+        if alone:
+            blocks.add_for_member(shard, stored, row)
+        else:
+            members.add(shard, moved.block, row._replace(member=moved, bundle=stored.block))
+    return Receipt(index=at.index, stamp=at.stamp, count=len(moving))
+
+
+def _still_there(shard: Shard, command: MoveMembers) -> list[tuple[members.MemberRow, BundleMember]]:
+    """Returns the row and the new place of each member that is left. Raises InvalidArgument, NotFound."""
+    if not len({one.block for one in command.members}) == len(command.members) <= MEMBERS_MAX:
+        raise InvalidArgument("meta.limit", f"at most {MEMBERS_MAX} members move at a time, each once")
+    found = [(row, moved) for moved in command.members if (row := members.find(shard.tx, moved.block))]
+    if not found:
+        raise NotFound("meta.no_such_block", "none of the members is there any more")
+    for row, moved in found:
+        _check_inside(moved, command.stored)
+        if row.bucket != command.bucket or replace(row.member, start=moved.start) != moved:
+            raise InvalidArgument("meta.block_identity", "a member keeps its bytes and its bucket when it moves")
+    return found
+
+
+def _check_new(shard: Shard, stored: StoredBlock, at: At) -> None:
+    if shard.tx.row("SELECT 1 FROM spent_bundles WHERE bundle = ?", (stored.block,)):
+        raise Conflict(BUNDLE_CLOSED, "the bundle was given up meanwhile; store the object anew")
+    blocks.check_new(shard, (stored,), at)
+
+
+def _check_inside(member: BundleMember, stored: StoredBlock) -> None:
+    if stored.packing or not 0 <= member.start < member.start + member.length <= stored.length:
+        raise InvalidArgument("meta.block_malformed", "a member lies inside a block that is not packed as a whole")
+    if member.length == stored.length and member.crc32c != stored.crc32c:
+        raise InvalidArgument("meta.block_identity", "a member that fills its block has the checksum of that block")
+
+
+def _open(shard: Shard, stored: StoredBlock, bucket: str, key: str) -> None:
+    blocks.add(shard, (stored,), bucket, key.encode())
+    members.open_bundle(shard, stored.block, stored.length, bucket)

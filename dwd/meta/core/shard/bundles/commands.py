@@ -1,0 +1,66 @@
+"""Commands and questions about bundles."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.blocks import BundleMember, StoredBlock
+from dwd.base.ids import BlockId
+from dwd.meta.core.query import Query
+from dwd.meta.core.shard.rows import OwnedBlock
+
+MEMBERS_MAX = 64
+BUNDLE_CLOSED = "meta.bundle_closed"
+"""Refuses a member whose bundle was given up, or whose shard knows no bundles yet. It needs a block of its own."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MoveMembers:
+    """Says that these members lie in the new block `stored` from now on, whose fragments name `key` as their owner.
+
+    Members that are gone meanwhile are left out. One that fills the block becomes an ordinary block. Receipt.count says
+    how many moved. Refused: NotFound meta.no_such_block where all are gone; Conflict as for any new block.
+    """
+
+    bucket: str
+    key: str
+    bucket_epoch: int
+    stored: StoredBlock
+    members: tuple[BundleMember, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OwnedMember:
+    """A member, the key that stored it, and the storage class for which it is to leave its bundle, if any."""
+
+    member: BundleMember
+    key: str
+    storage_class: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BundleRow:
+    """A bundle with its living members in order. `name` is the id that its block had first."""
+
+    name: BlockId
+    owned: OwnedBlock
+    members: tuple[OwnedMember, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BundleAnswer:
+    bundle: BundleRow | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FindBundle(Query[BundleAnswer]):
+    """Asks for the bundle that this block is."""
+
+    block: BlockId
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NextDueBundle(Query[BundleAnswer]):
+    """Asks for the oldest bundle behind `after` that is less than half alive, or that a member is to leave."""
+
+    after: BlockId

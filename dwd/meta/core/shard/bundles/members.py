@@ -1,0 +1,106 @@
+"""Rows of members, and how much of their bundles they keep alive.
+
+Invariants:
+* extents name a member as they name a block, and its name and bytes never change: moving it rewrites no object;
+* `live` of a bundle is the sum of its members' lengths. While that is above 0 it holds the one reference to its block;
+* a bundle that was given up is remembered until it is too old to be named, so that no late put brings it back;
+* a bucket's usage counts members and not their bundles: dead neighbours use up no quota.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from dwd.base.blocks import BundleMember
+from dwd.base.errors import InvariantViolation
+from dwd.base.ids import BlockId, stamp_ms, stamp_of
+from dwd.base.limits import ORPHAN_GRACE_SECONDS
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import At, Reader, Row
+
+FORGOTTEN_AT_ONCE = 4
+_MARK = b"\xff"
+"""Begins the name of a member. The id of a block begins with a stamp, which is never that large."""
+
+
+class MemberRow(NamedTuple):
+    member: BundleMember
+    bundle: BlockId
+    refs: int
+    bucket: str
+    key: bytes
+    storage_class: str
+
+
+def new_name(bundle: BlockId, at: At) -> BlockId:
+    """Returns a name that the log index makes unique in this shard, and the bundle's random half among all shards."""
+    return BlockId(_MARK + at.index.to_bytes(7) + bundle[8:])
+
+
+def find(reader: Reader, name: BlockId) -> MemberRow | None:
+    """Returns the member of that name. The name of a block costs no statement."""
+    row = reader.row("SELECT * FROM members WHERE name = ?", (name,)) if name.startswith(_MARK) else None
+    return None if row is None else _decoded(row)
+
+
+def of_bundle(reader: Reader, bundle: BlockId) -> list[MemberRow]:
+    """Returns the members in the order of their bytes."""
+    return [_decoded(row) for row in reader.rows("SELECT * FROM members WHERE bundle = ? ORDER BY start", (bundle,))]
+
+
+def open_bundle(shard: Shard, bundle: BlockId, length: int, bucket: str) -> None:
+    """Makes a bundle of a block that was just added. The same command has to `add` a member."""
+    shard.tx.run("INSERT INTO bundles VALUES (?, ?, 0)", (bundle, length))
+    shard.use(bucket, packed=-length, stored=-length)
+
+
+def add(shard: Shard, name: BlockId, row: MemberRow) -> None:
+    """Takes a member into an open bundle."""
+    one = row.member
+    place = (one.start, one.length, one.crc32c, one.plain, one.packing)
+    shard.tx.run(
+        "INSERT INTO members VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        (name, *place, row.bundle, row.refs, row.bucket, row.key, row.storage_class or None),
+    )
+    shard.tx.run("UPDATE bundles SET live = live + ? WHERE bundle = ?", (one.length, row.bundle))
+    shard.use(row.bucket, packed=one.plain_length, stored=one.length)
+
+
+def change_refs(shard: Shard, name: BlockId, change: int) -> None:
+    """Counts references to a member that stays."""
+    shard.tx.run("UPDATE members SET refs = refs + ? WHERE name = ?", (change, name))
+
+
+def reclass(shard: Shard, name: BlockId, storage_class: str) -> None:
+    """Notes that the member is to leave its bundle, which stays in the standard class."""
+    shard.tx.run("UPDATE members SET class = ? WHERE name = ?", (storage_class or None, name))
+
+
+def remove(shard: Shard, row: MemberRow, at: At) -> bool:
+    """Takes a member out of its bundle. Returns whether it was the last: then the caller releases the block."""
+    tx, one = shard.tx, row.member
+    found = tx.row("SELECT length, live FROM bundles WHERE bundle = ?", (row.bundle,))
+    if found is None:
+        raise InvariantViolation("a member names a bundle that is not there", block=row.bundle.hex())
+    length, live = found
+    tx.run("DELETE FROM members WHERE name = ?", (one.block,))
+    shard.use(row.bucket, packed=-one.plain_length, stored=-one.length)
+    if live > one.length:
+        tx.run("UPDATE bundles SET live = ? WHERE bundle = ?", (live - one.length, row.bundle))
+        return False
+    shard.use(row.bucket, packed=length, stored=length)
+    tx.run("DELETE FROM bundles WHERE bundle = ?", (row.bundle,))
+    tx.run("INSERT INTO spent_bundles VALUES (?)", (row.bundle,))
+    too_old = stamp_of(max(0, stamp_ms(at.stamp) - ORPHAN_GRACE_SECONDS * 1000))
+    tx.run(
+        "DELETE FROM spent_bundles WHERE bundle IN"
+        " (SELECT bundle FROM spent_bundles WHERE bundle < ? ORDER BY bundle LIMIT ?)",
+        (too_old.to_bytes(8), FORGOTTEN_AT_ONCE),
+    )
+    return True
+
+
+def _decoded(row: Row) -> MemberRow:
+    name, start, length, crc32c, plain, packing, bundle, refs, bucket, key, storage_class = row
+    member = BundleMember(block=name, start=start, length=length, crc32c=crc32c, plain=plain, packing=packing)
+    return MemberRow(member, bundle, refs, bucket, key, storage_class or "")

@@ -1,0 +1,38 @@
+"""Answers about bundles."""
+
+from __future__ import annotations
+
+from dwd.base.ids import BlockId
+from dwd.meta.core.shard import blocks
+from dwd.meta.core.shard.bundles import members, schema
+from dwd.meta.core.shard.bundles.commands import BundleAnswer, BundleRow, FindBundle, NextDueBundle, OwnedMember
+from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.meta.core.tx import Reader
+
+_DUE = (
+    f"SELECT bundle FROM bundles INDEXED BY bundles_sparse WHERE {schema.SPARSE}",  # noqa: S608 - constant
+    "SELECT bundle FROM members INDEXED BY members_leaving WHERE class IS NOT NULL",
+)
+
+
+def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
+    """Answers with no bundle where the shard keeps none yet."""
+    if not schema.are_kept(reader):
+        return BundleAnswer(bundle=None)
+    if isinstance(query, FindBundle):
+        return BundleAnswer(bundle=_bundle(reader, query.block))
+    due = [row[0] for one in _DUE if (row := reader.row(f"{one} AND bundle > ? ORDER BY 1 LIMIT 1", (query.after,)))]
+    return BundleAnswer(bundle=_bundle(reader, min(due)) if due else None)
+
+
+def _bundle(reader: Reader, block: BlockId) -> BundleRow | None:
+    row = blocks.find_named(reader, block)
+    if row is None:
+        return None
+    name = BlockId(row[blocks.NAME] or block)
+    living = tuple(
+        OwnedMember(member=one.member, key=one.key.decode(), storage_class=one.storage_class)
+        for one in members.of_bundle(reader, name)
+    )
+    owned = OwnedBlock(stored=blocks.stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
+    return BundleRow(name=name, owned=owned, members=living) if living else None

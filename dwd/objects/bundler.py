@@ -1,0 +1,157 @@
+"""Group commit for blocks: small puts that meet at this gateway are written as one block, a bundle (ADR 0067).
+
+A put that finds its lane free is written at once, alone. Those that arrive meanwhile wait for that write to end.
+
+Invariants:
+* a bundle is written by a task of its own, so a put that is cancelled takes no neighbour with it;
+* where a bundle cannot be written each put tries alone, so nobody fails by the deadline of another;
+* a bundle is discarded only after every one of its puts has said that metadata will never name it.
+
+The puts hold room for their bytes while they wait (`dwd.objects.rooms`), which bounds all that is kept here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId
+from dwd.base.limits import BLOCK_BYTES
+from dwd.base.policy import Policy
+from dwd.blocks.ports import BlockStore
+from dwd.meta.core.shard.bundles.commands import MEMBERS_MAX
+from dwd.observability import metrics
+from dwd.runtime.files import Buffer
+from dwd.runtime.tasks import Tasks
+
+WAIT_SECONDS_MAX = 0.05
+"""Puts wait no longer for the write before them, which may hang on a device."""
+
+_BUNDLES = metrics.counter("dwd.objects.bundles", "Blocks written for several small objects at once", "{block}")
+_BUNDLED = metrics.counter("dwd.objects.bundled", "Objects written into such blocks", "{object}")
+
+
+class Lane(NamedTuple):
+    """What the members of a bundle have in common."""
+
+    bucket: str
+    created: int
+    group: GroupId
+    policy: Policy
+
+
+@dataclass(frozen=True, slots=True)
+class Seat:
+    """Where the bytes of a put begin in a written bundle, whose fragments name `key` as their owner."""
+
+    stored: StoredBlock
+    key: str
+    start: int
+    taken: set[int]
+    """The starts of all seats of the bundle that were not given up."""
+
+
+class _Put(NamedTuple):
+    data: Buffer
+    key: str
+    deadline: float
+    seat: asyncio.Future[Seat | None]
+
+
+@dataclass(slots=True)
+class _Gathered:
+    timer: asyncio.TimerHandle
+    puts: list[_Put] = field(default_factory=list)
+    length: int = 0
+
+
+class Bundler:
+    """Writes the objects of up to `object_bytes_max` for one gateway."""
+
+    def __init__(self, blocks: BlockStore, tasks: Tasks, object_bytes_max: int) -> None:
+        self.object_bytes_max = object_bytes_max
+        self._blocks, self._tasks = blocks, tasks
+        self._writing: Counter[Lane] = Counter()
+        self._gathered: dict[Lane, _Gathered] = {}
+
+    async def write(self, lane: Lane, key: str, data: Buffer, *, deadline: float) -> StoredBlock | Seat:
+        """Returns a block of the object's own or a seat in a bundle, both durable. Raises as `BlockStore.write`."""
+        if lane in self._writing:
+            put = _Put(data, key, deadline, asyncio.get_running_loop().create_future())
+            self._gather(lane, put)
+            if seat := await put.seat:
+                return seat
+        self._writing[lane] += 1
+        try:
+            owner = Owner(bucket=lane.bucket, key=key)
+            return await self._blocks.write(data, policy=lane.policy, owner=owner, deadline=deadline)
+        finally:
+            self._written(lane)
+
+    def give_up(self, seat: Seat) -> None:
+        """Notes that no command names the seat, now or later. The last one discards the bundle."""
+        seat.taken.discard(seat.start)
+        if not seat.taken:
+            self._blocks.discard((seat.stored,))
+
+    def _gather(self, lane: Lane, put: _Put) -> None:
+        gathered = self._gathered.get(lane)
+        if gathered is None or len(gathered.puts) == MEMBERS_MAX or gathered.length + len(put.data) > BLOCK_BYTES:
+            self._send(lane)
+            timer = asyncio.get_running_loop().call_later(WAIT_SECONDS_MAX, self._send, lane)
+            gathered = self._gathered[lane] = _Gathered(timer)
+        gathered.puts.append(put)
+        gathered.length += len(put.data)
+
+    def _written(self, lane: Lane) -> None:
+        self._writing[lane] -= 1
+        if not self._writing[lane]:
+            del self._writing[lane]
+        self._send(lane)
+
+    def _send(self, lane: Lane) -> None:
+        """Ends the waiting of all who have gathered."""
+        gathered = self._gathered.pop(lane, None)
+        if gathered is None:
+            return
+        gathered.timer.cancel()
+        puts = [put for put in gathered.puts if not put.seat.done()]
+        try:
+            task = self._tasks.spawn(self._write_bundle(lane, puts), name="bundle") if len(puts) > 1 else None
+        except DwError:
+            task = None
+        if task is None:
+            _leave_alone(puts)
+            return
+        self._writing[lane] += 1
+        task.add_done_callback(lambda _: _leave_alone(puts))
+        task.add_done_callback(lambda _: self._written(lane))
+
+    async def _write_bundle(self, lane: Lane, puts: list[_Put]) -> None:
+        data, owner = b"".join([put.data for put in puts]), Owner(bucket=lane.bucket, key=puts[0].key)
+        deadline = min(put.deadline for put in puts)
+        try:
+            stored = await self._blocks.write(data, policy=lane.policy, owner=owner, deadline=deadline)
+        except DwError:
+            return
+        _BUNDLES.add(1)
+        _BUNDLED.add(len(puts))
+        start, taken = 0, set[int]()
+        for put in puts:
+            if not put.seat.done():
+                taken.add(start)
+                put.seat.set_result(Seat(stored, owner.key, start, taken))
+            start += len(put.data)
+        if not taken:
+            self._blocks.discard((stored,))
+
+
+def _leave_alone(puts: list[_Put]) -> None:
+    """Has those who got no seat write a block of their own."""
+    for put in puts:
+        if not put.seat.done():
+            put.seat.set_result(None)

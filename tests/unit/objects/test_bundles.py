@@ -1,0 +1,239 @@
+"""Small objects that share a block, and everything that meets them afterwards. Races are in `tests/sim/bundles`."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from dwd.admin.rpc.objects import neighbours
+from dwd.base.errors import Busy, Conflict, Corrupt
+from dwd.base.versions import NULL_VERSION, Versioning
+from dwd.healing.bundle_worker import BundleWorker
+from dwd.meta.core.shard.class_commands import DueBlocks, Moved, MoveVersions
+from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.core.shard.state import Shard
+from dwd.objects.bundler import Bundler
+from dwd.objects.core.ranges import RangeRequest
+from dwd.objects.values import ObjectHeaders, Precondition
+from dwd.pb.admin.v1 import admin_pb2
+from dwd.runtime.worker import Progress
+from tests.twins.dr_node import dr_node
+from tests.twins.meta_group import SHARD
+from tests.twins.meta_nodes import CLOCK, soon
+from tests.twins.object_node import ObjectNode
+from tests.twins.regions import federation
+from tests.twins.restoring import OWNER, Site, kinds_of
+from tests.twins.waiting import until
+from tests.unit.objects.bodies import ADMIN, BytesBody
+from tests.unit.objects.test_shared_parts import COLD, SEALED, compose, compress
+from tests.unit.objects.test_versions_harm import collect
+from tests.unit.strong.test_strong_buckets import make_strong
+
+SIZE = 140_000
+
+
+def body(key: str) -> bytes:
+    return hashlib.shake_128(key.encode()).hexdigest(SIZE // 2).encode()
+
+
+async def put(node: ObjectNode, key: str, bucket: str = "bkt", **how: Any) -> None:
+    how.setdefault("headers", ObjectHeaders())
+    await node.service.put(ADMIN, bucket, key, BytesBody(body(key)), deadline=soon(), **how)
+
+
+async def read(node: ObjectNode, key: str, **how: Any) -> bytes:
+    reader = await node.service.open(ADMIN, "bkt", key, deadline=soon(), **how)
+    return b"".join([chunk async for chunk in reader.chunks()])
+
+
+@asynccontextmanager
+async def gathered(node: ObjectNode, *keys: str, bucket: str = "bkt", **how: Any) -> AsyncIterator[list[Any]]:
+    """Has the puts wait, in this order, behind that of "lone". They have all ended after the context."""
+    node.shelf.gate, puts = asyncio.Event(), list[Any]()
+    with (
+        patch("dwd.objects.bundler.WAIT_SECONDS_MAX", 3_600),
+        patch.object(Bundler, "write", autospec=True, side_effect=Bundler.write) as write,
+    ):
+        for key in ("lone", *keys):
+            puts.append(node.context.tasks.spawn(put(node, key, bucket, **how), name=key))
+            await until(lambda: write.call_count == len(puts))
+        yield puts[1:]
+        node.shelf.gate.set()
+        await asyncio.wait(puts)
+
+
+async def together(node: ObjectNode, *keys: str, **how: Any) -> None:
+    async with gathered(node, *keys, **how) as puts:
+        pass
+    await asyncio.gather(*puts)
+
+
+async def delete(node: ObjectNode, *keys: str) -> None:
+    for key in keys:
+        await node.service.delete(ADMIN, "bkt", key, deadline=soon())
+
+
+async def rewrite(node: ObjectNode, young_ms: int = -60_000) -> None:
+    worker = BundleWorker(meta=node.meta, store=node.shelf, clock=CLOCK, young_ms=young_ms)
+    while await worker.work() is Progress.BUSY:
+        pass
+
+
+async def told(node: ObjectNode, key: str, block: str = "") -> admin_pb2.ListNeighboursReply:
+    request = admin_pb2.ListNeighboursRequest(bucket="bkt", key=key, block=block)
+    return await neighbours(node.meta, request, deadline=soon())
+
+
+@pytest.mark.parametrize(("level", "how"), [(0, {}), (1, SEALED)])
+async def test_puts_that_meet_share_a_block_and_read_only_their_range(node: ObjectNode, level: int, how: Any) -> None:
+    await compress(node, level)
+    await together(node, *"abc", **how)
+    assert await read(node, "b") == body("b")
+    place = (await told(node, "a")).neighbours[1]
+    assert (node.shelf.writes, place.key, node.shelf.reads) == (2, "b", [(2, place.start, place.length)])
+    for first in (0, 65_535, SIZE - 2):
+        assert await read(node, "b", wanted=RangeRequest(first=first, last=first + 1)) == body("b")[first : first + 2]
+    assert not (await told(node, "lone")).block
+
+
+async def test_put_goes_ahead_when_the_write_before_it_hangs(node: ObjectNode) -> None:
+    node.shelf.gate = asyncio.Event()
+    puts = asyncio.gather(put(node, "a"), put(node, "b"))
+    await until(lambda: node.shelf.writes == 2)
+    node.shelf.gate.set()
+    await puts
+
+
+async def test_other_buckets_and_classes_stay_out(node: ObjectNode) -> None:
+    await node.service.create_bucket(ADMIN, "other", deadline=soon())
+    async with gathered(node, *"ab"):
+        others = asyncio.gather(put(node, "c", "other"), put(node, "d", **COLD))
+        await until(lambda: node.shelf.writes == 3)
+    await others
+
+
+async def test_neighbours_are_stored_when_one_put_is_cancelled_and_one_refused(node: ObjectNode) -> None:
+    await put(node, "b")
+    async with gathered(node, *"abc", precondition=Precondition(if_none_match=("*",))) as puts:
+        puts[0].cancel()
+    assert isinstance(puts[1].exception(), Conflict)
+    assert await read(node, "c") == body("c")
+    assert [one.key for one in (await told(node, "c")).neighbours] == ["c"]
+
+
+async def test_bundle_is_discarded_when_all_its_puts_are_refused(node: ObjectNode) -> None:
+    async with gathered(node, *"ab", precondition=Precondition(if_match=("*",))):
+        pass
+    assert (node.shelf.writes, node.shelf.held) == (2, {})
+
+
+@pytest.mark.parametrize("upgraded", [True, False])
+async def test_each_is_stored_alone_when_the_bundle_fails_or_the_shard_is_old(node: ObjectNode, upgraded: bool) -> None:
+    node.shelf.fail_at = 2 if upgraded else 0
+    with patch.object(Shard, "keeps_bundles", return_value=upgraded):
+        await together(node, *"ab")
+    assert [await read(node, key) for key in "ab"] == [body("a"), body("b")]
+    assert len(node.shelf.held) == 3
+
+
+async def test_wrong_bytes_are_not_returned_or_rewritten(node: ObjectNode) -> None:
+    await together(node, *"abc")
+    await delete(node, *"ac")
+    block = list(node.shelf.held)[-1]
+    node.shelf.held[block] = node.shelf.held[block][::-1]
+    for attempt in (read(node, "b"), rewrite(node)):
+        with pytest.raises(Corrupt):
+            await attempt
+
+
+async def test_bundle_is_rewritten_under_a_reader_when_less_than_half_is_alive(node: ObjectNode) -> None:
+    await together(node, *"abcdef", **SEALED)
+    before = await told(node, "a")
+    await delete(node, *"abd")
+    await rewrite(node)
+    assert (await told(node, "a", before.block)).live_bytes == before.length // 2
+    await delete(node, "e")
+    await rewrite(node, young_ms=3_600_000)
+    assert node.shelf.writes == 2
+    opened = await node.service.open(ADMIN, "bkt", "f", deadline=soon())
+    await rewrite(node)
+    assert (await collect(node), (await told(node, "c")).length) == (1, before.length // 3)
+    assert b"".join([chunk async for chunk in opened.chunks()]) == body("f")
+    await delete(node, "c", "f", "lone")
+    await collect(node)
+    assert not node.shelf.held
+
+
+async def test_bundle_stays_when_the_new_block_would_survive_less(node: ObjectNode) -> None:
+    await together(node, *"abc")
+    await delete(node, *"ab")
+    write, held = node.shelf.write, set(node.shelf.held)
+
+    async def short(data: bytes, **how: Any) -> Any:
+        return replace(await write(data, **how), missing=(2,))
+
+    with patch.object(node.shelf, "write", short), pytest.raises(Busy):
+        await rewrite(node)
+    assert set(node.shelf.held) == held
+
+
+async def test_copied_parts_and_old_versions_keep_their_members(node: ObjectNode) -> None:
+    await together(node, *"abcd", "source")
+    wanted = await compose(node, body("source"), (7, 90_000))
+    assert node.shelf.writes == 2
+    await delete(node, *"abc", "source")
+    await node.service.set_versioning(ADMIN, "bkt", Versioning.ENABLED, deadline=soon())
+    await delete(node, "d")
+    await rewrite(node)
+    assert (await collect(node), await read(node, "copy")) == (1, wanted)
+    assert await read(node, "d", version="null") == body("d")
+
+
+async def test_member_leaves_alone_when_its_object_changes_its_class(node: ObjectNode) -> None:
+    await together(node, *"abc", **SEALED)
+    found = (await node.meta.read(GetObject(bucket="bkt", key="b"), deadline=soon())).object
+    row = node.meta.view.bucket("bkt")
+    assert found
+    assert row
+    moved = Moved(key="b", version=NULL_VERSION, seen=found.changed, headers=found.headers)
+    command = MoveVersions(bucket="bkt", bucket_epoch=row.epoch, storage_class="GLACIER", versions=(moved,))
+    await node.meta.shard(SHARD, command, deadline=soon())
+    await rewrite(node)
+    (due,) = (await node.meta.read_group(SHARD, DueBlocks(), deadline=soon())).blocks
+    assert (due.key, due.storage_class, due.stored.plain_length) == ("b", "GLACIER", SIZE)
+    assert await read(node, "b") == body("b")
+
+
+async def test_another_region_gets_each_member_without_its_neighbours(tmp_path: Path) -> None:
+    async with federation(tmp_path, "eu", "us", "ap", witness="ap") as world:
+        eu, us, _ = (site.node for site in world.sites)
+        await together(eu, *"ab", **SEALED)
+        await world.converge()
+        assert await read(us, "b") == body("b")
+        await make_strong(world)
+        await together(eu, *"cd")
+        assert await read(us, "d") == body("d")
+        assert max(map(len, us.shelf.held.values())) <= (await told(eu, "a")).length // 2
+
+
+async def test_backup_takes_a_member_and_nothing_of_its_neighbours(tmp_path: Path) -> None:
+    async with dr_node(tmp_path / "node", kinds_of) as running:
+        site, node = Site(running), running.node
+        await site.objects.create_bucket(OWNER, "bkt", deadline=soon())
+        await site.add_repository(tmp_path / "vault")
+        await together(node, *"abcde", **SEALED)
+        kept = {(2, one.start, one.length) for one in (await told(node, "a")).neighbours[3:]}
+        await delete(node, "lone", *"abc")
+        await site.back_up()
+        assert set(node.shelf.reads) == kept
+        await delete(node, "e")
+        await site.restore()
+        assert await read(node, "e") == body("e")
