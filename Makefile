@@ -21,7 +21,7 @@ PYTEST := $(PY) -m pytest
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-cost docs check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions sim-bundles mutants-bundles power-loss history fuzz fuzz-rest perf perf-cost docs check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -124,6 +124,12 @@ sim-regions: $(READY) ## a simulated federation under faults: five minutes of fr
 
 mutants-regions: $(READY) ## plant known bugs of regions: the simulated federation must find each
 	$(PY) -m tests.sim.mutate --regions $(MUTANTS)
+
+sim-bundles: $(READY) ## blocks that small objects share, under faults: five minutes of fresh seeds (or SEEDS=1000)
+	$(PY) -m tests.sim.bundles.run $(if $(SEEDS),--seeds $(SEEDS))
+
+mutants-bundles: $(READY) ## plant known bugs of shared blocks: their simulator must find each
+	$(PY) -m tests.sim.mutate --bundles $(MUTANTS)
 
 ROUNDS ?= 20
 SEED ?= 1

@@ -22,7 +22,9 @@ from typing import Any
 ROOT = Path(__file__).resolve().parent.parent.parent
 MUTANTS = Path(__file__).with_name("mutants")
 REGION_MUTANTS = Path(__file__).with_name("regions") / "mutants"
-CLUSTER, REGIONS = "tests.sim.run", "tests.sim.regions.run"
+BUNDLE_MUTANTS = Path(__file__).with_name("bundles") / "mutants"
+CLUSTER = "tests.sim.run"
+SIMULATORS = {MUTANTS: CLUSTER, REGION_MUTANTS: "tests.sim.regions.run", BUNDLE_MUTANTS: "tests.sim.bundles.run"}
 """The simulators. Each has its own mutants."""
 COPIED = ("dwd", "tests")
 BUDGET_SECONDS = 300.0
@@ -52,8 +54,9 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="only whether the patches apply")
     parser.add_argument("--verbose", action="store_true", help="what each was caught by")
     parser.add_argument("--regions", action="store_true", help="those of the simulated federation")
+    parser.add_argument("--bundles", action="store_true", help="those of blocks that small objects share")
     arguments = parser.parse_args()
-    folder = REGION_MUTANTS if arguments.regions else MUTANTS
+    folder = REGION_MUTANTS if arguments.regions else BUNDLE_MUTANTS if arguments.bundles else MUTANTS
     known = {patch.stem: patch for patch in sorted(folder.glob("*.patch"))}
     unknown = sorted(set(arguments.names) - known.keys())
     if unknown:
@@ -84,7 +87,7 @@ def judge(patch: Path, budget: float, *, run: bool = True) -> Verdict:
     base = Path("/dev/shm")
     copy = Path(tempfile.mkdtemp(prefix="dwd-mutant-", dir=base if base.is_dir() else None))
     left_out = ("*.patch", "*.pyc.*") if run else ("*.patch", "__pycache__")
-    simulator = REGIONS if patch.parent == REGION_MUTANTS else CLUSTER
+    simulator = SIMULATORS[patch.parent]
     try:
         for name in COPIED:
             shutil.copytree(ROOT / name, copy / name, ignore=shutil.ignore_patterns(*left_out))

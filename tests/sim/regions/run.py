@@ -9,16 +9,18 @@ import secrets
 import sys
 import time
 from collections import Counter
+from collections.abc import Callable
 from itertools import count, islice
 
 import structlog
 
+from tests.sim.regions.report import Report
 from tests.sim.regions.world import SECONDS, run
 
 BUDGET_SECONDS = 300.0
 
 
-def main() -> int:
+def main(simulate: Callable[..., Report] = run, module: str = "tests.sim.regions.run") -> int:
     arguments = _arguments()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
     first = arguments.seed or (1 if arguments.common else secrets.randbelow(10**9) + 1)
@@ -27,13 +29,13 @@ def main() -> int:
     counts: Counter[str] = Counter()
     done = failed = 0
     for seed in islice(count(first), seeds):
-        report = run(seed, seconds=arguments.seconds, tell=print if arguments.verbose else None)
+        report = simulate(seed, seconds=arguments.seconds, tell=print if arguments.verbose else None)
         counts += report.counts
         done += 1
         if report.checker:
             failed += 1
             found = {"checker": report.checker, "message": report.message, "seed": seed, "sim_seconds": report.seconds}
-            again = f"python -m tests.sim.regions.run --seed {seed} --seconds {arguments.seconds:g} --verbose"
+            again = f"python -m {module} --seed {seed} --seconds {arguments.seconds:g} --verbose"
             print(f"{report.checker}: {report.message}\n  again: {again}", flush=True)
         if (failed and arguments.stop) or (seeds is None and time.process_time() > arguments.budget):
             break

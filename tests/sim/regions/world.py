@@ -43,14 +43,14 @@ STRATEGIES = (*Strategy, Strategy.PRIORITY, Strategy.PRIORITY)
 RPO_SECONDS = 3
 WEEKS_MAX = 6
 """Conflict records go after a week and leave tombstones, which go a week after all regions have them."""
-_MEMORY = Path("/dev/shm")
+MEMORY = Path("/dev/shm")
 
 
 def run(seed: int, *, seconds: float = SECONDS, tell: Callable[[str], None] | None = None) -> Report:
     """Runs `seconds` of faults. Blocks and pages are made small, so that little data meets their limits."""
     report, rng = Report(tell=tell), SeededRng(seed)
     with (
-        tempfile.TemporaryDirectory(prefix="dwd-regions-", dir=_MEMORY if _MEMORY.is_dir() else None) as root,
+        tempfile.TemporaryDirectory(prefix="dwd-regions-", dir=MEMORY if MEMORY.is_dir() else None) as root,
         patch("dwd.objects.upload.Cutter", partial(Cutter, BLOCK_BYTES)),
         patch("dwd.meta.core.shard.shared.feed.BLOCK_BYTES", BLOCK_BYTES),
         patch("dwd.meta.core.shard.shared.queries.PARCEL_BLOCKS_MAX", 2),
@@ -68,7 +68,7 @@ def run(seed: int, *, seconds: float = SECONDS, tell: Callable[[str], None] | No
 
 
 async def _live(wan: Wan, root: Path, seconds: float, seed: int) -> None:
-    asyncio.get_running_loop().set_task_factory(partial(_NumberedTask, []))
+    asyncio.get_running_loop().set_task_factory(partial(NumberedTask, []))
     world = _World(wan, root, seed)
     try:
         for phase in (world.federate, partial(world.suffer, seconds), world.recover, world.grow_old):
@@ -86,7 +86,7 @@ class _World:
         self._strategy = STRATEGIES[seed % len(STRATEGIES)]
         self._guarded = seed % 3 == 2
         self._wan, self._rng, self._report = wan, wan.rng, wan.report
-        self.sites = [Site(region, SHARDS[region.name], root / region.name, wan) for region in _regions()]
+        self.sites = [Site(region, SHARDS[region.name], root / region.name, wan) for region in all_regions()]
         self._storing = [site for site in self.sites if not site.region.witness]
         self._history = History(wan.report)
         self._clients = Clients(wan.rng, self._history, narrow=not seed % 3)
@@ -108,7 +108,7 @@ class _World:
             if bucket == LOCKED and self._guarded:
                 settings = Replication(rpo_seconds=RPO_SECONDS, rpo_guard=RpoGuard.REFUSE)
             await keep_document(first.context, bucket, REPLICATION, encode_replication(settings), deadline=first.soon())
-        charter = encode_charter(Charter(identity=first.region.cluster, revision=1, regions=_regions()))
+        charter = encode_charter(Charter(identity=first.region.cluster, revision=1, regions=all_regions()))
         for site in self.sites:
             await site.parts.council.learn(charter, deadline=site.soon())
 
@@ -165,7 +165,7 @@ class _World:
             self._report.fail(checker, message)
 
 
-class _NumberedTask(asyncio.Task[Any]):
+class NumberedTask(asyncio.Task[Any]):
     """Takes chance out of asyncio: sets of these have an order, and no garbage collector ends those of the dead."""
 
     def __init__(self, made: list[Any], loop: asyncio.AbstractEventLoop, work: Any, **options: Any) -> None:
@@ -178,7 +178,7 @@ class _NumberedTask(asyncio.Task[Any]):
 
 
 @cache
-def _regions() -> tuple[Region, ...]:
+def all_regions() -> tuple[Region, ...]:
     return tuple(
         Region(
             number=RegionId(number),

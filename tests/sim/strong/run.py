@@ -32,7 +32,7 @@ from tests.sim.regions.nemesis import Nemesis, leap
 from tests.sim.regions.report import Report
 from tests.sim.regions.settle import collect_garbage
 from tests.sim.regions.site import BLOCK_BYTES, Site
-from tests.sim.regions.world import _MEMORY, _NumberedTask, _regions
+from tests.sim.regions.world import MEMORY, NumberedTask, all_regions
 from tests.sim.strong.clients import KEYS, Clients
 from tests.twins.regions import BUCKET, USER
 from tests.twins.virtual_time import SeededRng, run_mortally
@@ -46,7 +46,7 @@ def run(seed: int, *, seconds: float = SECONDS) -> tuple[Report, History]:
     report, rng = Report(tell=None), SeededRng(seed)
     clients = Clients(rng)
     with (
-        tempfile.TemporaryDirectory(prefix="dwd-strong-", dir=_MEMORY if _MEMORY.is_dir() else None) as root,
+        tempfile.TemporaryDirectory(prefix="dwd-strong-", dir=MEMORY if MEMORY.is_dir() else None) as root,
         patch("dwd.objects.upload.Cutter", partial(Cutter, BLOCK_BYTES)),
         patch("dwd.strong.core.decrees.VERDICTS_MAX", 4),
         patch("dwd.strong.reading.NEWS_MAX", 2),
@@ -60,9 +60,9 @@ def run(seed: int, *, seconds: float = SECONDS) -> tuple[Report, History]:
 
 
 async def _live(wan: Wan, clients: Clients, root: Path, absent: str, seconds: float) -> None:
-    asyncio.get_running_loop().set_task_factory(partial(_NumberedTask, []))
+    asyncio.get_running_loop().set_task_factory(partial(NumberedTask, []))
     cuts = {"us": (b"", b"bkt\0k/b"), "witness": (b"", b"bkt\0k/c")}
-    sites = [Site(one, cuts.get(one.name, (b"",)), root / one.name, wan) for one in _regions() if one.name != absent]
+    sites = [Site(one, cuts.get(one.name, (b"",)), root / one.name, wan) for one in all_regions() if one.name != absent]
     world = _World(wan, clients, sites)
     try:
         for phase in (
