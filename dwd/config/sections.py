@@ -268,7 +268,7 @@ class Repair(Section):
         "goes slower by itself.",
     )
     concurrent_blocks: int = Field(
-        default=4,
+        default=8,
         ge=1,
         le=64,
         description="Blocks of full size that this node rebuilds at once; of small ones up to 16 times as many.",

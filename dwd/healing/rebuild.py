@@ -25,13 +25,12 @@ from dwd.base.ids import DeviceId, hex_id
 from dwd.base.limits import BLOCK_BYTES, PACKED_BLOCK_BYTES_MAX
 from dwd.blocks.codec import rebuild
 from dwd.blocks.reading import BlockReader, locations, mismatch
-from dwd.blocks.store import memory_of
 from dwd.devices.fragments import Fragments, Purpose, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.healing.orders import ORDER_BLOCKS_MAX, BlockOrder, FragmentAt, RebuildOrder, RebuildReport, RebuiltBlock
 from dwd.healing.together import side_by_side
 from dwd.placement.core.layout import Layout
-from dwd.placement.core.profiles import parse_scheme
+from dwd.placement.core.profiles import Kind, parse_scheme
 from dwd.placement.topology import Topology
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.files import Buffer
@@ -69,7 +68,7 @@ class Rebuilder:
         readers: Mapping[Purpose, BlockReader],
         memory: ByteBudget,
         clock: Clock,
-        at_once: int = 4,
+        at_once: int = 8,
     ) -> None:
         self._topology, self._fragments, self._readers = topology, fragments, readers
         self._memory, self._clock = memory, clock
@@ -125,13 +124,11 @@ class Rebuilder:
         return layout
 
     async def _one(self, run: _Run, block: BlockOrder, report: RebuiltBlock, lease: Lease) -> None:
-        row = block.owned.stored
         try:
             if all(at.device in run.full for at in block.make):
                 report.refusal = run.full[block.make[0].device]
                 return
-            size = memory_of(parse_scheme(row.profile), row.length)
-            async with self._memory.holding(size, deadline=run.deadline, line=run.purpose):
+            async with self._memory.holding(_memory_of(block), deadline=run.deadline, line=run.purpose):
                 made = await self._copy(run, block, report) or await self._decode(run, block, report)
                 await side_by_side(
                     [self._put(run, block, report, *each) for each in zip(block.make, made, strict=True)]
@@ -236,6 +233,13 @@ def _well_formed(block: BlockOrder) -> bool:
     row = block.owned.stored
     indexes = {at.index for at in block.make if 0 <= at.index < parse_scheme(row.profile).fragments}
     return 0 < len(indexes) == len(block.make) and 0 < row.length <= PACKED_BLOCK_BYTES_MAX
+
+
+def _memory_of(block: BlockOrder) -> int:
+    """Count the bytes of the fragments read and of those made. A copy is written from the buffer it was read into."""
+    profile = parse_scheme(block.owned.stored.profile)
+    read = 0 if profile.kind is Kind.COPIES else profile.data
+    return (read + len(block.make)) * profile.fragment_length(block.owned.stored.length)
 
 
 def _owner(block: BlockOrder) -> Owner:
