@@ -65,11 +65,15 @@ class GuardedProtocol(RequestHandler):
             self._place.cut = self.cut
 
     def data_received(self, data: bytes) -> None:
-        if self._force_close or self._close:
-            return
         request = self._current_request
-        if request is not None and not request.content.is_eof():
-            super().data_received(data)  # a body that its handler asks for
+        if request is not None and not request.content.is_eof() and self.transport is not None:
+            # aiohttp drops all input once its server stops, even the body that it then waits for.
+            closing, forced = self._close, self._force_close
+            self._close = self._force_close = False
+            super().data_received(data)
+            self._close, self._force_close = self._close or closing, self._force_close or forced
+            return
+        if self._force_close or self._close:
             return
         super().data_received(data)
         if request is not None or self._waits_for_a_head:

@@ -394,6 +394,17 @@ async def test_requests_in_progress_end_when_the_server_stops() -> None:
         assert (answer.status, answer.closed) == (200, True)
 
 
+async def test_upload_is_read_to_its_end_when_the_server_stops(running: Gateway) -> None:
+    await running.send(running.signed("PUT", "/bkt/k", b"data", {"Expect": "100-continue"}))
+    assert (await running.receive()).status == 100
+    async with asyncio.TaskGroup() as group:
+        group.create_task(running.server.stop(30))
+        await until(lambda: not running.server.keeps_connections)
+        await running.send(b"data")
+        answer = await running.receive()
+    assert (answer.status, answer.closed) == (200, True)
+
+
 async def test_start_says_so_when_the_port_is_taken(running: Gateway) -> None:
     with pytest.raises(Unavailable, match="cannot listen"):
         async with gateway(GatewayOptions(port=running.port)):
