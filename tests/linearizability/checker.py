@@ -5,6 +5,7 @@ Source: Wing & Gong 1993 (the search), Lowe 2017 (remembering which sets of call
 independent objects and linearizability is local (Herlihy & Wing 1990, theorem 1), so each is searched alone.
 Calls that touch at an instant count as concurrent. A call of unknown outcome may be placed anywhere after its start,
 or nowhere; of several that would do the same, the earlier invoked is placed first: it can take the place of the later.
+A read that fits changes nothing: if no order goes on from it, none goes on without it, and no other is tried.
 """
 
 from __future__ import annotations
@@ -103,7 +104,7 @@ def _check_key(key: str, events: Sequence[Event], initial: Hashable, model: Step
         done &= ~(1 << call.number)
         left += call.mate is not None
         _unlift(call)
-        at = call.next
+        at = None if model is step and call.event.op in {Op.GET, Op.EXISTS} else call.next
     return None
 
 

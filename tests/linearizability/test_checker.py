@@ -113,3 +113,8 @@ def fits(order: tuple[Event, ...]) -> bool:
     except Impossible:
         return False
     return True
+
+
+def test_history_is_decided_when_many_reads_follow_a_write_that_was_placed_too_early() -> None:
+    reads = [get(1, 1, 9) for _ in range(30)]
+    assert check([put(1, 0, 9), *reads, get(None, 2, 3)], steps_max=10_000) == []
