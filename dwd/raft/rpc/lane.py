@@ -3,6 +3,9 @@
 An Append without entries only tells how far the commit has come, which the next one with entries, the next heartbeat
 and every answer to a read tell too: it waits `NEWS_SECONDS` for one of them to make it superfluous. Under load that
 is half of all messages of a commit.
+
+Any frame shows that this node lives. So a Beat that follows other parcels waits to ride with the next ones; if none
+come, the next Beat goes in its place.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from dwd.base.units import MIB
 from dwd.raft.core.messages import Append
 from dwd.raft.rpc.encode import Encoder
 from dwd.raft.telemetry import DROPPED
-from dwd.raft.transport import Parcel
+from dwd.raft.transport import NODES, Beat, Parcel
 from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.grpc_carriers import GrpcOneWay
 from dwd.rpc.exchange.teller import Teller, TellLimits
@@ -66,6 +69,9 @@ class PeerLane:
             self._connect, partial(encoder.frame, node), moved=self._moved, broken=self._broken, limits=LIMITS
         )
         self._news: dict[GroupId, Append] = {}
+        self._beat: Beat | None = None
+        self._spoke = False
+        """Other parcels were sent since the last Beat."""
 
     def announce(self) -> None:
         """Send a frame even if there is nothing to say: it tells this node's recovery epoch."""
@@ -74,14 +80,21 @@ class PeerLane:
     def send(self, group: GroupId, parcels: Sequence[Parcel]) -> None:
         for parcel in parcels:
             size = PARCEL_BYTES
+            if isinstance(parcel, Beat):
+                self._beat, self._spoke = parcel if self._spoke else None, False
+                if self._beat is None:
+                    self._tell(group, parcel, size)
+                continue
             if isinstance(parcel, Append):
                 if not parcel.entries:
                     self._hold(group, parcel)
                     continue
                 self._news.pop(group, None)
                 size += sum(len(entry.payload) + PARCEL_BYTES for entry in parcel.entries)
-            if not self._teller.tell((group, parcel), size):
-                DROPPED.add(1, queue=self._name)
+            if self._beat is not None:
+                self._tell(NODES, self._beat, PARCEL_BYTES)
+            self._beat, self._spoke = None, True
+            self._tell(group, parcel, size)
 
     @property
     def queued(self) -> int:
@@ -91,6 +104,10 @@ class PeerLane:
     async def run(self, tasks: Tasks) -> None:
         """Keep the stream open while there is something to say. Runs until it is cancelled."""
         await self._teller.run(tasks)
+
+    def _tell(self, group: GroupId, parcel: Parcel, size: int) -> None:
+        if not self._teller.tell((group, parcel), size):
+            DROPPED.add(1, queue=self._name)
 
     def _hold(self, group: GroupId, news: Append) -> None:
         if not self._news:
