@@ -20,7 +20,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, InvariantViolation, NoSpace
-from dwd.base.ids import GroupId, LogIndex
+from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex
 from dwd.raft.core.types import Entry, SnapshotMeta
 from dwd.raft.host.open_machines import OpenMachines
 from dwd.raft.ports import StateMachine
@@ -28,7 +28,9 @@ from dwd.raft.telemetry import APPLY_BATCH, APPLY_SECONDS, COMMITS
 from dwd.runtime.serial import Lane
 
 SPACE_RETRY_SECONDS = 0.5
-GATHER_SECONDS = 0.02
+GATHER_SECONDS = 0.1
+CONTROL_GATHER_SECONDS = 0.02
+"""Control gathers for less long, because nodes go by their copies of it without a read that would hurry it."""
 GATHER_ENTRIES = 128
 """So many are worth a batch of their own."""
 
@@ -78,6 +80,7 @@ class Applier:
         self._pausing = False
         self._closed = False
         self._soon = False
+        self._gather_seconds = CONTROL_GATHER_SECONDS if group == CONTROL_GROUP else GATHER_SECONDS
         self._batch_began = float("-inf")
         self._gathering: asyncio.TimerHandle | None = None
 
@@ -141,7 +144,7 @@ class Applier:
         if self._soon or len(self._queue) >= GATHER_ENTRIES:
             self._launch()
         elif self._queue and self._gathering is None:
-            wait = self._batch_began + GATHER_SECONDS - self._clock.monotonic()
+            wait = self._batch_began + self._gather_seconds - self._clock.monotonic()
             if wait <= 0:
                 self._launch()
             else:
