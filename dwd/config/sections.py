@@ -174,6 +174,11 @@ class Raft(Section):
         " and trusts clocks: if one runs 10 % faster than the leader's, or the leader's virtual machine is paused, a"
         " read may be stale. A dead leader is then replaced only after its timeout. Set it alike on all nodes.",
     )
+    thrifty: bool = Field(
+        default=True,
+        description="A busy leader speaks at once only to the quickest majority, and to the other voters once a tick."
+        " That saves messages and syncs. When one of the quickest stalls, requests wait for up to a tick.",
+    )
     hibernate_seconds: float = Field(
         default=15.0,
         ge=0.0,

@@ -111,6 +111,7 @@ def _options(essentials: Essentials) -> HostOptions:
         tick_ms=raft.tick_ms,
         election_ticks=raft.election_ticks,
         heartbeat_ticks=raft.heartbeat_ticks,
+        thrifty=raft.thrifty,
         lease_reads=raft.lease_reads,
         hibernate_seconds=raft.hibernate_seconds,
         hand_over_seconds=raft.hand_over_seconds,

@@ -20,6 +20,8 @@ class HostOptions:
     heartbeat_ticks: int = 2
     lease_reads: bool = False
     """See `dwd.raft.core.lease` for what it trusts."""
+    thrifty: bool = True
+    """Leaders speak at once to the quickest majority only: see `dwd.raft.core.thrift`."""
     hibernate_seconds: float = 15.0
     """A group that nobody used for so long rests; 0: none ever does."""
     always_awake: frozenset[GroupId] = frozenset({CONTROL_GROUP})
@@ -61,12 +63,14 @@ class HostOptions:
         if min(self.tick_ms, self.election_ticks, self.proposals_max, self.reads_max, self.writes_in_flight) < 1:
             raise InvariantViolation("host options must be positive")
 
-    def node_options(self) -> NodeOptions:
-        """The same for the core of each group."""
+    def node_options(self, group: GroupId) -> NodeOptions:
+        """Return the options of a group's core. Every node goes by its own copy of control, so none is spared there."""
         return NodeOptions(
             tick_ms=self.tick_ms,
             election_ticks_min=self.election_ticks,
             election_ticks_max=2 * self.election_ticks,
             heartbeat_ticks=self.heartbeat_ticks,
             lease_reads=self.lease_reads,
+            thrifty_appends=self.thrifty and group != CONTROL_GROUP,
+            thrifty_reads=self.thrifty,
         )

@@ -6,7 +6,7 @@ counting; those before them follow. The leader counts itself only for what is du
 
 from __future__ import annotations
 
-from dwd.raft.core import configure, read, transfer
+from dwd.raft.core import configure, read, thrift, transfer
 from dwd.raft.core.log_view import total_bytes
 from dwd.raft.core.quorum import jointly_agreed
 from dwd.raft.core.state import State
@@ -28,6 +28,7 @@ def advance_commit(state: State) -> None:
     newly = state.log.cached_from(before + 1)[: agreed - before]
     state.uncommitted_bytes -= total_bytes(newly)
     state.feed = True
+    thrift.committed(state)
     if opening:
         read.begin_round(state)
     if state.configurations.index <= agreed:

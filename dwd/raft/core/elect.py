@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, Term
-from dwd.raft.core import doubt, read
+from dwd.raft.core import doubt, read, thrift
 from dwd.raft.core.log_view import entry_bytes, total_bytes
 from dwd.raft.core.messages import VoteReply, VoteRequest
 from dwd.raft.core.options import STAGGER_MS
@@ -88,6 +88,10 @@ def report_unreachable(state: State, replica: ReplicaId) -> None:
         progress = state.progress.get(replica)
         if progress is not None and progress.state is not ProgressState.SNAPSHOT:
             progress.probe(progress.match + 1)
+        if replica in state.leader_reads.quickest:
+            state.leader_reads.quickest.remove(replica)
+            thrift.race(state)
+            read.widen_round(state)
     elif replica == state.leader and not state.options.lease_reads:
         _leader_gone(state)
 
@@ -218,7 +222,7 @@ def become_leader(state: State) -> None:
     state.needed = False
     state.lease_barred = False
     state.uncommitted_bytes = total_bytes(state.log.cached_from(state.commit + 1))
-    state.term_start = following
+    state.term_start = state.raced_after = state.owed = following
     noop = Entry(
         index=following, term=state.term, kind=EntryKind.NOOP, stamp=Stamp(state.log.last_stamp + 1), payload=b""
     )

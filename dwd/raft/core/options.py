@@ -35,6 +35,10 @@ class NodeOptions:
     """Local and remote reads waiting for a round."""
     lease_reads: bool = False
     """Answer reads within a lease instead of after a round of heartbeats: trusts clocks, see `lease.py`."""
+    thrifty_appends: bool = False
+    """Feed only the quickest majority at once, and the other voters once a tick: see `thrift.py`."""
+    thrifty_reads: bool = False
+    """Have reads confirmed by as few voters as will do: see `thrift.py` and `read.py`."""
     caught_up_entries: int = 64
     """A learner this close to the leader's commit index may be promoted (thesis 4.2.1)."""
 

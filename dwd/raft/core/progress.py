@@ -28,8 +28,10 @@ class Progress:
         "next",
         "paused",
         "promised_round",
+        "reading",
         "reluctant",
         "silent_ticks",
+        "spared",
         "stall_due",
         "stalled_rounds",
         "state",
@@ -56,6 +58,10 @@ class Progress:
         """Since it last answered."""
         self.reluctant = False
         """It said that it should not lead for now."""
+        self.spared = False
+        """The last commit did not need it (`thrift.py`)."""
+        self.reading = False
+        """It asked for a read in this interval of heartbeats, so somebody there waits for entries."""
 
     def answers(self, options: NodeOptions) -> bool:
         """Whether the peer was heard of within the shortest election timeout, at any moment: not only since the last

@@ -5,6 +5,9 @@ round: so it still led after the read arrived, and nothing can have been committ
 begun after it arrived; the next round takes all who came meanwhile. Before an entry of the own term is committed the
 leader does not know what is (thesis 6.4 step 1): reads wait for it. Followers and learners ask the leader.
 
+With `thrifty_reads` a voter's request counts as its answer, for that read alone: it was sent in this term after the
+read arrived, so its sender had voted in no later one by then. Of three voters, a follower's read needs no round.
+
 Within a lease, if that option is on, the round is skipped (`lease.py`). A witness serves nothing.
 
 Source: Ongaro's thesis, 6.4.
@@ -15,12 +18,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from dwd.base.errors import Busy, DwError, Unavailable
-from dwd.base.ids import LogIndex
-from dwd.raft.core import doubt, lease
+from dwd.base.ids import LogIndex, ReplicaId
+from dwd.raft.core import doubt, lease, thrift
 from dwd.raft.core.effects import ReadReady, ReadRefused
 from dwd.raft.core.messages import ReadReply, ReadRequest
-from dwd.raft.core.quorum import holds_majority
-from dwd.raft.core.replicate import send_heartbeats
+from dwd.raft.core.replicate import send_heartbeats, send_heartbeats_to
 from dwd.raft.core.state import State
 from dwd.raft.core.types import NO_REPLICA, ReadId, Role
 from dwd.raft.core.waiting_reads import WaitingRead
@@ -61,9 +63,12 @@ def receive_read_request(state: State, request: ReadRequest) -> None:
     if state.witness and not request.doubtful:
         _reply(state, WaitingRead(request.source, request.read, index_min), index_min, refused=True)
         return
+    progress = state.progress[request.source]
+    state.feed = state.feed or progress.spared
+    progress.reading = True
     if request.doubtful:
         index_min = state.log.last_index
-        state.progress[request.source].forget()
+        progress.forget()
         state.feed = True
         if request.source in state.sworn:
             _reply(state, WaitingRead(request.source, request.read, index_min), index_min, refused=True)
@@ -108,17 +113,34 @@ def begin_round(state: State) -> None:
     reads.joined_round = reads.round
     reads.round_index = state.commit
     reads.round_ticks = 0
-    send_heartbeats(state)
+    if state.options.thrifty_reads:
+        reads.askers = sorted({_asker(state, waiting) for waiting in reads.joined})
+        send_heartbeats_to(state, thrift.whom_to_ask(state))
+    else:
+        reads.askers = [state.replica]
+        send_heartbeats(state)
     settle_round(state)
+
+
+def _asker(state: State, waiting: WaitingRead) -> ReplicaId:
+    """Return who confirms the leader by asking for this read. A replica cannot help to vouch for its own tail."""
+    return state.replica if waiting.index_min else waiting.source
+
+
+def widen_round(state: State) -> None:
+    """Ask all who have not answered the open round, for one of those who were chosen may be slow or gone."""
+    reads = state.leader_reads
+    if reads.joined and state.options.thrifty_reads:
+        late = [peer for peer, progress in state.progress.items() if progress.acked_round < reads.joined_round]
+        reads.quickest = [peer for peer in reads.quickest if peer not in late]
+        send_heartbeats_to(state, late)
 
 
 def settle_round(state: State) -> None:
     """Answer those whose round a majority has acknowledged, and begin the next."""
     reads = state.leader_reads
-    progress, own = state.progress, state.replica
-    if not reads.joined or not holds_majority(
-        state.configurations.halves, lambda voter: voter == own or progress[voter].acked_round >= reads.joined_round
-    ):
+    answered = [peer for peer, progress in state.progress.items() if progress.acked_round >= reads.joined_round]
+    if not reads.joined or not all(thrift.confirm(state, asker, answered) for asker in reads.askers):
         return
     joined, reads.joined = reads.joined, []
     for waiting in joined:
@@ -182,6 +204,7 @@ def receive_read_reply(state: State, reply: ReadReply) -> None:
     else:
         # The leader has committed up to there, and the log equals its own up to `verified`: no need to wait for news.
         state.commit_to(min(reply.index, state.verified))
+        reads.told = reply.index
         state.outbox.reads.extend(ReadReady(read=read, index=reply.index) for read in joined)
     _request(state)
 

@@ -39,7 +39,7 @@ def receive_append(state: State, append: Append) -> None:
     if entries:
         _take(state, entries)
     doubt.acknowledge(state, last)
-    state.commit_to(min(append.commit, last))
+    state.commit_to(min(max(append.commit, state.peer_reads.told), last))
 
 
 def _take(state: State, entries: tuple[Entry, ...]) -> None:

@@ -25,6 +25,8 @@ def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
         return
     progress.silent_ticks = 0
     progress.reluctant = reply.reluctant
+    if reply.source not in state.leader_reads.quickest:
+        state.leader_reads.quickest.append(reply.source)
     if reply.lease:
         progress.promised_round = max(progress.promised_round, reply.round)
     if progress.state is ProgressState.SNAPSHOT:

@@ -6,10 +6,10 @@ pipelined). A leader's term is always durable, so all of this leaves at once.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from dwd.base.ids import LogIndex, ReplicaId, Term
-from dwd.raft.core import lease
+from dwd.raft.core import lease, thrift
 from dwd.raft.core.effects import Fetch
 from dwd.raft.core.held import held_index
 from dwd.raft.core.log_view import bounded
@@ -27,7 +27,8 @@ def feed_peers(state: State) -> None:
     if state.role is not Role.LEADER:
         return
     for replica, progress in state.progress.items():
-        _feed(state, replica, progress)
+        if not thrift.may_wait(state, progress):
+            _feed(state, replica, progress)
 
 
 def _feed(state: State, replica: ReplicaId, progress: Progress) -> None:
@@ -108,11 +109,18 @@ def fetched(state: State, target: ReplicaId, entries: Sequence[Entry]) -> None:
 
 
 def send_heartbeats(state: State) -> None:
-    """Send a heartbeat to each peer, which hears of no commit above what it is known to have."""
+    """Send a heartbeat to every peer. The order of their answers tells who is quickest."""
     state.timers.heartbeat = 0
+    state.leader_reads.quickest.clear()
+    send_heartbeats_to(state, state.progress)
+
+
+def send_heartbeats_to(state: State, peers: Iterable[ReplicaId]) -> None:
+    """Send a heartbeat to each of `peers`, which hears of no commit above what it is known to have."""
     lease.sending(state)
     held = _held(state)
-    for replica, progress in state.progress.items():
+    for replica in peers:
+        progress = state.progress[replica]
         state.send(
             Heartbeat(
                 source=state.replica,

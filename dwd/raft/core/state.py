@@ -112,6 +112,10 @@ class State:
     uncommitted_bytes: int = 0
     feed: bool = False
     """Of a leader: peers may have something to be sent."""
+    owed: LogIndex = ZERO_INDEX
+    """A leader sends the entries up to here also to the voters it spares (`thrift.py`)."""
+    raced_after: LogIndex = ZERO_INDEX
+    """A leader spares nobody until an entry after this one is committed."""
     leader_reads: LeaderReads = field(default_factory=LeaderReads)
     transfer: Transfer | None = None
     transfer_rest: int = 0

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.raft.core import prefer, read, transfer, witness
+from dwd.raft.core import prefer, read, thrift, transfer, witness
 from dwd.raft.core.elect import become_follower, campaign, forget_leader, may_campaign
 from dwd.raft.core.quorum import holds_majority
 from dwd.raft.core.replicate import send_heartbeats
@@ -45,12 +45,16 @@ def _tick_leader(state: State, *, hindered: bool) -> None:
             become_follower(state, state.term, NO_REPLICA)
             return
     transfer.tick(state)
+    thrift.tick(state)
     if timers.heartbeat >= options.heartbeat_ticks:
         if witness.stands_in(state):
             witness.hand_over(state)
         else:
             prefer.hand_over(state)
+        thrift.race(state)
         send_heartbeats(state)
+    else:
+        read.widen_round(state)
 
 
 def _note_pause(state: State, missed: int) -> None:

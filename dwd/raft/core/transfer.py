@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from dwd.base.errors import Conflict, NotFound, SafetyRefused
 from dwd.base.ids import ReplicaId
-from dwd.raft.core import elect
+from dwd.raft.core import elect, thrift
 from dwd.raft.core.heirs import furthest, heirs, may_lead
 from dwd.raft.core.messages import TimeoutNow
 from dwd.raft.core.replicate import send_heartbeats
@@ -41,6 +41,7 @@ def begin(state: State, target: ReplicaId | None) -> None:
     _judge(state, target)
     if state.transfer is None:
         state.transfer = Transfer(target=target)
+        thrift.race(state)
     advance(state)
 
 

@@ -33,6 +33,10 @@ class LeaderReads:
     """The commit index when it began."""
     joined: list[WaitingRead] = field(default_factory=list)
     """Answered once a majority has acknowledged `joined_round`."""
+    askers: list[ReplicaId] = field(default_factory=list)
+    """For each of these the round needs a majority, in which that replica counts without being asked."""
+    quickest: list[ReplicaId] = field(default_factory=list)
+    """The peers that have answered since the last heartbeat to all, in that order."""
     waiting: list[WaitingRead] = field(default_factory=list)
     round_ticks: int = 0
     """How long the oldest of them has waited."""
@@ -46,3 +50,5 @@ class PeerReads:
     joined: list[ReadId] = field(default_factory=list)
     waiting: list[ReadId] = field(default_factory=list)
     request_ticks: int = 0
+    told: LogIndex = ZERO_INDEX
+    """The index of the last answer. It is committed, also where the answer overtook the entries."""

@@ -227,7 +227,7 @@ class Lifecycle:
         core = Node(
             group=log.group,
             replica=log.replica,
-            options=self._around.options.node_options(),
+            options=self._around.options.node_options(log.group),
             rng=self._rng,
             hard_state=log.hard_state,
             snapshot=log.compacted,

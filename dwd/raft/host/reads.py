@@ -1,6 +1,6 @@
 """Linearizable reads: one confirmation of leadership for all that arrived before it began.
 
-A read joins only a round that begins after it arrived, so it waits in `arrived` while `ROUNDS_MAX` rounds are out;
+A read joins only a round that begins after it arrived, so it waits in `arrived` while a round is out;
 that is also what makes rounds few under load. A round that is never answered stops counting after `round_seconds`.
 Source: Ongaro's thesis, 6.4.
 """
@@ -16,7 +16,6 @@ from dwd.base.ids import GroupId, LogIndex
 from dwd.raft.core.effects import ReadReady, ReadRefused
 from dwd.raft.core.types import ReadId
 
-ROUNDS_MAX = 2
 BOOT_BITS = 31
 COUNT_BITS = 32
 """A read id is the boot's random bits, then a counter: an answer to a read of an earlier life matches nothing."""
@@ -65,9 +64,8 @@ class Reads:
         return bool(self._applying)
 
     def begin_round(self, now: float) -> ReadId | None:
-        """The id of a new round for all that arrived; None if enough rounds are out."""
-        out = sum(1 for began, _ in self._rounds.values() if now - began < self._round_seconds)
-        if out >= ROUNDS_MAX:
+        """The id of a new round for all that arrived; None while another is out."""
+        if any(now - began < self._round_seconds for began, _ in self._rounds.values()):
             return None
         self._next += 1
         read = ReadId(self._next)
@@ -97,6 +95,8 @@ class Reads:
 
     def overdue(self, now: float) -> None:
         """Resolve those whose deadline passed, and forget rounds that nobody waits for."""
+        if not self._count:
+            return
         late = Unavailable(
             "raft.read_unconfirmed", "no leader confirmed in time that this read is up to date", group=self._group
         )

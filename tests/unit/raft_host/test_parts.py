@@ -25,10 +25,11 @@ from dwd.raft.host.leadership import Leadership
 from dwd.raft.host.open_machines import OpenMachines
 from dwd.raft.host.persister import WRITE_BYTES_MAX, Persister
 from dwd.raft.host.proposals import ROUND_BYTES, ROUND_COUNT, Proposals
-from dwd.raft.host.reads import ROUNDS_MAX, Reads
+from dwd.raft.host.reads import Reads
 from dwd.raft.host.recovery import reconcile
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
 from dwd.raft.rpc.lane import PeerLane
+from dwd.raft.transport import NODES, Beat, Pace, Parcel
 from dwd.rpc.wire_versions import WIRE
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.serial import ThreadLanes
@@ -179,14 +180,11 @@ class TestReads:
     def future(self) -> asyncio.Future[LogIndex]:
         return asyncio.get_running_loop().create_future()
 
-    async def test_a_read_waits_for_the_next_round_when_enough_are_out(self) -> None:
-        reads, rounds = self.reads(), []
-        for _ in range(ROUNDS_MAX):
-            reads.add(9.0, self.future())
-            rounds.append(reads.begin_round(0.0))
-        late = self.future()
-        reads.add(9.0, late)
-        assert None not in rounds
+    async def test_a_read_waits_for_the_next_round_when_one_is_out(self) -> None:
+        reads = self.reads()
+        reads.add(9.0, self.future())
+        assert reads.begin_round(0.0) is not None
+        reads.add(9.0, self.future())
         assert reads.begin_round(0.5) is None
         assert reads.begin_round(1.5) is not None
 
@@ -293,6 +291,15 @@ class TestPeerLane:
         assert sent() == []
         await until(lambda: lane.queued > 0, "the news is told")
         assert [parcel.commit for parcel in sent()] == [2]
+
+    async def test_a_beat_rides_with_the_next_parcel_when_the_node_speaks_anyway(self) -> None:
+        lane, sent = self.lane()
+        beat, other = Beat(boot=1, resting=0), Pace(sync_us=1)
+        frames: list[list[Parcel]] = []
+        for parcel in (beat, other, beat, other, beat, beat):
+            lane.send(NODES, [parcel])
+            frames.append([*sent()])
+        assert frames == [[beat], [other], [], [beat, other], [], [beat]]
 
     def lane(self) -> tuple[PeerLane, Callable[[], list[Append]]]:
         """A lane whose stream is not open, and what it would send."""
