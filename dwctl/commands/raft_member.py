@@ -108,9 +108,12 @@ def remove(
     _change("REMOVE", group, node, "", dry_run, force, yes, wait, context, as_json)
 
 
-@app.command(epilog="Example: dwctl raft member auto 1")
+@app.command(epilog="Example: dwctl raft member auto 1 --voters 3+2")
 def auto(
     group: GroupArgument,
+    voters: Annotated[
+        str, typer.Option(help="5: all voters of a shard hold its data. 3+2: two keep only its log. Default: as it is.")
+    ] = "",
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
@@ -118,7 +121,7 @@ def auto(
     as_json: JsonFlag = False,
 ) -> None:
     """Let the cluster choose the members again, spread over zones."""
-    _change("AUTO", group, "", "", dry_run, False, yes, wait, context, as_json)
+    _change("AUTO", group, "", "", dry_run, False, yes, wait, context, as_json, voters)
 
 
 def _change(
@@ -132,12 +135,15 @@ def _change(
     wait: bool,
     context: str | None,
     as_json: bool,
+    voters: str = "",
 ) -> None:
     sink = output(as_json)
     with admin(context) as client:
         pb = client.raft_pb
         kind = pb.ChangeMembersRequest.Verb.Value(verb)
-        request = pb.ChangeMembersRequest(group=group, verb=kind, node=node, role=role, force=force, dry_run=True)
+        request = pb.ChangeMembersRequest(
+            group=group, verb=kind, node=node, role=role, voters=voters, force=force, dry_run=True
+        )
         told = dry_run or not yes
         if told:
             plan = client.ask(client.raft.ChangeMembers, request)
@@ -186,7 +192,8 @@ def _wait(client: AdminClient, done: consensus_pb2.ChangeMembersReply, sink: Out
                     f"the members of group {done.group} were changed again meanwhile",
                     hint=f"see `dwctl raft member list {done.group}`",
                 )
-            arrived = done.membership == "auto" or (done.group == 0 and not found.doing) or there == wanted
+            alike = ("witness" in there.values()) == ("witness" in wanted.values())
+            arrived = (done.membership == "auto" and alike) or (done.group == 0 and not found.doing) or there == wanted
             if taken_up and found.leader and not found.joint and not found.doing and arrived:
                 return
             if time.monotonic() > deadline:

@@ -15,7 +15,7 @@ from dwd.meta.core import pins
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.naming import node_named
 from dwd.meta.core.control.rows import Liveness
-from dwd.meta.core.membership import Desired, desired, pin_of
+from dwd.meta.core.membership import THREE_AND_TWO, Desired, desired, pin_of, voters_setting
 from dwd.meta.core.pins import Pin
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.raft.core.types import MemberRole
@@ -23,6 +23,7 @@ from dwd.raft.status import GroupStatus
 from dwd.rpc.calls import call
 
 REACHABLE_SECONDS = 3.0
+TURNING = "witnesses take five nodes; while members change their kind, the shard survives the loss of one node only"
 _Verb = pb.ChangeMembersRequest.Verb
 _log = structlog.get_logger("dwd.admin")
 
@@ -48,8 +49,12 @@ async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb
     present = pin_of(topology, group)
     wished, remarks = _wish(context, request, status, present)
     before, after = topology.setting(pins.setting_of(group)), pins.encode_pin(wished) if wished else ""
-    changes = before != after
-    if changes and not request.dry_run:
+    had = topology.setting(voters_setting(group))
+    voters = _voters(request) if request.voters else had
+    changes = before != after or had != voters
+    if request.voters and not request.dry_run:
+        await context.meta.control(SetSetting(name=voters_setting(group), value=voters), deadline=context.deadline())
+    if before != after and not request.dry_run:
         command = SetSetting(name=pins.setting_of(group), value=after, expected=before)
         await context.meta.control(command, deadline=context.deadline())
         _log.info("members pinned" if wished else "members left to the cluster", group=group, wanted=after)
@@ -60,10 +65,23 @@ async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb
         changed=changes and not request.dry_run,
     )
     everywhere = group == CONTROL_GROUP
-    shown = wished or _pin_as(group, desired(topology.nodes, status.configuration, everywhere=everywhere))
+    shown = wished or _pin_as(
+        group, desired(topology.nodes, status.configuration, everywhere=everywhere, witnesses=bool(voters))
+    )
     for node, role in sorted(shown.roles.items(), key=lambda item: (item[1], item[0])):
         reply.wanted.add(node=hex_id(node), role=role_name(role))
     return reply
+
+
+def _voters(request: pb.ChangeMembersRequest) -> str:
+    """Return the setting that stands for the voters asked for. Raises InvalidArgument."""
+    if request.voters not in {"5", THREE_AND_TWO} or request.verb != _Verb.AUTO or request.group == CONTROL_GROUP:
+        raise InvalidArgument(
+            "raft.voters",
+            "voters are 5 or 3+2, and only a shard whose members the cluster chooses has that choice",
+            hint="for example: dwctl raft member auto 1 --voters 3+2",
+        )
+    return THREE_AND_TWO if request.voters == THREE_AND_TWO else ""
 
 
 def _pin_as(group: GroupId, members: Desired) -> Pin:
@@ -77,7 +95,7 @@ def _wish(
 ) -> tuple[Pin | None, tuple[str, ...]]:
     """The members wanted after this, None for whoever the cluster thinks best; and remarks."""
     if request.verb == _Verb.AUTO:
-        return None, ()
+        return None, (TURNING,) if request.voters else ()
     node = node_named(context.meta.view.topology(), request.node).node
     base = present or pins.as_it_is(status.group, status.configuration)
     wished = _changed(base, request, node)

@@ -26,6 +26,9 @@ from dwd.raft.core.types import ChangeKind, Configuration, Member, MemberRole
 LOSSES_DEFAULT = 2
 """The cluster's default loss tolerance M: 2·min(M, 2) + 1 voters."""
 LOSSES_MAX = 2
+THREE_AND_TWO = "3+2"
+"""With this in its `voters_setting`, three of a shard's five voters hold data and two are witnesses."""
+DATA_VOTERS = 3
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,13 +94,14 @@ def voters_wanted(nodes: int, losses: int = LOSSES_DEFAULT) -> int:
     return max(1, min(2 * min(losses, LOSSES_MAX) + 1, largest_odd))
 
 
-def desired(nodes: Sequence[NodeRow], present: Configuration, *, everywhere: bool) -> Desired:
+def desired(nodes: Sequence[NodeRow], present: Configuration, *, everywhere: bool, witnesses: bool = False) -> Desired:
     """Voters spread over zones; present voters are kept where that spreads as well. `everywhere`: all other nodes
     listen (control). Nodes that are down keep their place, but no new one is given to them; those that are drained
-    lose theirs.
+    lose theirs. With `witnesses` only three of the voters hold data.
     """
     known = {n.node: n for n in nodes if n.standing is NodeStanding.ACTIVE} or {n.node: n for n in nodes}
     voting = [m.node for m in present.voters() if m.node in known]
+    holding = [m.node for m in present.voters() if m.role is MemberRole.VOTER]
     wanted = voters_wanted(len(known))
     zones: dict[str, int] = {}
     chosen: list[NodeId] = []
@@ -106,11 +110,30 @@ def desired(nodes: Sequence[NodeRow], present: Configuration, *, everywhere: boo
         rest = [n for n in candidates if n not in chosen and (n in voting or known[n].liveness is Liveness.UP)] or [
             n for n in candidates if n not in chosen
         ]
-        best = min(rest, key=lambda n: (zones.get(known[n].domain.zone, 0), n not in voting, n))
+        best = min(rest, key=lambda n: (zones.get(known[n].domain.zone, 0), n not in voting, n not in holding, n))
         chosen.append(best)
         zones[known[best].domain.zone] = zones.get(known[best].domain.zone, 0) + 1
     learners = tuple(sorted(n.node for n in nodes if n.node not in chosen)) if everywhere else ()
-    return Desired(voters=tuple(sorted(chosen)), learners=learners)
+    bare = _witnesses_among([known[n] for n in chosen], holding, voting) if witnesses else ()
+    return Desired(voters=tuple(sorted(n for n in chosen if n not in bare)), learners=learners, witnesses=bare)
+
+
+def _witnesses_among(
+    chosen: Sequence[NodeRow], holding: Collection[NodeId], voting: Collection[NodeId]
+) -> tuple[NodeId, ...]:
+    """Return who is left once the data is spread over zones. Members stay what they are where that spreads as well."""
+    left = sorted(chosen, key=lambda row: (row.node not in holding, row.node in voting, row.node))
+    zones: list[str] = []
+    while left and len(zones) < DATA_VOTERS:
+        best = min(left, key=lambda row: zones.count(row.domain.zone))
+        left.remove(best)
+        zones.append(best.domain.zone)
+    return tuple(sorted(row.node for row in left))
+
+
+def voters_setting(group: GroupId) -> str:
+    """Return the name of the setting that says whether the cluster gives a shard witnesses."""
+    return f"raft.voters.{group}"
 
 
 def pin_of(topology: Topology, group: GroupId) -> Pin | None:
@@ -123,7 +146,8 @@ def wanted(topology: Topology, group: GroupId, present: Configuration) -> Desire
     everywhere = group == CONTROL_GROUP
     pin = pin_of(topology, group)
     if pin is None:
-        return desired(topology.nodes, present, everywhere=everywhere)
+        mixed = topology.setting(voters_setting(group)) == THREE_AND_TWO
+        return desired(topology.nodes, present, everywhere=everywhere, witnesses=mixed)
     known = frozenset(row.node for row in topology.nodes)
     voters, learners, witnesses = (
         tuple(n for n in pin.of(role) if n in known)
@@ -202,10 +226,14 @@ def _exchange(wanted: Desired, members: Mapping[NodeId, Member], seen: Seen) -> 
 
 def _going(wanted: Desired, seen: Seen, surplus: int) -> list[NodeId]:
     """`surplus` voters that should not be what they are, the ones that do not work first. A voter that is to be a
-    witness, or the other way round, goes even when there is none too many: it comes back as what it should be.
+    witness, or the other way round, goes even when there is none too many: it comes back as what it should be. While
+    a copy of the data is missing, no other is given up for that, and witnesses go before those with data.
     """
+    holding = {m.node for m in seen.configuration.voters() if m.role is MemberRole.VOTER}
     wrong = [m.node for m in seen.configuration.voters() if m.role is not wanted.role_of(m.node)]
-    wrong = sorted((n for n in wrong if n != seen.leader), key=lambda n: (_works(n, seen), n))
+    wrong = sorted((n for n in wrong if n != seen.leader), key=lambda n: (_works(n, seen), n in holding, n))
+    if wanted.witnesses and not all(n in holding and _works(n, seen) for n in wanted.voters):
+        wrong = [n for n in wrong if n not in holding or n not in wanted.witnesses]
     turning = [n for n in wrong if n in wanted.voting]
     return wrong[:surplus] if surplus > 0 else turning[:1]
 

@@ -227,3 +227,53 @@ def apply(present: Configuration, found: Step) -> Configuration:
             case _:
                 del members[change.node]
     return Configuration(members=tuple(members.values()))
+
+
+def settled(
+    nodes: list[NodeRow], roles: dict[int, MemberRole], *, witnesses: bool, down: int = 0
+) -> dict[int, MemberRole]:
+    """Take steps until none is left. Three nodes that are up hold the data after each of them."""
+    roles, leader = dict(roles), NodeId(max(n for n, role in roles.items() if role is MemberRole.VOTER))
+    made = {
+        ChangeKind.ADD_LEARNER: MemberRole.LEARNER,
+        ChangeKind.ADD_WITNESS: MemberRole.WITNESS,
+        ChangeKind.PROMOTE: MemberRole.VOTER,
+    }
+    up = ids(row.node for row in nodes if row.node != down)
+    for _ in range(20):
+        assert sum(role is MemberRole.VOTER and n != down for n, role in roles.items()) >= 3
+        present = Configuration(
+            members=tuple(Member(node=NodeId(n), replica=ReplicaId(n), role=role) for n, role in roles.items())
+        )
+        seen = Seen(leader=leader, configuration=present, caught_up=up, missing=(), reachable=up, admissible=up)
+        found = next_step(desired(nodes, present, everywhere=False, witnesses=witnesses), seen)
+        if found is None:
+            return roles
+        leader = found.hand_over or leader
+        for change in found.changes:
+            if change.kind is ChangeKind.REMOVE:
+                del roles[change.node]
+            else:
+                roles[change.node] = made[change.kind]
+    raise AssertionError("the members never settle")
+
+
+FIVE = dict.fromkeys(range(1, 6), MemberRole.VOTER)
+
+
+@pytest.mark.parametrize("zones", ["aaaaa", "aaaaaa", "aabbc", "aabbcc", "abcdef", "aaabbb"])
+def test_three_hold_the_data_throughout_when_a_shard_has_witnesses(zones: str) -> None:
+    nodes = [node(number, zone) for number, zone in enumerate(zones, 1)]
+    mixed = settled(nodes, FIVE, witnesses=True)
+    holding = [zones[n - 1] for n, role in mixed.items() if role is MemberRole.VOTER]
+    assert (len(mixed), len(holding), len(set(holding))) == (5, 3, min(3, len(set(zones))))
+    assert list(settled(nodes, mixed, witnesses=False).values()) == [MemberRole.VOTER] * 5
+    for gone in mixed:
+        drained = [replace(row, standing=NodeStanding.DRAINING) if row.node == gone else row for row in nodes]
+        after = settled(drained, mixed, witnesses=True)
+        assert gone not in after
+        assert len(after) == voters_wanted(len(nodes) - 1)
+
+
+def test_no_copy_is_given_up_for_a_witness_when_a_data_voter_is_down() -> None:
+    assert settled([node(n) for n in FIVE], FIVE, witnesses=True, down=1) == FIVE

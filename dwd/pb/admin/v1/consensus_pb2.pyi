@@ -413,6 +413,7 @@ class ChangeMembersRequest(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
+    VOTERS_FIELD_NUMBER: _builtins.int
     group: _builtins.int
     verb: Global___ChangeMembersRequest.Verb.ValueType
     node: _builtins.str
@@ -423,6 +424,8 @@ class ChangeMembersRequest(_message.Message):
     """judge and answer, change nothing"""
     force: _builtins.bool
     """also when the group would survive fewer losses than before"""
+    voters: _builtins.str
+    """of AUTO: "5" that all hold data, or "3+2" of which two are witnesses; empty: as it is"""
     def __init__(
         self,
         *,
@@ -432,10 +435,11 @@ class ChangeMembersRequest(_message.Message):
         role: _builtins.str = ...,
         dry_run: _builtins.bool = ...,
         force: _builtins.bool = ...,
+        voters: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "force", b"force", "group", b"group", "node", b"node", "role", b"role", "verb", b"verb"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "force", b"force", "group", b"group", "node", b"node", "role", b"role", "verb", b"verb", "voters", b"voters"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
