@@ -116,7 +116,7 @@ class SimNode:
 
         try:
             async with asyncio.timeout(STOP_SECONDS):
-                await self._world.loop.create_task(going(), context=endpoint.context)
+                await self.run(lambda _: going())
         except (TimeoutError, DwError):
             self._world.counts["stop_slow"] += 1
         if self.endpoint is endpoint:
