@@ -93,6 +93,7 @@ COMMENTS = {
     'dwd.admin.v1.ChangeMembersRequest.force': 'also when the group would survive fewer losses than before',
     'dwd.admin.v1.ChangeMembersRequest.node': 'id or name; empty for AUTO',
     'dwd.admin.v1.ChangeMembersRequest.role': 'of ADD: "learner" (also when empty), "voter", "witness"',
+    'dwd.admin.v1.ChangeMembersRequest.voters': 'of AUTO: "5" that all hold data, or "3+2" of which two are witnesses; empty: as it is',
     'dwd.admin.v1.ClusterStatusReply.answered_by': 'node id',
     'dwd.admin.v1.ClusterStatusReply.authorities': 'the one that signs first',
     'dwd.admin.v1.ClusterStatusReply.by_shard': 'what is absent is not known; from an earlier daemon it is 0',

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
 from dwd.raft.core.types import MemberRole
+from dwd.raft.host.applier import GATHER_ENTRIES
 from tests.sim import operator
 from tests.sim.clients import Client
 from tests.twins.meta_group import SHARD, content_hash
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 SETTLE_SECONDS = 90.0
 QUIET_SECONDS = 20.0
 READ_SECONDS = 20.0
+LAG_ENTRIES_MAX = 100 + GATHER_ENTRIES
+"""A sound follower lags by what is on its way to it, and by what it gathers to apply at once."""
 GROUPS = (CONTROL_GROUP, SHARD)
 
 
@@ -68,7 +71,7 @@ def _unsettled(world: World) -> str | None:
                 return f"group {group} is broken on node {member.node}: {there.failed}"
             if there.replica != member.replica:
                 return f"node {member.node} has another replica of group {group}"
-            if there.applied + 100 < status.commit or there.tail_doubt:
+            if there.applied + LAG_ENTRIES_MAX < status.commit or there.tail_doubt:
                 return f"node {member.node} lags in group {group}: {there.applied} of {status.commit}"
     return None
 
