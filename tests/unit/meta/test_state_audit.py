@@ -179,7 +179,8 @@ async def test_minority_is_found_at_the_checkpoint_when_its_rows_went_astray(tmp
         await level(auditors)
         leader_of(auditors).audit.suspect(SHARD, ReplicaId(1), "an operator's feeling")
         await settle(auditors)
-        assert wrong.node.databases.readers(SHARD)._live().number == 2, "it was given another state"
+        live = wrong.node.databases.readers(SHARD)._live()
+        assert live.path.parent.name == "gen-00000002", "it was given another state"
         leader = leader_of(auditors)
         leader.audit.suspect(SHARD, ReplicaId(1), "again")
         await leader.checkpoint.work()
