@@ -108,11 +108,12 @@ class Latencies:
         record.breaker.began(now)
         return now
 
-    def answered(self, device: DeviceId, began: float, *, write: bool) -> None:
+    def answered(self, device: DeviceId, began: float, *, write: bool, at: float | None = None) -> None:
+        """`at` is when the answer came, where that was before now."""
         record = self._record(device)
         record.inflight -= 1
         record.breaker.succeeded()
-        took = self._clock.monotonic() - began
+        took = (self._clock.monotonic() if at is None else at) - began
         if write:
             record.writes.add(took)
         else:

@@ -10,7 +10,7 @@ What is found missing or wrong is reported to repair.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from dwd.base.balance import Balancer
@@ -22,12 +22,12 @@ from dwd.base.ids import DeviceId
 from dwd.blocks.codec import Piece, pieces_of, rebuild
 from dwd.blocks.latency import Latencies
 from dwd.blocks.reports import Reports
+from dwd.blocks.under_way import UnderWay
 from dwd.devices.fragments import Fetched, Fragments
 from dwd.devices.volumes.fragment import FragmentHead, FragmentKey
 from dwd.observability import metrics
 from dwd.placement.core.profiles import Kind, Profile, parse_scheme
 from dwd.placement.topology import DeviceHealth, Topology
-from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
 LAYOUT_SECONDS = 5.0
@@ -44,7 +44,8 @@ def locations(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
     if layout is None:
         raise Unavailable("blocks.layout_unknown", f"layout {block.layout_epoch} is not known here")
     where = dict(enumerate(layout.places(block.block, parse_scheme(block.profile).fragments)))
-    where.update({handoff.index: handoff.device for handoff in block.handoffs})
+    for handoff in block.handoffs:
+        where[handoff.index] = handoff.device
     for index in block.missing:
         where.pop(index, None)
     return where
@@ -82,12 +83,13 @@ class BlockReader:
         """As BlockStore.read."""
         if length <= 0 or offset >= block.length:
             return []
-        await self._know_layout(block, deadline)
+        if self.topology.layout_of(block.layout_epoch) is None:
+            await self._know_layout(block, deadline)
         profile = parse_scheme(block.profile)
         pieces = pieces_of(profile, block.length, offset, length)
         suspects: list[int] = [-1]
         for suspect in suspects:
-            gathering = _Gathering(self, block, owner, profile, pieces, frozenset((suspect,)))
+            gathering = _Gathering(self, block, owner, profile, pieces, suspect, UnderWay(self.tasks, self.clock))
             views = await gathering.run(deadline)
             if offset > 0 or length < block.length or _checksum(views) == block.crc32c:
                 if suspect >= 0:
@@ -99,7 +101,7 @@ class BlockReader:
     async def _know_layout(self, block: StoredBlock, deadline: float) -> None:
         """A row may name a layout that this node's copy of control is about to learn of: wait for it a little."""
         until = min(deadline, self.clock.monotonic() + LAYOUT_SECONDS)
-        known = self.topology.layout_of(block.layout_epoch) is not None
+        known = False
         while not known and self.clock.monotonic() < until:
             await asyncio.sleep(LAYOUT_LOOK_SECONDS)
             known = self.topology.layout_of(block.layout_epoch) is not None
@@ -177,35 +179,44 @@ class _Gathering:
     owner: Owner
     profile: Profile
     pieces: Sequence[Piece]
-    excluded: frozenset[int]
-    used: list[int] = field(default_factory=list)
-    _active: dict[asyncio.Task[Fetched], _Request] = field(default_factory=dict)
+    suspect: int
+    """The fragment to do without, or -1."""
+    _active: UnderWay[_Request, Fetched]
     _got: dict[int, tuple[int, int, memoryview]] = field(default_factory=dict)
     _tried: set[int] = field(default_factory=set)
     _errors: list[DwError] = field(default_factory=list)
     _where: dict[int, DeviceId] = field(default_factory=dict)
     _hull: tuple[int, int] = (0, 0)
     _degraded: bool = False
+    _spare: bool = False
+    """More may be under way than is needed."""
+
+    @property
+    def used(self) -> Iterable[int]:
+        return self._got
 
     async def run(self, deadline: float) -> list[memoryview]:
-        self._where = {i: d for i, d in locations(self.reader.topology, self.block).items() if i not in self.excluded}
+        self._where = locations(self.reader.topology, self.block)
+        self._where.pop(self.suspect, None)
         self._hull = (min(p.start for p in self.pieces), max(p.end for p in self.pieces))
         latencies = self.reader.latencies
         try:
             self._begin(deadline)
-            while not (self._direct() or self._sufficient()):
+            views = None
+            while views is None:
                 await self._step(deadline)
-            for request in self._active.values():
+                views = self._direct() or self._rebuilt()
+            for request in self._active.requests.values():
                 latencies.overtaken(request.device, request.began)
                 self.reader.probe_if_due(request.device, FragmentKey(self.block.block, request.index))
         except BaseException:
-            for request in self._active.values():
+            for request in self._active.requests.values():
                 latencies.gave_up(request.device)
             raise
         finally:
-            for task in self._active:
-                task.cancel()
-        return self._assemble()
+            for answer in self._active.requests:
+                answer.cancel()
+        return views
 
     def _begin(self, deadline: float) -> None:
         wanted = [(p, self._where.get(p.index)) for p in self.pieces]
@@ -230,41 +241,42 @@ class _Gathering:
 
     async def _step(self, deadline: float) -> None:
         """Wait for an answer or for something to become slow, and act on it."""
-        if not self._active:
+        if not self._active.requests:
             raise self._hopeless()
         now = self.reader.clock.monotonic()
         if now >= deadline:
             raise DeadlineExceeded("blocks.deadline", "the block could not be read in time")
-        hedge_at = min((r.slow_at for r in self._active.values() if r.slow_at > now), default=deadline)
-        done, _ = await asyncio.wait(
-            self._active, timeout=min(deadline, hedge_at) - now, return_when=asyncio.FIRST_COMPLETED
-        )
+        hedge_at = min((r.slow_at for r in self._active.requests.values() if r.slow_at > now), default=deadline)
+        await self._active.wait(min(deadline, hedge_at) - now, for_all=not self._spare)
         failed = False
-        for task in done:
-            failed |= not self._take(task, self._active.pop(task))
+        while ended := self._active.ended():
+            failed |= not self._take(*ended)
+        if not (failed or self._spare or self._active.requests):
+            return
         now = self.reader.clock.monotonic()
-        slow = sum(request.slow_at <= now for request in self._active.values())
+        slow = sum(request.slow_at <= now for request in self._active.requests.values())
         self._degraded |= self.profile.kind is Kind.REED_SOLOMON and (failed or slow > 0)
         if self._degraded or failed or slow:
+            self._spare = True
             self._widen(deadline, slow=slow)
 
-    def _take(self, task: asyncio.Task[Fetched], request: _Request) -> bool:
+    def _take(self, request: _Request, answer: asyncio.Future[Fetched], at: float) -> bool:
         """File an answer; False: it is of no use."""
-        error = None if task.cancelled() else task.exception()
-        if task.cancelled():
+        error = None if answer.cancelled() else answer.exception()
+        if answer.cancelled():
             self.reader.latencies.gave_up(request.device)
             return False
-        if error is None and _fits(task.result(), request, self.block):
-            self.reader.latencies.answered(request.device, request.began, write=False)
+        if error is None and _fits(answer.result(), request, self.block):
+            self.reader.latencies.answered(request.device, request.began, write=False, at=at)
             known = self._got.get(request.index)
             if known is None or request.end - request.start > known[1] - known[0]:
-                self._got[request.index] = (request.start, request.end, task.result().content)
+                self._got[request.index] = (request.start, request.end, answer.result().content)
             return True
         if error is not None and not isinstance(error, DwError):
             self.reader.latencies.gave_up(request.device)
             raise error
         if isinstance(error, (NotFound, Corrupt)) or error is None:
-            self.reader.latencies.answered(request.device, request.began, write=False)
+            self.reader.latencies.answered(request.device, request.began, write=False, at=at)
             cause = "missing" if isinstance(error, NotFound) else "corrupt" if error is not None else "stale"
             self.reader.reports.add(self.block, self.owner, request.index, cause)
         elif isinstance(error, Busy):
@@ -278,56 +290,52 @@ class _Gathering:
         """Ask further fragments for the hull until as many as needed are at hand or coming (slow ones not counted)."""
         lo, hi = self._hull
         full = sum(start <= lo and end >= hi for start, end, _ in self._got.values())
-        coming = sum(r.start <= lo and r.end >= hi for r in self._active.values())
+        coming = sum(r.start <= lo and r.end >= hi for r in self._active.requests.values())
         needed = self.profile.data + slow - full - coming
         for index in self.reader.order(self._where):
             if needed <= 0:
                 break
             covered = index in self._got and self._got[index][0] <= lo and self._got[index][1] >= hi
-            if not covered and (index, lo, hi) not in {(r.index, r.start, r.end) for r in self._active.values()}:
+            if not covered and (index, lo, hi) not in {
+                (r.index, r.start, r.end) for r in self._active.requests.values()
+            }:
                 if index in self._tried and index not in self._got:
                     continue
                 self._ask(index, lo, hi, deadline)
                 needed -= 1
-        if not self._active and not self._direct() and not self._sufficient():
-            raise self._hopeless()
 
     def _ask(self, index: int, start: int, end: int, deadline: float) -> None:
         device = self._where[index]
         self._tried.add(index)
         reader = self.reader
         began = reader.latencies.began(device)
-        task = reader.tasks.spawn(
-            reader.fragments.get(
-                device, FragmentKey(self.block.block, index), offset=start, length=end - start, deadline=deadline
-            ),
-            name="read",
+        key = FragmentKey(self.block.block, index)
+        self._active.begin(
+            _Request(index, start, end, device, began, began + reader.latencies.read_hedge_seconds(device)),
+            lambda: reader.fragments.get(device, key, offset=start, length=end - start, deadline=deadline),
         )
-        slow_at = began + reader.latencies.read_hedge_seconds(device)
-        self._active[task] = _Request(index, start, end, device, began, slow_at)
 
-    def _direct(self) -> bool:
-        """Whether every wanted piece is at hand as it is."""
-        return all(
-            p.index in self._got and self._got[p.index][0] <= p.start and self._got[p.index][1] >= p.end
-            for p in self.pieces
-        ) and (self.profile.kind is Kind.REED_SOLOMON or 0 in self._got)
+    def _direct(self) -> list[memoryview] | None:
+        """Return the wanted pieces if every one is at hand as it is."""
+        if self.profile.kind is Kind.COPIES:
+            return [content for _, _, content in self._got.values()][:1] or None
+        views = []
+        for piece in self.pieces:
+            got = self._got.get(piece.index)
+            if got is None or got[0] > piece.start or got[1] < piece.end:
+                return None
+            views.append(got[2][piece.start - got[0] : piece.end - got[0]])
+        return views
 
-    def _sufficient(self) -> bool:
-        return len(self._full()) >= self.profile.data
-
-    def _full(self) -> dict[int, Buffer]:
+    def _rebuilt(self) -> list[memoryview] | None:
+        """Return the wanted pieces if enough fragments are at hand to decode them."""
         lo, hi = self._hull
-        return {i: v[lo - s : hi - s] for i, (s, e, v) in self._got.items() if s <= lo and e >= hi}
-
-    def _assemble(self) -> list[memoryview]:
-        self.used = list(self._got)
-        if self._direct():
-            return [self._got[p.index][2][p.start - self._got[p.index][0] :][: p.end - p.start] for p in self.pieces]
+        full = {i: v[lo - s : hi - s] for i, (s, e, v) in self._got.items() if s <= lo and e >= hi}
+        if len(full) < self.profile.data:
+            return None
         if self._degraded:
             _DEGRADED.add(1)
-        lo = self._hull[0]
-        columns = rebuild(self.profile, self._full(), [p.index for p in self.pieces])
+        columns = rebuild(self.profile, full, [p.index for p in self.pieces])
         return [memoryview(column)[p.start - lo : p.end - lo] for p, column in zip(self.pieces, columns, strict=True)]
 
     def _hopeless(self) -> DwError:

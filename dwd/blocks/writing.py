@@ -29,6 +29,7 @@ from dwd.base.ids import BlockId, DeviceId
 from dwd.blocks import latency
 from dwd.blocks.latency import Latencies
 from dwd.blocks.setbacks import Setback, Setbacks
+from dwd.blocks.under_way import UnderWay
 from dwd.devices.fragments import Fragments, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.observability import metrics
@@ -123,7 +124,7 @@ class BlockWriter:
 
     async def write(self, encoded: Encoded, layout: Layout, deadline: float, terms: Terms) -> StoredBlock:
         """Raises NoPlacement, Busy (a device has too much to do), DeadlineExceeded."""
-        return await _Writing(self, encoded, layout, terms).run(deadline)
+        return await _Writing(self, encoded, layout, terms, UnderWay(self.tasks, self.clock)).run(deadline)
 
     def usable(self, device: DeviceId) -> bool:
         """Whether to ask it in the first place."""
@@ -171,11 +172,11 @@ class _Writing:
     encoded: Encoded
     layout: Layout
     terms: Terms
+    _active: UnderWay[_Sent, None]
     _intended: tuple[DeviceId, ...] = ()
     _places: list[DeviceId | None] = field(default_factory=list)
     """None: the fragment is left out."""
     _landed: set[int] = field(default_factory=set)
-    _active: dict[asyncio.Task[None], _Sent] = field(default_factory=dict)
     _tried: dict[int, list[DeviceId]] = field(default_factory=dict)
     _refusers: dict[DeviceId, Setback] = field(default_factory=dict)
     _slow: set[DeviceId] = field(default_factory=set)
@@ -204,6 +205,8 @@ class _Writing:
         """Each fragment's own device where that takes it; for the others one that holds no other fragment."""
         willing = self.terms.willing
         self._places = [device if device is not None and willing(device) else None for device in apart(self._intended)]
+        if None not in self._places:
+            return
         for index, device in enumerate(self._places):
             if device is None:
                 self._places[index] = self._find(index)
@@ -214,38 +217,39 @@ class _Writing:
         if now >= deadline:
             raise DeadlineExceeded("blocks.deadline", "the block could not be stored in time")
         hedging = 2 * len(self._landed) >= len(self._places)
-        slow_at = min((s.slow_at for s in self._active.values()), default=deadline) if hedging else deadline
-        until = min(deadline, slow_at, now + LOOK_SECONDS)
-        done, _ = await asyncio.wait(self._active, timeout=max(0.0, until - now), return_when=asyncio.FIRST_COMPLETED)
-        for task in done:
-            self._take(task, self._active.pop(task), deadline)
-        if not done:
+        slow_at = min((s.slow_at for s in self._active.requests.values()), default=deadline)
+        on_time = now < slow_at and not self._slow
+        until = min(deadline, slow_at if hedging or on_time else deadline, now + LOOK_SECONDS)
+        await self._active.wait(max(0.0, until - now), for_all=on_time)
+        while ended := self._active.ended():
+            self._take(*ended, deadline)
+            hedging = False  # more answers may be right behind this one
+        if self._active.requests:
             self._give_up_those_down(deadline)
-        if hedging and not done:
+        if hedging:
             self._hedge(deadline)
 
     def _give_up_those_down(self, deadline: float) -> None:
         """Devices that went down meanwhile are not waited for, however many they are."""
         views = self.writer.topology.devices()
-        for task, sent in list(self._active.items()):
+        for answer, sent in list(self._active.requests.items()):
             view = views.get(sent.device)
             if sent.index not in self._landed and (view is None or view.health is not DeviceHealth.UP):
-                task.cancel()
-                _ = self._active.pop(task)
+                self._active.drop(answer)
                 self.writer.latencies.gave_up(sent.device)
                 self._refusers[sent.device] = Setback.SILENT
-                if not any(s.index == sent.index for s in self._active.values()):
+                if not any(s.index == sent.index for s in self._active.requests.values()):
                     self._replace(sent.index, deadline)
 
-    def _take(self, task: asyncio.Task[None], sent: _Sent, deadline: float) -> None:
+    def _take(self, sent: _Sent, answer: asyncio.Future[None], at: float, deadline: float) -> None:
         latencies = self.writer.latencies
-        if task.cancelled():
+        if answer.cancelled():
             latencies.gave_up(sent.device)
             return
-        error = task.exception()
+        error = answer.exception()
         if error is None:
-            latencies.answered(sent.device, sent.began, write=True)
-            self._slowest = max(self._slowest, self.writer.clock.monotonic() - sent.began)
+            latencies.answered(sent.device, sent.began, write=True, at=at)
+            self._slowest = max(self._slowest, at - sent.began)
             self._land(sent)
             return
         if not isinstance(error, DwError) or isinstance(error, (NoSpace, Busy, Conflict)):
@@ -255,7 +259,7 @@ class _Writing:
         if not isinstance(error, DwError):
             raise error
         self._refuse(sent.device, Setback.FULL if isinstance(error, NoSpace) else Setback.FAILED, error)
-        if sent.index not in self._landed and not any(s.index == sent.index for s in self._active.values()):
+        if sent.index not in self._landed and not any(s.index == sent.index for s in self._active.requests.values()):
             self._replace(sent.index, deadline, error)
 
     def _refuse(self, device: DeviceId, setback: Setback, error: DwError | None = None) -> None:
@@ -279,14 +283,14 @@ class _Writing:
             return
         self._landed.add(sent.index)
         self._places[sent.index] = sent.device
-        for task, other in list(self._active.items()):
+        for answer, other in list(self._active.requests.items()):
             if other.index == sent.index:
-                task.cancel()
+                answer.cancel()
 
     def _hedge(self, deadline: float) -> None:
         """Give what is slow a second destination; what has none is waited for within reason."""
         now = self.writer.clock.monotonic()
-        slow = [sent for sent in self._active.values() if sent.slow_at <= now]
+        slow = [sent for sent in self._active.requests.values() if sent.slow_at <= now]
         self._slow.update(sent.device for sent in slow)
         for sent in slow:
             other = self._find(sent.index, avoid=self._slow)
@@ -299,7 +303,7 @@ class _Writing:
             silent_at = sent.began + max(latency.WRITE_SLOW_SECONDS_MAX, SILENT_FACTOR * self._slowest)
             if now < silent_at:
                 sent.slow_at = silent_at
-            elif sum(s.index == sent.index for s in self._active.values()) > 1:
+            elif sum(s.index == sent.index for s in self._active.requests.values()) > 1:
                 sent.slow_at = deadline
             else:
                 self._refuse(sent.device, Setback.SILENT)
@@ -316,8 +320,8 @@ class _Writing:
             head=encoded.heads[index],
             content=encoded.contents[index],
         )
-        task = writer.tasks.spawn(writer.fragments.put(fragment, deadline=deadline), name="write")
-        self._active[task] = _Sent(index, device, began, began + writer.latencies.write_slow_seconds(device))
+        sent = _Sent(index, device, began, began + writer.latencies.write_slow_seconds(device))
+        self._active.begin(sent, lambda: writer.fragments.put(fragment, deadline=deadline))
 
     def _find(self, index: int, *, avoid: Collection[DeviceId] = ()) -> DeviceId | None:
         devices = self.writer.topology.devices()
@@ -333,7 +337,7 @@ class _Writing:
 
     def _second(self, besides: int) -> list[DeviceId]:
         """Second destinations under way: either may be the one that lands, so both count as taken."""
-        under_way = [s for s in self._active.values() if s.index != besides and s.index not in self._landed]
+        under_way = [s for s in self._active.requests.values() if s.index != besides and s.index not in self._landed]
         return [s.device for s in under_way if s.device != self._places[s.index]]
 
     def _require_tolerance(self) -> None:
@@ -360,8 +364,8 @@ class _Writing:
 
     def _abandon(self, *, keep_intended: bool) -> None:
         """Stop what is under way and note what may lie around without a row that names it."""
-        for task, sent in self._active.items():
-            task.cancel()
+        for answer, sent in self._active.requests.items():
+            answer.cancel()
             self.writer.latencies.gave_up(sent.device)
         for index, devices in self._tried.items():
             for device in devices:

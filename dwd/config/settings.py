@@ -10,6 +10,7 @@ from pydantic import Field
 from dwd.base.units import MIB, format_bytes
 from dwd.config.api_sections import S3, Gateway, Rest
 from dwd.config.faults import Fault
+from dwd.config.rpc_section import Rpc
 from dwd.config.sections import (
     Blocks,
     Cluster,
@@ -35,6 +36,7 @@ class Settings(Section):
 
     node: Node = Field(default_factory=Node)
     listen: Listen = Field(default_factory=Listen)
+    rpc: Rpc = Field(default_factory=Rpc)
     cluster: Cluster = Field(default_factory=Cluster)
     tls: Tls = Field(default_factory=Tls)
     identity: Identity = Field(default_factory=Identity)

@@ -6,7 +6,7 @@ Implementations: `LocalFragments` (dwd.devices.service) on the node that has the
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Protocol
@@ -75,13 +75,15 @@ class HeldFragment:
 class Fragments(Protocol):
     """`deadline` in seconds of the monotonic clock. Every method raises Unavailable (device or node cannot be reached),
     StorageFailed, Busy and DeadlineExceeded.
+
+    `put` and `get` return a future where the request needs no task, else a coroutine. They may raise at once.
     """
 
-    async def put(self, fragment: PutFragment, *, deadline: float) -> None:
+    def put(self, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
         """Durable on return; the same fragment again replaces it. Raises NoSpace, Conflict blocks.layout_fenced."""
         ...
 
-    async def get(
+    def get(
         self,
         device: DeviceId,
         key: FragmentKey,
@@ -90,7 +92,7 @@ class Fragments(Protocol):
         length: int,
         deadline: float,
         purpose: Purpose = Purpose.CLIENT,
-    ) -> Fetched:
+    ) -> Awaitable[Fetched]:
         """Raises NotFound blocks.no_such_fragment, Corrupt."""
         ...
 
@@ -119,14 +121,13 @@ class FragmentRouter:
     def __init__(self, topology: Topology, local: Fragments, remote: NodeFragments) -> None:
         self._topology, self._local, self._remote = topology, local, remote
 
-    async def put(self, fragment: PutFragment, *, deadline: float) -> None:
+    def put(self, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
         node = self._node(fragment.device)
         if node is None:
-            await self._local.put(fragment, deadline=deadline)
-        else:
-            await self._remote.put(node, fragment, deadline=deadline)
+            return self._local.put(fragment, deadline=deadline)
+        return self._remote.put(node, fragment, deadline=deadline)
 
-    async def get(
+    def get(
         self,
         device: DeviceId,
         key: FragmentKey,
@@ -135,13 +136,11 @@ class FragmentRouter:
         length: int,
         deadline: float,
         purpose: Purpose = Purpose.CLIENT,
-    ) -> Fetched:
+    ) -> Awaitable[Fetched]:
         node = self._node(device)
         if node is None:
-            return await self._local.get(device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
-        return await self._remote.get(
-            node, device, key, offset=offset, length=length, deadline=deadline, purpose=purpose
-        )
+            return self._local.get(device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
+        return self._remote.get(node, device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         node = self._node(device)
@@ -183,9 +182,9 @@ class FragmentRouter:
 class NodeFragments(Protocol):
     """`Fragments` of a named node."""
 
-    async def put(self, node: NodeId, fragment: PutFragment, *, deadline: float) -> None: ...
+    def put(self, node: NodeId, fragment: PutFragment, *, deadline: float) -> Awaitable[None]: ...
 
-    async def get(
+    def get(
         self,
         node: NodeId,
         device: DeviceId,
@@ -195,7 +194,7 @@ class NodeFragments(Protocol):
         length: int,
         deadline: float,
         purpose: Purpose = Purpose.CLIENT,
-    ) -> Fetched: ...
+    ) -> Awaitable[Fetched]: ...
 
     async def delete(self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None: ...
 

@@ -28,7 +28,8 @@ from dwd.devices.device_facts import DeviceState
 from dwd.devices.findings import Findings
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.devices.volumes.index import IndexDamaged, Place
-from dwd.devices.volumes.volumes import Volumes, check
+from dwd.devices.volumes.verified import check
+from dwd.devices.volumes.volumes import Volumes
 
 STATE = "scrub.json"
 FORMAT = 1

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, StorageFailed, Unavailable
 from dwd.base.ids import BlockId, DeviceId, hex_id
 from dwd.base.limits import BLOCK_BYTES
-from dwd.base.units import MIB
+from dwd.base.units import KIB, MIB
 from dwd.devices.device import Device
 from dwd.devices.device_facts import DeviceStats
 from dwd.devices.fragments import BLOCKS_ASKED_MAX, CopyKey, Fetched, HeldFragment, Purpose, PutFragment
 from dwd.devices.held import verified
 from dwd.devices.pacing import Pacing
-from dwd.devices.quick_reads import QuickReads
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.runtime.budget import ByteBudget
 
@@ -26,6 +25,8 @@ BACKGROUND_BYTES_MAX = 32 * MIB
 """Bytes of this node's devices in memory for background work: fragments read for repair, for verifying, for scrubbing,
 and what compaction moves.
 """
+CACHED_BYTES_MAX = 2 * MIB + 64 * KIB
+"""A longer read goes to a thread even when it is cached: this one holds the event loop for a quarter millisecond."""
 DEVICE_SHARE = 2
 """One device may have half of either, so that one that hangs does not hold up the others."""
 PIECE_SECONDS = 60.0
@@ -45,7 +46,6 @@ class LocalFragments:
             clock, BACKGROUND_BYTES_MAX, name="background work", of_one_max=BACKGROUND_BYTES_MAX // DEVICE_SHARE
         )
         self.pacing = pacing or Pacing(clock)
-        self._quick = QuickReads(clock)
 
     def add(self, device: Device) -> None:
         self._devices[device.id] = device
@@ -89,7 +89,7 @@ class LocalFragments:
             return error
         return None
 
-    async def get(
+    def get(
         self,
         device: DeviceId,
         key: FragmentKey,
@@ -98,6 +98,23 @@ class LocalFragments:
         length: int,
         deadline: float,
         purpose: Purpose = Purpose.CLIENT,
+    ) -> Awaitable[Fetched]:
+        if purpose is not Purpose.CLIENT or (cached := self.cached(device, key, offset, length)) is None:
+            return self._from_disk(device, key, offset, length, deadline, purpose)
+        done: asyncio.Future[Fetched] = asyncio.get_running_loop().create_future()
+        done.set_result(cached)
+        return done
+
+    def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
+        """Read for a client from the page cache, at once. None: `get` has to. Raises Unavailable, StorageFailed."""
+        volumes = self._device(device).volumes
+        if length > CACHED_BYTES_MAX or (read := volumes.read_cached(key, offset, length)) is None:
+            return None
+        self.pacing.of(device).client_waited(0.0)
+        return Fetched(head=read[0], content=read[1])
+
+    async def _from_disk(
+        self, device: DeviceId, key: FragmentKey, offset: int, length: int, deadline: float, purpose: Purpose
     ) -> Fetched:
         here = self._device(device)
         size = min(length, BLOCK_BYTES)
@@ -108,28 +125,6 @@ class LocalFragments:
             self._until(deadline),
         ):
             return await here.get(key, offset, length)
-
-    def get_soon(
-        self, device: DeviceId, key: FragmentKey, *, offset: int, length: int, deadline: float
-    ) -> asyncio.Future[Fetched] | None:
-        """Read for a client as `get` does, if nobody has to be waited for; None: `get` has to be used.
-
-        The same where the future fails with anything but NotFound and DeadlineExceeded. Raises Unavailable,
-        StorageFailed.
-        """
-        here = self._device(device)
-        if deadline <= self._clock.monotonic():
-            return None
-        lease = self._reading.take_now(min(length, BLOCK_BYTES), line=device)
-        if lease is None:
-            return None
-        try:
-            return self._quick.begin(
-                here, key, offset, length, lease=lease, pacer=self.pacing.of(device), deadline=deadline
-            )
-        except BaseException:
-            lease.give()
-            raise
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         self._bounded(len(keys))

@@ -140,8 +140,8 @@ class Background:
         """Register the fragment service; nothing works yet."""
         async with AsyncExitStack() as stack:
             topology = ControlTopology(essentials.identity.node_id, metadata.client.view)
-            FragmentServer(storage.fragments, essentials.clock).add_to(network.server)
-            remote = RemoteFragments(network.channels, essentials.clock)
+            FragmentServer(storage.fragments, essentials.clock).add_to(network.server, network.bulk)
+            remote = RemoteFragments(network.channels, essentials.clock, network.dialer)
             stack.push_async_callback(remote.close)
             router = FragmentRouter(topology, storage.fragments, remote)
             remotes = await stack.enter_async_context(open_remotes(essentials, metadata.client))

@@ -19,6 +19,9 @@ from dwd.node.directory import Membership, load_peers, save_peers
 from dwd.node.essentials import Essentials
 from dwd.observability.metrics import gauge
 from dwd.rpc.admission import Limits
+from dwd.rpc.bulk.dialer import BulkDialer
+from dwd.rpc.bulk.listener import BulkListener
+from dwd.rpc.bulk.tickets import BulkMode
 from dwd.rpc.channels import Channels, Directory
 from dwd.rpc.server import RpcServer
 
@@ -33,6 +36,8 @@ class Network:
     membership: Membership
     channels: Channels
     server: RpcServer
+    bulk: BulkListener | None
+    dialer: BulkDialer
     certificate: NodeCertificate
     whereabouts: Whereabouts
     telling: GrpcTelling
@@ -52,6 +57,8 @@ class Network:
                 unwatch()
                 network.certificate.stop()
                 await network.server.stop()
+                if network.bulk is not None:
+                    await network.bulk.close()
                 await network.channels.close()
 
     @classmethod
@@ -76,6 +83,8 @@ class Network:
             membership=membership,
             channels=channels,
             server=server,
+            bulk=_bulk_listener(essentials, server),
+            dialer=BulkDialer(channels, essentials.settings.rpc.bulk, essentials.ports.detour),
             certificate=NodeCertificate(
                 essentials.paths.identity, essentials.identity, essentials.clock, server, channels
             ),
@@ -128,6 +137,15 @@ class Network:
         _log.info("node is no longer a member", peer=hex_id(node))
         self.channels.forget(node)
         self.server.close_peer(node)
+
+
+def _bulk_listener(essentials: Essentials, server: RpcServer) -> BulkListener | None:
+    rpc = essentials.settings.rpc
+    if rpc.bulk is BulkMode.OFF:
+        return None
+    if clear := rpc.bulk is BulkMode.CLEAR:
+        _log.warning("fragments travel between nodes without TLS", setting="rpc.bulk")
+    return BulkListener(server, essentials.settings.listen.grpc.host, rpc.bulk_port, clear=clear)
 
 
 def _operators_left(membership: Membership, now_ms: int) -> list[tuple[float, dict[str, str | int]]]:

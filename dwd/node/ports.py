@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
 from dwd.devices.service import LocalFragments
+from dwd.rpc.bulk.dialer import Detour
 from dwd.rpc.channels import Directory
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Files
@@ -47,5 +48,7 @@ class Ports:
     disk: Disk = field(default_factory=lambda: Disk(files=OsFiles()))
     clock: Clock = field(default_factory=SystemClock)
     ways: Ways = straight
+    detour: Detour | None = None
+    """Does for bulk lanes what `ways` does for gRPC."""
     fragments: Callable[[Clock], LocalFragments] = LocalFragments
     """Makes what serves the fragments on this node's own devices."""

@@ -54,7 +54,7 @@ class RpcServer:
         bounds = limits or Limits()
         self._address = address
         self._mutual = bearers is None
-        self._credential = credential
+        self.credential = credential
         self._clock = clock
         self._admission = admission
         self._live = LiveCalls(bounds)
@@ -92,7 +92,7 @@ class RpcServer:
         try:
             port = self._server.add_secure_port(self._address, self._credentials())
         except RuntimeError as error:
-            raise _why_not(self._address) from error
+            raise cannot_listen(self._address) from error
         await self._server.start()
         self._unwatch = _open.watch(lambda: self._live.total)
         self._sweep_later()
@@ -109,7 +109,7 @@ class RpcServer:
 
     def renew(self, credential: Credential) -> None:
         """Show a new certificate to every connection from now on; present ones go on."""
-        self._credential = credential
+        self.credential = credential
         self._expires_unix_ms = _expiry(credential)
         self._pending = _configuration(credential)
 
@@ -143,7 +143,7 @@ class RpcServer:
 
     def _credentials(self) -> grpc.ServerCredentials:
         return grpc.dynamic_ssl_server_credentials(
-            _configuration(self._credential),
+            _configuration(self.credential),
             self._take_pending,  # type: ignore[arg-type]  # None is allowed, the stubs forget it
             require_client_authentication=self._mutual,
         )
@@ -184,8 +184,8 @@ def _configuration(credential: Credential) -> grpc.ServerCertificateConfiguratio
     )
 
 
-def _why_not(address: str) -> DwError:
-    """GRPC only says that it could not bind: ask the system."""
+def cannot_listen(address: str) -> DwError:
+    """Return why nothing can listen at `host:port`. It asks the system, since gRPC only says that it could not bind."""
     host, _, port = address.rpartition(":")
     try:
         family, kind, protocol, _, target = socket.getaddrinfo(

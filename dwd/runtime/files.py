@@ -26,6 +26,10 @@ class File(Protocol):
         """Up to `length` bytes; shorter only at the end of the file."""
         ...
 
+    def read_cached(self, offset: int, length: int) -> Buffer | None:
+        """Return exactly these bytes if the page cache has them all, else None. It does not wait and does not raise."""
+        ...
+
     def sync(self) -> None:
         """Fdatasync. When it raises, the caller must not believe any earlier unsynced write, nor sync again. Raises
         StorageFailed too when no name leads to the file any more: what was written would be gone with the process.

@@ -60,6 +60,13 @@ class OsFile:
                 got += len(piece)
             return b"".join(pieces)
 
+    def read_cached(self, offset: int, length: int) -> Buffer | None:
+        content = bytearray(length)
+        try:
+            return content if os.preadv(self._descriptor, (content,), offset, os.RWF_NOWAIT) == length else None
+        except (OSError, NotImplementedError):  # not cached, or the system cannot tell
+            return None
+
     def sync(self) -> None:
         try:
             os.fdatasync(self._descriptor)

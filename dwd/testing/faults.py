@@ -72,11 +72,18 @@ class Faults:
         self._vfs: FullVfs | None = None
         self._seen = _version(path)
         self._rules = load_rules(path)
+        self._relay: Relay
         self._obey()
 
     def ports(self, disk: Disk) -> Ports:
         """Returns what the node touches the world through: `disk` and everything else, each with its faults."""
-        return Ports(disk=self.on(disk), clock=self.clock, ways=self.ways, fragments=lambda _clock: self.fragments())
+        return Ports(
+            disk=self.on(disk),
+            clock=self.clock,
+            ways=self.ways,
+            detour=self._detour,
+            fragments=lambda _clock: self.fragments(),
+        )
 
     def on(self, disk: Disk) -> Disk:
         """The disk, with files and databases that can be told to be full."""
@@ -89,13 +96,16 @@ class Faults:
     async def ways(self, own: NodeId, directory: Directory) -> AsyncIterator[Directory]:
         """Lead every connection through a relay, and follow FILE meanwhile."""
         _log.warning("faults are injected here: this is a test", rules=str(self._path))
-        relay = self.relay(own, directory)
+        relay = self._relay = self.relay(own, directory)
         async with Tasks("faults", _failed) as tasks:
             _ = tasks.spawn(self.run(), name="rules")
             try:
                 yield relay
             finally:
                 await relay.close()
+
+    def _detour(self, node: NodeId, port: int) -> tuple[str, int]:
+        return self._relay.detour(node, port)
 
     def relay(self, own: NodeId, directory: Directory) -> Relay:
         return Relay(

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from dwd.base.clock import Rng
-from dwd.base.errors import NoSpace, StorageFailed
+from dwd.base.errors import DwError, NoSpace, StorageFailed
 from dwd.base.units import GIB
 from dwd.runtime.files import Buffer, File, Files
 from dwd.runtime.os_files import write_durably
@@ -171,6 +171,9 @@ class _MemoryFile:
         with self._files.lock:
             self._check()
             return bytes(self._inode.seen[offset : offset + length])
+
+    def read_cached(self, offset: int, length: int) -> Buffer | None:
+        return _all_or_none(self, offset, length)
 
     def sync(self) -> None:
         with self._files.lock:
@@ -363,6 +366,9 @@ class _FaultyFile:
                 content[at - offset] ^= mask
         return bytes(content)
 
+    def read_cached(self, offset: int, length: int) -> Buffer | None:
+        return _all_or_none(self, offset, length)
+
     def sync(self) -> None:
         if self._files.before_sync is not None:
             self._files.before_sync()
@@ -393,3 +399,11 @@ class _FaultyFile:
 
     def close(self) -> None:
         self._inner.close()
+
+
+def _all_or_none(file: File, offset: int, length: int) -> bytes | None:
+    try:
+        content = file.read_at(offset, length)
+    except DwError:
+        return None
+    return content if len(content) == length else None

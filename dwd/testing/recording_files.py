@@ -75,6 +75,9 @@ class _RecordingFile:
     def read_at(self, offset: int, length: int) -> bytes:
         return self._inner.read_at(offset, length)
 
+    def read_cached(self, offset: int, length: int) -> Buffer | None:
+        return self._inner.read_cached(offset, length)
+
     def sync(self) -> None:
         with self._undo.lock:
             self._inner.sync()

@@ -45,37 +45,42 @@ class Relay:
         self._directory = directory
         self._is_cut = is_cut
         self._delay_seconds = delay_seconds
-        self._places: dict[NodeId, str] = {}
+        self._places: dict[tuple[NodeId, int], tuple[str, int]] = {}
         self._tasks = Tasks("rpc.relay", _failed)
 
     def address(self, node_id: NodeId) -> str:
         """Of a listener here that leads to the node. Raises NotFound."""
+        host, port = self.detour(node_id, 0)
+        return f"{host}:{port}"
+
+    def detour(self, node_id: NodeId, port: int) -> tuple[str, int]:
+        """Return a listener here that leads to a port of the node; 0 is its gRPC port. Raises NotFound."""
         _ = self._directory.address(node_id)
-        place = self._places.get(node_id)
+        place = self._places.get((node_id, port))
         if place is None:
             listener = socket.create_server(("127.0.0.1", 0))
             listener.setblocking(False)
-            place = self._places[node_id] = f"127.0.0.1:{listener.getsockname()[1]}"
-            _ = self._tasks.spawn(self._listen(listener, node_id), name=f"to-{node_id:x}")
+            place = self._places[node_id, port] = listener.getsockname()
+            _ = self._tasks.spawn(self._listen(listener, node_id, port), name=f"to-{node_id:x}")
         return place
 
     async def close(self) -> None:
         await self._tasks.close()
 
-    async def _listen(self, listener: socket.socket, target: NodeId) -> None:
+    async def _listen(self, listener: socket.socket, target: NodeId, port: int) -> None:
         loop = asyncio.get_running_loop()
         with listener:
             while True:
                 accepted, _ = await loop.sock_accept(listener)
-                _ = self._tasks.spawn(self._pass_on(accepted, target), name=f"with-{target:x}")
+                _ = self._tasks.spawn(self._pass_on(accepted, target, port), name=f"with-{target:x}")
 
-    async def _pass_on(self, accepted: socket.socket, target: NodeId) -> None:
+    async def _pass_on(self, accepted: socket.socket, target: NodeId, port: int) -> None:
         """One connection, until both directions ended or one broke."""
         near_reader, near = await asyncio.open_connection(sock=accepted)
         far: asyncio.StreamWriter | None = None
         try:
-            host, _, port = self._directory.address(target).rpartition(":")
-            far_reader, far = await asyncio.open_connection(host.strip("[]"), int(port))
+            host, _, grpc_port = self._directory.address(target).rpartition(":")
+            far_reader, far = await asyncio.open_connection(host.strip("[]"), port or int(grpc_port))
             async with asyncio.TaskGroup() as both:
                 _ = both.create_task(self._pump(near_reader, far, (self._own, target)))
                 _ = both.create_task(self._pump(far_reader, near, (target, self._own)))

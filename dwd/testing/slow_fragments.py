@@ -41,13 +41,8 @@ class SlowFragments(LocalFragments):
         await self._wait()
         return await super().get(device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
 
-    def get_soon(
-        self, device: DeviceId, key: FragmentKey, *, offset: int, length: int, deadline: float
-    ) -> asyncio.Future[Fetched] | None:
-        """Nothing is quick here."""
-        if self._delay_seconds() > 0:
-            return None
-        return super().get_soon(device, key, offset=offset, length=length, deadline=deadline)
+    def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
+        return None if self._delay_seconds() > 0 else super().cached(device, key, offset, length)
 
     async def _wait(self) -> None:
         seconds = self._delay_seconds()

@@ -5,15 +5,18 @@ from __future__ import annotations
 import asyncio
 import functools
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, Protocol
 
 import grpc
+import pytest
 
 from dwd.base.ids import ClusterId, NodeId
+from dwd.rpc.bulk import dialer, listener
+from dwd.rpc.bulk.tickets import BulkMode
 from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.carrier import Opened
-from dwd.rpc.exchange.grpc_carriers import GrpcServed, GrpcStream
+from dwd.rpc.exchange.grpc_carriers import GrpcServed
 from dwd.rpc.server import RpcServer
 from dwd.runtime.clock import SystemClock
 from dwd.security.authority import Authority, create_authority
@@ -25,6 +28,7 @@ HERE, THERE = NodeId(1), NodeId(2)
 SECONDS = 30.0
 Test = Callable[..., Awaitable[None]]
 METHOD = "/test.Exchange/Exchange"
+LANE = "/test.Exchange/Lane"
 
 
 def bounded(test: Test) -> Test:
@@ -62,16 +66,18 @@ def credential_of(authority: Authority, node: NodeId) -> Credential:
 class GrpcWire:
     """Two nodes of one process under mutual TLS."""
 
-    def __init__(self, channels: Channels) -> None:
-        self.channels = channels
+    def __init__(self, authority: Authority, server: RpcServer, channels: Channels, mode: BulkMode) -> None:
+        self.authority, self.server, self.channels = authority, server, channels
+        self.dialer = dialer.BulkDialer(channels, mode)
 
     def open(self) -> Opened[Any]:
-        call: Any = self.channels.to(THERE, Lane.BULK).stream_stream(METHOD)()
-        return GrpcStream(call)
+        return self.dialer.open(THERE, self.channels.to(THERE, Lane.BULK), lane=LANE, otherwise=METHOD)
 
 
 @asynccontextmanager
-async def grpc_wire(serve: Serve) -> AsyncIterator[GrpcWire]:
+async def grpc_wire(
+    serve: Serve, mode: BulkMode = BulkMode.OFF, *, connect_seconds: float = SECONDS
+) -> AsyncIterator[GrpcWire]:
     clock, everyone = SystemClock(), Everyone()
     authority = create_authority(CLUSTER, clock=clock)
     server = RpcServer("127.0.0.1:0", credential_of(authority, THERE), everyone, clock=clock)
@@ -79,14 +85,22 @@ async def grpc_wire(serve: Serve) -> AsyncIterator[GrpcWire]:
     async def exchange(_: object, context: Any) -> None:
         await serve(GrpcServed(context))
 
-    server.add_generic("test.Exchange", {"Exchange": grpc.stream_stream_rpc_method_handler(exchange)})
+    bulk = listener.BulkListener(server, "127.0.0.1", clear=mode is BulkMode.CLEAR)
+    methods = {"Exchange": grpc.stream_stream_rpc_method_handler(exchange)}
+    if mode is not BulkMode.OFF:
+        methods["Lane"] = grpc.stream_stream_rpc_method_handler(lambda _, context: bulk.serve(context, serve))
+    server.add_generic("test.Exchange", methods)
     everyone.known[THERE] = f"127.0.0.1:{await server.start()}"
     channels = Channels(credential_of(authority, HERE), everyone)
     try:
-        yield GrpcWire(channels)
+        with pytest.MonkeyPatch.context() as patch:  # a busy machine is no firewall
+            patch.setattr(dialer, "CONNECT_SECONDS", connect_seconds)
+            patch.setattr(listener, "TICKET_SECONDS", SECONDS)
+            yield GrpcWire(authority, server, channels, mode)
     finally:
         await channels.close()
         await server.stop(0)
+        await bulk.close()
 
 
 @asynccontextmanager
@@ -114,4 +128,9 @@ async def faulty_wire(serve: Serve) -> AsyncIterator[FaultyWire]:
         yield FaultyWire(inner)
 
 
-WIRES = {"grpc": grpc_wire, "memory": memory_wire, "faulty": faulty_wire}
+WIRES: dict[str, Callable[[Serve], AbstractAsyncContextManager[Wire]]] = {
+    "grpc": grpc_wire,
+    "lane": functools.partial(grpc_wire, mode=BulkMode.TLS),
+    "memory": memory_wire,
+    "faulty": faulty_wire,
+}

@@ -1,4 +1,4 @@
-"""Fragments of other nodes, on long-lived streams: small requests of many callers share one, large ones have others.
+"""Fragments of other nodes, on long-lived streams: small requests of many callers share one, large ones another.
 
 What clients wait for and background work (repair, verifying, deleting) have streams and room of their own: neither
 stands in the other's queue, and a message never carries both. A large payload on the stream of the small ones would
@@ -9,9 +9,11 @@ be sent again) and the next request opens a new one.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from functools import partial
+from typing import Any, TypeAlias, TypeVar
 
 import grpc
 import structlog
@@ -24,13 +26,14 @@ from dwd.base.units import KIB, MIB
 from dwd.blocks.rpc import wire
 from dwd.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey
+from dwd.rpc.bulk.dialer import BulkDialer
 from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.asker import Asker
 from dwd.rpc.exchange.core.asking import Asked, AskLimits
 from dwd.rpc.exchange.core.bundles import Bundles, Pieces, size_of
-from dwd.rpc.exchange.grpc_carriers import GrpcStream
 from dwd.rpc.exchange.links import Links
-from dwd.runtime.budget import ByteBudget
+from dwd.runtime.budget import ByteBudget, Lease
+from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
 INFLIGHT_BYTES_MAX = 64 * MIB
@@ -47,39 +50,41 @@ STREAM_LIMITS = AskLimits(
 )
 """Of one stream. What is large is bounded before it comes there; 4 MiB are for heads and errors."""
 EXCHANGE = f"/{wire.SERVICE}/Exchange"
+LANE = f"/{wire.SERVICE}/Lane"
 
-Stream: TypeAlias = Asker[Pieces, memoryview, None, bytes]
+Stream: TypeAlias = Asker[Pieces, memoryview, None, Buffer]
+T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Way:
     """The streams to one node that serve one kind of purpose, by number, and how many bytes may be on them."""
 
     small: int
-    large: tuple[int, ...]
+    large: int
     bytes_max: int
 
 
-FOR_CLIENTS = Way(0, (1, 2), INFLIGHT_BYTES_MAX)
-IN_BACKGROUND = Way(3, (4,), BACKGROUND_BYTES_MAX)
+FOR_CLIENTS = Way(0, 1, INFLIGHT_BYTES_MAX)
+IN_BACKGROUND = Way(2, 3, BACKGROUND_BYTES_MAX)
 
 _log = structlog.get_logger("dwd.blocks")
 
 
 class RemoteFragments:
-    """`NodeFragments` over gRPC. Owned by one event loop."""
+    """`NodeFragments` over bulk lanes or gRPC. Owned by one event loop."""
 
-    def __init__(self, channels: Channels, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self, channels: Channels, clock: Clock, dialer: BulkDialer | None = None) -> None:
+        self._clock, self._dialer = clock, dialer or BulkDialer(channels)
         self._inflight: dict[tuple[NodeId, Way], ByteBudget] = {}
         self._links: Links[Stream] = Links(channels, Lane.BULK, Tasks("blocks.remote", _failed), self._open)
 
-    async def put(self, node: NodeId, fragment: PutFragment, *, deadline: float) -> None:
+    def put(self, node: NodeId, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
         request = wire.put_request(fragment, self._left_ms(deadline))
         bulk = len(fragment.content)
-        _ = await self._send(node, fragment.device, request, bulk, deadline, fragment.purpose)
+        return self._send(node, fragment.device, request, _nothing, deadline, fragment.purpose, bulk=bulk)
 
-    async def get(
+    def get(
         self,
         node: NodeId,
         device: DeviceId,
@@ -89,69 +94,75 @@ class RemoteFragments:
         length: int,
         deadline: float,
         purpose: Purpose = Purpose.CLIENT,
-    ) -> Fetched:
+    ) -> Awaitable[Fetched]:
         request = wire.get_request(device, key, offset, length, self._left_ms(deadline), purpose)
         bulk = min(length, BLOCK_BYTES)
-        return wire.decode_fetched(await self._send(node, device, request, bulk, deadline, purpose, bulk))
+        return self._send(node, device, request, wire.decode_fetched, deadline, purpose, bulk=bulk, answer_bytes=bulk)
 
     async def delete(self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         request = wire.delete_request(device, keys, self._left_ms(deadline))
-        _ = await self._send(node, device, request, 0, deadline, Purpose.REPAIR)
+        await self._send(node, device, request, _nothing, deadline, Purpose.REPAIR)
 
     async def delete_copies(
         self, node: NodeId, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float
     ) -> None:
         request = wire.copies_request(device, copies, self._left_ms(deadline))
-        _ = await self._send(node, device, request, 0, deadline, Purpose.REPAIR)
+        await self._send(node, device, request, _nothing, deadline, Purpose.REPAIR)
 
     async def delete_leftovers(
         self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float
     ) -> None:
         request = wire.leftovers_request(device, keys, self._left_ms(deadline))
-        _ = await self._send(node, device, request, 0, deadline, Purpose.REPAIR)
+        await self._send(node, device, request, _nothing, deadline, Purpose.REPAIR)
 
     async def held(
         self, node: NodeId, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
         request = wire.held_request(device, blocks, self._left_ms(deadline), verify=verify)
         room = wire.held_bytes_max(len(blocks))
-        return wire.decode_held_response(await self._send(node, device, request, 0, deadline, Purpose.REPAIR, room))
+        return await self._send(
+            node, device, request, wire.decode_held_response, deadline, Purpose.REPAIR, answer_bytes=room
+        )
 
     async def close(self) -> None:
         await self._links.close()
 
-    async def _send(
+    def _send(
         self,
         node: NodeId,
         device: DeviceId,
         request: Pieces,
-        bulk: int,
+        decode: Callable[[memoryview], T],
         deadline: float,
         purpose: Purpose,
+        *,
+        bulk: int = 0,
         answer_bytes: int = 0,
-    ) -> memoryview:
-        """Return what follows the status of the answer. `bulk` is the payload, whichever way it goes."""
+    ) -> Awaitable[T]:
+        """Return a plain future unless the request has to wait for room. `bulk` is the payload, either way."""
         way = FOR_CLIENTS if purpose is Purpose.CLIENT else IN_BACKGROUND
         rank = 1 if purpose is Purpose.REPAIR else 0
+
+        def ask(lease: Lease | None) -> asyncio.Future[T]:
+            try:
+                asked = self._links.to(node, way.small if lease is None else way.large).ask(
+                    request, size=size_of(request), deadline=deadline, tag=None, answer_bytes=answer_bytes, purpose=rank
+                )
+            except BaseException:
+                if lease is not None:
+                    lease.give()
+                raise
+            return _Answer(asked, decode, lease)
+
         if bulk < SMALL_BLOCK_BYTES:
-            stream = self._stream(node, way.small)
-            return wire.decode_response(
-                await stream.ask(
-                    request, size=size_of(request), deadline=deadline, tag=None, answer_bytes=answer_bytes, purpose=rank
-                )
-            )
-        budget = self._budget(node, way)
-        size = min(bulk, BLOCK_BYTES)
-        lease = budget.take_now(size, line=device) or await budget.take(size, deadline=deadline, line=device)
-        try:
-            stream = min((self._stream(node, number) for number in way.large), key=_waiting)
-            return wire.decode_response(
-                await stream.ask(
-                    request, size=size_of(request), deadline=deadline, tag=None, answer_bytes=answer_bytes, purpose=rank
-                )
-            )
-        finally:
-            lease.give()
+            return ask(None)
+        budget, size = self._budget(node, way), min(bulk, BLOCK_BYTES)
+
+        async def ask_in_turn() -> T:
+            return await ask(await budget.take(size, deadline=deadline, line=device))
+
+        lease = budget.take_now(size, line=device)
+        return ask_in_turn() if lease is None else ask(lease)
 
     def _budget(self, node: NodeId, way: Way) -> ByteBudget:
         budget = self._inflight.get((node, way))
@@ -161,14 +172,8 @@ class RemoteFragments:
             )
         return budget
 
-    def _stream(self, node: NodeId, number: int) -> Stream:
-        return self._links.to(node, number)
-
-    def _open(self, channel: grpc.aio.Channel) -> Stream:
-        def connect() -> GrpcStream[bytes]:
-            call: Any = channel.stream_stream(EXCHANGE)()
-            return GrpcStream(call)
-
+    def _open(self, node: NodeId, channel: grpc.aio.Channel) -> Stream:
+        connect = partial(self._dialer.open, node, channel, lane=LANE, otherwise=EXCHANGE)
         return Asker(connect, Bundles(), self._clock, unanswered=_unanswered, limits=STREAM_LIMITS)
 
     def _left_ms(self, deadline: float) -> int:
@@ -178,14 +183,40 @@ class RemoteFragments:
         return min(left, 0xFFFFFFFF)
 
 
+class _Answer(asyncio.Future[T]):
+    """What `decode` makes of the answer to a request. The lease is given back when the request ends."""
+
+    def __init__(
+        self, asked: asyncio.Future[memoryview], decode: Callable[[memoryview], T], lease: Lease | None
+    ) -> None:
+        super().__init__(loop=asked.get_loop())
+        self._asked, self._decode, self._lease = asked, decode, lease
+        asked.add_done_callback(self._settle)
+
+    def cancel(self, msg: object = None) -> bool:
+        self._asked.cancel()  # what was not sent then never is
+        return super().cancel(msg)
+
+    def _settle(self, asked: asyncio.Future[memoryview]) -> None:
+        if self._lease is not None:
+            self._lease.give()
+        if self.cancelled():
+            _ = asked.cancelled() or asked.exception()  # else asyncio logs an error that nobody wants any more
+            return
+        try:
+            self.set_result(self._decode(wire.decode_response(asked.result())))
+        except Exception as error:  # noqa: BLE001 - whatever it is, the caller gets it
+            self.set_exception(error)
+
+
 def _unanswered(_: Asked[Pieces, None, Any], why: DwError) -> DwError:
     if isinstance(why, DeadlineExceeded):
         return DeadlineExceeded("blocks.deadline", "the node did not answer in time")
     return Unavailable("blocks.node_lost", f"the stream to the node ended: {why.message}")
 
 
-def _waiting(stream: Stream) -> int:
-    return stream.waiting_count
+def _nothing(_: memoryview) -> None:
+    """Decode an answer that says no more than its status."""
 
 
 def _failed(task: str, error: BaseException) -> None:

@@ -7,7 +7,6 @@ from the wire than there is room for; of answers, no more is made than a peer ta
 
 from __future__ import annotations
 
-import asyncio
 import struct
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager
@@ -21,18 +20,17 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import (
     Busy,
-    DeadlineExceeded,
     DwError,
     InvalidArgument,
     InvariantViolation,
-    NotFound,
     StorageFailed,
 )
 from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
 from dwd.blocks.rpc import wire
-from dwd.devices.fragments import Fetched, Purpose, PutFragment
+from dwd.devices.fragments import Purpose, PutFragment
 from dwd.devices.service import LocalFragments
+from dwd.rpc.bulk.listener import BulkListener
 from dwd.rpc.exchange.carrier import Carrier
 from dwd.rpc.exchange.core.bundles import Bundles, Pieces, size_of
 from dwd.rpc.exchange.core.serving import Call, ServeLimits
@@ -40,6 +38,7 @@ from dwd.rpc.exchange.grpc_carriers import GrpcServed
 from dwd.rpc.exchange.server import Served
 from dwd.rpc.server import RpcServer
 from dwd.runtime.budget import ByteBudget
+from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
 RECEIVED_BYTES_MAX = 192 * MIB
@@ -50,30 +49,28 @@ STREAM_LIMITS = ServeLimits(requests_max=2_048, window_bytes=64 * MIB)
 """Of one stream: requests being carried out, and answers being made or waiting to be sent."""
 
 Request: TypeAlias = Call[memoryview]
-Stream: TypeAlias = Served[memoryview, Pieces, bytes]
+Stream: TypeAlias = Served[memoryview, Pieces, Buffer]
 
 _log = structlog.get_logger("dwd.blocks")
 
 
 class FragmentServer:
     def __init__(self, local: LocalFragments, clock: Clock, *, limits: ServeLimits = STREAM_LIMITS) -> None:
-        self._local, self.clock, self._limits = local, clock, limits
+        self.local, self.clock, self._limits = local, clock, limits
         self._received_bytes = 0
         self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="fragments of repair")
 
-    def add_to(self, server: RpcServer) -> None:
-        """Before the server starts."""
-        server.add_generic(
-            wire.SERVICE,
-            {
-                "Exchange": grpc.stream_stream_rpc_method_handler(self._exchange),
-            },
-        )
+    def add_to(self, server: RpcServer, bulk: BulkListener | None = None) -> None:
+        """Register the service before the server starts. With `bulk` it offers lanes too."""
+        methods = {"Exchange": grpc.stream_stream_rpc_method_handler(self._exchange)}
+        if bulk is not None:
+            methods["Lane"] = grpc.stream_stream_rpc_method_handler(lambda _, context: bulk.serve(context, self.serve))
+        server.add_generic(wire.SERVICE, methods)
 
     async def _exchange(self, _: object, context: grpc.aio.ServicerContext[Any, Any]) -> None:
         await self.serve(GrpcServed(context))
 
-    async def serve(self, carrier: Carrier[bytes]) -> None:
+    async def serve(self, carrier: Carrier[Buffer]) -> None:
         """Serve one stream until it ends. Raises what it broke by."""
         async with Tasks("blocks.exchange", _failed) as tasks:
             requests = _Requests(self, tasks)
@@ -88,7 +85,7 @@ class FragmentServer:
         """Fragments of one device and one purpose that came together; the answer to each."""
         try:
             with self._receiving(0 if fragments[0].repair else sum(len(f.content) for f in fragments)):
-                failures = await self._local.put_many(fragments, deadline=self.deadline(left_ms))
+                failures = await self.local.put_many(fragments, deadline=self.deadline(left_ms))
         except DwError as error:
             failures = [error for _ in fragments]
         return [wire.done_response() if error is None else wire.error_response(error) for error in failures]
@@ -107,16 +104,10 @@ class FragmentServer:
     async def get(self, request: wire.Request) -> Pieces:
         """Read a fragment. Raises DwError, struct.error."""
         key, offset, length, purpose = wire.decode_get(request)
-        got = await self._local.get(
+        got = await self.local.get(
             request.device, key, offset=offset, length=length, deadline=self.deadline(request.left_ms), purpose=purpose
         )
         return wire.get_response(got)
-
-    def get_soon(self, request: wire.Request) -> asyncio.Future[Fetched] | None:
-        """As `LocalFragments.get_soon`."""
-        key, offset, length, _ = wire.decode_get(request)
-        deadline = self.deadline(request.left_ms)
-        return self._local.get_soon(request.device, key, offset=offset, length=length, deadline=deadline)
 
     async def _carry_out(self, request: wire.Request) -> Pieces:
         deadline = self.deadline(request.left_ms)
@@ -124,17 +115,17 @@ class FragmentServer:
             case wire.Op.PUT | wire.Op.GET:
                 raise InvariantViolation("puts and gets have ways of their own")
             case wire.Op.DELETE:
-                await self._local.delete(request.device, wire.decode_delete(request), deadline=deadline)
+                await self.local.delete(request.device, wire.decode_delete(request), deadline=deadline)
                 return wire.done_response()
             case wire.Op.COPIES:
-                await self._local.delete_copies(request.device, wire.decode_copies(request), deadline=deadline)
+                await self.local.delete_copies(request.device, wire.decode_copies(request), deadline=deadline)
                 return wire.done_response()
             case wire.Op.LEFTOVERS:
-                await self._local.delete_leftovers(request.device, wire.decode_delete(request), deadline=deadline)
+                await self.local.delete_leftovers(request.device, wire.decode_delete(request), deadline=deadline)
                 return wire.done_response()
             case wire.Op.HELD:
                 blocks, verify = wire.decode_held(request)
-                held = await self._local.held(request.device, blocks, verify=verify, deadline=deadline)
+                held = await self.local.held(request.device, blocks, verify=verify, deadline=deadline)
                 return wire.held_response(held)
 
     def deadline(self, left_ms: int) -> float:
@@ -198,24 +189,14 @@ class _Requests:
         return self._start_repairs(repairs, stream) if repairs else None
 
     def _get(self, call: Request, request: wire.Request, stream: Stream) -> None:
-        """Read without a task where nobody has to be waited for."""
-        soon: asyncio.Future[Fetched] | None = None
-        if wire.serves_client(request):
+        """Answer a client at once from the page cache; anything else takes a task."""
+        key, offset, length, purpose = wire.decode_get(request)
+        if purpose is Purpose.CLIENT:
             self._serves_clients = True
-            soon = self._server.get_soon(request)
-        if soon is None:
-            stream.carry_out(call, partial(self._server.get, request))
-        else:
-            soon.add_done_callback(lambda got: self._got(call, request, stream, got))
-
-    def _got(self, call: Request, request: wire.Request, stream: Stream, got: asyncio.Future[Fetched]) -> None:
-        error = got.exception()
-        if error is None:
-            stream.answer(call, wire.get_response(got.result()))
-        elif isinstance(error, (NotFound, DeadlineExceeded)):
-            stream.fail(call, error)
-        else:  # the ordinary way reads it again, and judges what is wrong with the device
-            stream.carry_out(call, partial(self._server.get, request))
+            if (cached := self._server.local.cached(request.device, key, offset, length)) is not None:
+                stream.answer(call, wire.get_response(cached))
+                return
+        stream.carry_out(call, partial(self._server.get, request))
 
     async def _start_repairs(self, groups: Sequence[list[_Put]], stream: Stream) -> None:
         """Those of repair wait for room before anything more is read, where nobody but repair uses the stream (a node

@@ -3,6 +3,7 @@
 Service dwd.blocks.v1.Fragments, identity serializers:
 
     Exchange   stream  bundles of requests -> bundles of responses, in any order
+    Lane       stream  offers a bulk lane (dwd.rpc.bulk), which then carries the same
     bundle     entries, as dwd.rpc.exchange.core.bundles has them, each a request or a response
 
 Request (big-endian): [op u8][device u64][milliseconds left u32] then
@@ -24,8 +25,8 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import IntEnum
+from typing import NamedTuple
 
 from dwd.base import wire
 from dwd.base.errors import Corrupt, DwError, InvalidArgument
@@ -47,7 +48,7 @@ _LENGTH = struct.Struct(">I")
 _HELD = struct.Struct(">16sBIBQ")
 _COPY = struct.Struct(">16sBQ")
 _OK, _ERROR = b"\0", b"\1"
-_PURPOSES = frozenset(Purpose)
+_PURPOSES = {purpose.value: purpose for purpose in Purpose}
 _SOUND: tuple[bool | None, ...] = (False, True, None)
 
 
@@ -60,8 +61,7 @@ class Op(IntEnum):
     LEFTOVERS = 6
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
+class Request(NamedTuple):
     """`body` is what follows the common part."""
 
     op: Op
@@ -131,11 +131,6 @@ def decode_get(request: Request) -> tuple[FragmentKey, int, int, Purpose]:
     return FragmentKey(BlockId(block), index), offset, length, _purpose(purpose)
 
 
-def serves_client(request: Request) -> bool:
-    """Whether a GET is for a client."""
-    return decode_get(request)[3] is Purpose.CLIENT
-
-
 def answer_bytes(raw: memoryview) -> int:
     """How many bytes the content of the answer may have; 0 where that cannot be told, or is little."""
     if len(raw) < _REQUEST.size + _GET.size or raw[0] != Op.GET:
@@ -162,7 +157,7 @@ def decode_copies(request: Request) -> list[CopyKey]:
 
 def _purpose(code: int) -> Purpose:
     """What a later daemon may say beyond these is some background work."""
-    return Purpose(code) if code in _PURPOSES else Purpose.REPAIR
+    return _PURPOSES.get(code, Purpose.REPAIR)
 
 
 def decode_held(request: Request) -> tuple[list[BlockId], bool]:

@@ -19,8 +19,10 @@ from __future__ import annotations
 import struct
 from array import array
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import lru_cache
 from sys import byteorder
+from typing import NamedTuple
 
 from dwd.base.blocks import Owner
 from dwd.base.checksum import crc32c
@@ -49,9 +51,11 @@ class FragmentKey:
     index: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FragmentHead:
-    """What a fragment says of itself. `size` is the head's own encoded length."""
+class FragmentHead(NamedTuple):
+    """What a fragment says of itself. `raw` is the head as it was encoded, and `size` the length of that.
+
+    Every read decodes two heads, so this is a tuple, and what few readers need stays encoded.
+    """
 
     key: FragmentKey
     scheme: str
@@ -60,11 +64,20 @@ class FragmentHead:
     length: int
     partition: int
     layout_epoch: LayoutEpoch
-    owner: Owner
-    pages: array[int]
     size: int
-    raw: bytes = field(default=b"", repr=False, compare=False)
-    """The head as it was encoded, to be passed on."""
+    raw: bytes
+
+    @property
+    def owner(self) -> Owner:
+        bucket, name = _FIXED.unpack_from(self.raw)[5:7]
+        names = self.raw[_FIXED.size : _FIXED.size + bucket + name]
+        return Owner(bucket=names[:bucket].decode(), key=names[bucket:].decode())
+
+    @property
+    def pages(self) -> tuple[int, ...]:
+        """The checksum of each page."""
+        count = _page_count(self.length)
+        return struct.unpack_from(f">{count}I", self.raw, self.size - _CRC.size * (count + 1))
 
 
 def page_checksums(content: Buffer) -> array[int]:
@@ -82,7 +95,7 @@ def encode_head(
     partition: int,
     layout_epoch: LayoutEpoch,
     owner: Owner,
-    pages: array[int],
+    pages: Sequence[int],
 ) -> bytes:
     """The bytes before the fragment's own."""
     bucket, name = owner.bucket.encode(), owner.key.encode()
@@ -121,40 +134,22 @@ def decode_head(raw: Buffer) -> FragmentHead:
     size = head_size(raw)
     if len(raw) < size:
         raise Corrupt("blocks.fragment_head", "fragment head is cut short")
-    view = memoryview(raw)
-    if crc32c(bytes(view[: size - _CRC.size])) != _CRC.unpack_from(raw, size - _CRC.size)[0]:
+    raw = bytes(raw[:size])
+    if crc32c(raw[: -_CRC.size]) != _CRC.unpack_from(raw, size - _CRC.size)[0]:
         raise Corrupt("blocks.fragment_head", "fragment head fails its checksum")
-    version, index, data, parity, kind, bucket, name, block, whole, crc, length, partition, epoch = _FIXED.unpack_from(
-        raw
-    )
+    version, index, data, parity, kind, _, _, block, whole, crc, length, partition, epoch = _FIXED.unpack_from(raw)
     if version != _VERSION:
         raise VersionRefused("blocks.fragment_version", f"fragment of version {version}", version=version)
-    at = _FIXED.size
-    names = bytes(view[at : at + bucket + name])
-    sums = array("I")
-    sums.frombytes(bytes(view[at + bucket + name : size - _CRC.size]))
-    if byteorder == "little":
-        sums.byteswap()
-    return FragmentHead(
-        key=FragmentKey(BlockId(block), index),
-        scheme=Profile(name="", kind=_KINDS[kind], data=data, parity=parity).scheme,
-        block_length=whole,
-        block_crc32c=crc,
-        length=length,
-        partition=partition,
-        layout_epoch=LayoutEpoch(epoch),
-        owner=Owner(bucket=names[:bucket].decode(), key=names[bucket:].decode()),
-        pages=sums,
-        size=size,
-        raw=bytes(view[:size]),
-    )
+    key = FragmentKey(block, index)
+    return FragmentHead(key, _scheme(kind, data, parity), whole, crc, length, partition, epoch, size, raw)
 
 
 def verify_pages(head: FragmentHead, content: Buffer, *, first_page: int = 0) -> None:
     """Check whole pages of a fragment, `content` starting at `first_page`. Raises Corrupt."""
     view = memoryview(content).cast("B") if len(content) else memoryview(b"")
+    pages = head.pages
     for number, at in enumerate(range(0, len(view), PAGE_BYTES), first_page):
-        if crc32c(view[at : at + PAGE_BYTES]) != head.pages[number]:
+        if crc32c(view[at : at + PAGE_BYTES]) != pages[number]:
             raise Corrupt(
                 "blocks.page_checksum",
                 f"page {number} of fragment {head.key.index} of block {head.key.block.hex()} fails its checksum",
@@ -171,6 +166,11 @@ def decode_keys(raw: Buffer) -> Sequence[FragmentKey]:
     if len(raw) % _KEY.size:
         raise Corrupt("blocks.keys", "a list of fragment keys is cut short")
     return [FragmentKey(BlockId(block), index) for block, index in _KEY.iter_unpack(raw)]
+
+
+@lru_cache(maxsize=512)
+def _scheme(kind: int, data: int, parity: int) -> str:
+    return Profile(name="", kind=_KINDS[kind], data=data, parity=parity).scheme
 
 
 def _page_count(length: int) -> int:

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import contextlib
 import threading
+from collections import OrderedDict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -36,6 +37,8 @@ SCHEMA_VERSION = 2
 APPLICATION_ID = 0x64776278
 FLUSH_ROWS_MAX = 2_000
 """Rows of one transaction: readers wait for it."""
+RECENT_MAX = 16_384
+"""Places kept in memory, at about 400 bytes each."""
 
 _OFFSET_BITS = 40
 """Volumes are smaller than 2^40 bytes, and there are fewer than 2^24 of them."""
@@ -112,6 +115,7 @@ class FragmentIndex:
         self._lock = threading.Lock()
         self._journal = journal
         self._uses: dict[int, VolumeUse] | None = None
+        self._recent: OrderedDict[FragmentKey, Place] = OrderedDict()
         with _translated():
             self._db = apsw.Connection(path, vfs=vfs or None)
             try:
@@ -124,7 +128,13 @@ class FragmentIndex:
     def find(self, key: FragmentKey) -> Place | None:
         with self._using():
             row = self._db.execute(_PLACE_OF, (key.block, key.index)).fetchone()
-            return None if row is None else _place(*row)
+            place = None if row is None else _place(*row)
+            self._remember(key, place)
+            return place
+
+    def recall(self, key: FragmentKey) -> Place | None:
+        """Return the place of a fragment that was lately stored or found. It does not wait, on any thread."""
+        return self._recent.get(key)
 
     def of_block(self, block: BlockId) -> list[tuple[int, Place]]:
         with self._using():
@@ -177,6 +187,8 @@ class FragmentIndex:
                     self._store(piece, checkpoint if number == len(pieces) else None)
                     self._keep(uses, touched)
                 self._uses = uses
+                for key, place in piece:
+                    self._remember(key, place)
 
     def drop_lying(self, segment: int, beyond: int) -> int:
         """Forget the fragments of a volume that reach past `beyond`: the volume is shorter than it was. How many."""
@@ -199,6 +211,7 @@ class FragmentIndex:
     def clear(self) -> None:
         with self._using(), self._db:
             self._uses = None
+            self._recent.clear()
             self._db.execute("DELETE FROM fragments; DELETE FROM volumes; DELETE FROM checkpoint")
 
     def uses(self) -> Mapping[int, VolumeUse]:
@@ -213,6 +226,14 @@ class FragmentIndex:
     def close(self) -> None:
         with self._using():
             self._db.close()
+
+    def _remember(self, key: FragmentKey, place: Place | None) -> None:
+        """Every change of a row passes here under the lock, so what is remembered is never stale."""
+        self._recent.pop(key, None)
+        if place is not None:
+            self._recent[key] = place
+            if len(self._recent) > RECENT_MAX:
+                self._recent.popitem(last=False)
 
     def _store(self, piece: Sequence[tuple[FragmentKey, Place | None]], checkpoint: Checkpoint | None) -> None:
         self._db.executemany(

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from dwd.runtime.files import File, Files
+from dwd.runtime.files import Buffer, File, Files
 
 OPEN_FILES_MAX = 64
 
@@ -47,6 +47,16 @@ class OpenFiles:
                 entry.readers -= 1
                 if entry.retired and not entry.readers:
                     entry.file.close()
+
+    def read_cached(self, segment: int, offset: int, length: int) -> Buffer | None:
+        """As `File.read_cached`, of a volume that is open. It waits for no other thread."""
+        if not self._lock.acquire(blocking=False):
+            return None
+        try:
+            entry = self._open.get(segment)
+            return None if entry is None else entry.file.read_cached(offset, length)
+        finally:
+            self._lock.release()
 
     def forget(self, segment: int) -> None:
         """Nobody will open this volume again."""

@@ -23,36 +23,28 @@ from dwd.base.ids import BlockId
 from dwd.devices.volumes.fragment import (
     FRAME_FRAGMENT,
     FRAME_TOMBSTONE,
-    PAGE_BYTES,
     FragmentHead,
     FragmentKey,
-    decode_head,
     encode_keys,
-    verify_pages,
 )
 from dwd.devices.volumes.index import Checkpoint, FragmentIndex, IndexDamaged, Place
 from dwd.devices.volumes.open_files import OpenFiles
 from dwd.devices.volumes.policy import Note, VolumePolicy
 from dwd.devices.volumes.recovery import Recovered, recover
 from dwd.devices.volumes.sizes import ALLOCATE_BYTES, VOLUME_BYTES
+from dwd.devices.volumes.verified import check, read_range
 from dwd.journal.appender import Appender, Tail
 from dwd.journal.frames import Frame, Position
 from dwd.journal.segments import HEADER_BYTES
 from dwd.journal.writer import BATCH_TARGET_BYTES, GroupCommitWriter
-from dwd.runtime.files import Buffer, File, Files
+from dwd.runtime.files import Buffer, Files
 
 OVERLAY_FLUSH_ROWS = 4_096
 """Changes not in the index table yet before somebody should flush."""
-WHOLE_READ_BYTES = 128 * 1024
-"""Fragments up to this size are read in one piece."""
 OVERLAY_ROWS_MAX = 200_000
 """Past it nothing more is taken: the index does not keep up, or cannot be written."""
 MOVES_MAX = 3
 """How often a fragment is looked up again because compaction moved it while it was read."""
-
-if PAGE_BYTES > WHOLE_READ_BYTES:
-    raise InvariantViolation("a page must fit a whole read")
-
 
 _NOT_NOTED = Place(0, 0, 0, 0)
 """Of a key the overlay says nothing about; no fragment lies in volume 0."""
@@ -252,6 +244,19 @@ class Volumes:
         """Verified bytes of a fragment, shorter at its end. Raises NotFound, Corrupt, StorageFailed."""
         return await self.run(lambda: self.find_and_read(key, offset, length))
 
+    def read_cached(self, key: FragmentKey, offset: int, length: int) -> tuple[FragmentHead, memoryview] | None:
+        """As `read`, without a thread. Returns None where that would wait or fail: `read` then finds out why."""
+        place = self._overlay.get(key, _NOT_NOTED)
+        if place is _NOT_NOTED:
+            place = self.index.recall(key)
+        if place is None:
+            return None
+        segment, cached = place.segment, self.open_files.read_cached
+        try:
+            return read_range(lambda at, size: cached(segment, at, size) or b"", key, place, offset, length)
+        except DwError:
+            return None
+
     async def delete_copies(self, copies: Sequence[tuple[FragmentKey, int]]) -> None:
         """Forget those of the fragments that still are these copies (`Place.copy`), durably on return. What was
         written again since, or is on its way, stays.
@@ -344,25 +349,7 @@ class Volumes:
         if place is None:
             raise _absent(key)
         with self.open_files.reading(place.segment) as file:
-            return self._read_in(file, key, place, offset, length)
-
-    def _read_in(
-        self, file: File, key: FragmentKey, place: Place, offset: int, length: int
-    ) -> tuple[FragmentHead, memoryview]:
-        first = min(offset, place.length) // PAGE_BYTES
-        start = first * PAGE_BYTES
-        end = min(place.length, -(-(offset + length) // PAGE_BYTES) * PAGE_BYTES)
-        if place.bytes <= WHOLE_READ_BYTES or start == 0:
-            raw = file.read_at(place.offset, place.head + end)
-            content = memoryview(raw)[place.head + start :]
-        else:
-            raw = file.read_at(place.offset, place.head)
-            content = memoryview(file.read_at(place.offset + place.head + start, end - start))
-        head = decode_head(raw)
-        if head.key != key or head.size != place.head or head.length != place.length or len(content) != end - start:
-            raise Corrupt("blocks.fragment_misplaced", "another fragment lies where the index points")
-        verify_pages(head, content, first_page=first)
-        return head, content[offset - start : offset - start + length]
+            return read_range(file.read_at, key, place, offset, length)
 
     def _settle(self, keys: Sequence[FragmentKey]) -> None:
         for key in keys:
@@ -383,15 +370,6 @@ class Volumes:
     def _close_files(self) -> None:
         self.open_files.close()
         self.index.close()
-
-
-def check(key: FragmentKey, place: Place, content: Buffer) -> FragmentHead:
-    """That `content`, head and bytes of a place, is this fragment and sound. Raises Corrupt."""
-    head = decode_head(content)
-    if head.key != key or head.size != place.head or head.length != place.length or len(content) != place.bytes:
-        raise Corrupt("blocks.fragment_misplaced", "another fragment lies where the index points")
-    verify_pages(head, memoryview(content)[head.size :])
-    return head
 
 
 def _absent(key: FragmentKey) -> NotFound:

@@ -43,7 +43,7 @@ class GrpcPeers:
     def __init__(self, channels: Channels, clock: Clock) -> None:
         self._clock = clock
         self._links: Links[_Link] = Links(
-            channels, Lane.URGENT, Tasks("meta.peers", _failed), lambda channel: _Link(channel, clock)
+            channels, Lane.URGENT, Tasks("meta.peers", _failed), lambda _, channel: _Link(channel, clock)
         )
 
     async def propose(self, node: NodeId, group: GroupId, payload: bytes, *, deadline: float) -> Outcome:

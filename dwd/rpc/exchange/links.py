@@ -17,10 +17,10 @@ AskerT = TypeVar("AskerT", bound=Asker[Any, Any, Any, Any])
 
 
 class Links(Generic[AskerT]):
-    """`make(channel)` makes an asker whose carrier is a call of that channel. A node may have several, by number."""
+    """`make(node, channel)` makes an asker that calls on that channel. A node may have several, by number."""
 
     def __init__(
-        self, channels: Channels, lane: Lane, tasks: Tasks, make: Callable[[grpc.aio.Channel], AskerT]
+        self, channels: Channels, lane: Lane, tasks: Tasks, make: Callable[[NodeId, grpc.aio.Channel], AskerT]
     ) -> None:
         self._channels, self._lane, self._tasks, self._make = channels, lane, tasks, make
         self._links: dict[tuple[NodeId, int], tuple[AskerT, grpc.aio.Channel]] = {}
@@ -35,7 +35,7 @@ class Links(Generic[AskerT]):
         channel = self._channels.to(node, self._lane)
         if link is not None:
             link[0].retire()
-        asker = self._make(channel)
+        asker = self._make(node, channel)
         self._links[node, number] = asker, channel
         _ = self._tasks.spawn(asker.run(self._tasks), name=f"stream {node:016x}")
         return asker

@@ -22,7 +22,7 @@ from dwd.runtime.files import Buffer
 INTAKE_BYTES = 80 * KIB
 """Frames up to this size are received many at once. It holds a page of a fragment with its heads."""
 SLICE_BYTES = 272 * KIB
-"""Written at a time. OpenSSL keeps buffers as large as the largest write, and a slice stays in the processor's cache."""
+"""Written at a time. OpenSSL keeps buffers as large as the largest write, and a slice stays in the cache."""
 UNREAD_BYTES_MAX = 256 * KIB
 """Once so much waits for a reader that is busy elsewhere, the socket is not read on."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +24,7 @@ from dwd.devices.device import Device
 from dwd.devices.fragments import FragmentRouter, Purpose, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.placement.core.profiles import parse_scheme
+from dwd.rpc.bulk.listener import BulkListener
 from dwd.rpc.channels import Channels
 from dwd.rpc.exchange.core.bundles import Bundles
 from dwd.rpc.exchange.core.serving import ServeLimits
@@ -61,15 +62,17 @@ def credential_of(authority: Authority, node: NodeId) -> Credential:
 async def wired(
     path: Path,
 ) -> AsyncIterator[tuple[MemoryCluster, RemoteFragments, list[RpcServer], Callable[[], None]]]:
-    """A cluster of three whose node 1 reaches nodes 2 and 3 by gRPC; the last gives node 1 a new certificate."""
+    """A cluster of three whose node 1 reaches node 2 by lanes and 3 by gRPC; the last renews its certificate."""
     clock = SystemClock()
     authority = create_authority(CLUSTER, clock=clock)
     addresses = Addresses()
-    async with MemoryCluster(path, nodes=3) as cluster:
+    async with MemoryCluster(path, nodes=3) as cluster, AsyncExitStack() as ending:
         servers = []
         for node in cluster.node_ids[1:]:
             server = RpcServer("127.0.0.1:0", credential_of(authority, node), Everyone(), clock=clock)
-            FragmentServer(cluster.wire.services[node], clock).add_to(server)
+            bulk = BulkListener(server, "127.0.0.1")
+            ending.push_async_callback(bulk.close)
+            FragmentServer(cluster.wire.services[node], clock).add_to(server, bulk if node == 2 else None)
             addresses.known[node] = f"127.0.0.1:{await server.start()}"
             servers.append(server)
         channels = Channels(credential_of(authority, NodeId(1)), addresses)

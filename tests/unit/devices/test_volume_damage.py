@@ -16,7 +16,7 @@ from dwd.devices.volumes.fragment import page_checksums as sums
 from dwd.devices.volumes.index import FragmentIndex, Place
 from dwd.devices.volumes.policy import VolumePolicy
 from dwd.devices.volumes.recovery import Recovered, recover
-from dwd.devices.volumes.volumes import check
+from dwd.devices.volumes.verified import check
 from dwd.journal.appender import FIRST_TAIL, Appender, Tail
 from dwd.journal.frames import Frame, Position
 from dwd.placement.core.profiles import parse_profile

@@ -33,6 +33,7 @@ from dwd.node.tls import tls_for
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.service import ObjectService
 from dwd.observability.increments import Tally
+from dwd.rpc.bulk.dialer import BulkDialer
 from dwd.rpc.channels import Channels
 from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.os_files import OsFiles
@@ -78,7 +79,7 @@ class Gateway:
         keeper = KeyringKeeper(identity=basics.identity, ring=basics.keyring, keep_at=None, view=meta.view)
         stack.callback(meta.view.watch(keeper.refresh))
         stack.push_async_callback(self._channels.close)
-        remote = RemoteFragments(self._channels, basics.clock)
+        remote = RemoteFragments(self._channels, basics.clock, BulkDialer(self._channels, settings.rpc.bulk))
         stack.push_async_callback(remote.close)
         router = FragmentRouter(ControlTopology(NO_NODE, meta.view), LocalFragments(basics.clock), remote)
         depots = depots_on(basics, meta, await stack.enter_async_context(open_remotes(basics, meta)))

@@ -1,0 +1,25 @@
+"""The section `[rpc]` of dwd.toml."""
+
+from __future__ import annotations
+
+from pydantic import Field
+
+from dwd.config.sections import Section
+from dwd.rpc.bulk.tickets import BulkMode
+
+
+class Rpc(Section):
+    """How fragments travel between nodes. Everything else always goes over gRPC with mutual TLS."""
+
+    bulk: BulkMode = Field(
+        default=BulkMode.TLS,
+        description="tls: on sockets of their own, with mutual TLS. clear: the same without TLS, between nodes that "
+        "both say so; whoever can tap that network can read, change and delete stored data. off: over gRPC.",
+    )
+    bulk_port: int = Field(
+        default=0,
+        ge=0,
+        le=65_535,
+        description="The port of those sockets, on the host of listen.grpc. 0 takes a free one; behind a firewall "
+        "name one, usually 7402. Nodes that cannot reach it use gRPC.",
+    )

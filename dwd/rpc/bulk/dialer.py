@@ -1,0 +1,162 @@
+"""The asking end of bulk lanes: fetch a ticket over gRPC, connect, show it. Stay on gRPC where that fails."""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import Any
+
+import grpc
+import structlog
+
+from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
+from dwd.base.ids import NodeId, hex_id
+from dwd.observability import metrics
+from dwd.rpc.bulk.protection import Checksummed, tls_context
+from dwd.rpc.bulk.tickets import LANES_MAX, OFFER, BulkMode
+from dwd.rpc.channels import Channels
+from dwd.rpc.exchange.carrier import Opened
+from dwd.rpc.exchange.grpc_carriers import GrpcStream
+from dwd.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.runtime.files import Buffer
+from dwd.security.peers import node_server_name
+
+CONNECT_SECONDS = 1.5
+"""A firewall that drops packets holds a new stream up for so long. A write gives a silent device up after 2 s."""
+
+Detour = Callable[[NodeId, int], tuple[str, int]]
+"""Given a node and its bulk port, returns the host and port to dial."""
+
+_OPENED = metrics.counter("dwd.rpc.bulk.streams", "Streams opened for fragments, by way: tls, clear, grpc", "{stream}")
+_log = structlog.get_logger("dwd.rpc")
+
+
+class BulkDialer:
+    """Opens this node's lanes. Without a `detour` it dials the host that has the peer's gRPC listener."""
+
+    def __init__(self, channels: Channels, mode: BulkMode = BulkMode.TLS, detour: Detour | None = None) -> None:
+        self._channels, self._mode = channels, mode
+        self._place = detour or self._beside_grpc
+        self._calls: set[object] = set()
+
+    def open(self, node: NodeId, channel: grpc.aio.Channel, *, lane: str, otherwise: str) -> Opened[Buffer]:
+        """Return a stream to the node: a lane that the method `lane` offers, or else a call of `otherwise`."""
+        return _Stream(partial(self._connect, node, channel, lane, otherwise))
+
+    async def _connect(
+        self, node: NodeId, channel: grpc.aio.Channel, lane: str, otherwise: str, ending: ExitStack
+    ) -> Opened[Buffer]:
+        if self._mode is not BulkMode.OFF and len(self._calls) < LANES_MAX:
+            call: Any = channel.stream_stream(lane)()
+            self._calls.add(call)
+            call.add_done_callback(self._calls.discard)
+            ending.callback(call.cancel)
+            if (opened := await self._take_offer(node, call, ending)) is not None:
+                return opened
+            ending.close()
+        call = channel.stream_stream(otherwise)()
+        ending.callback(call.cancel)
+        _OPENED.add(1, way="grpc")
+        return GrpcStream(call)
+
+    async def _take_offer(self, node: NodeId, call: Any, ending: ExitStack) -> Opened[Buffer] | None:
+        """Return the lane, or None where the node answers but no lane comes about. Raises what the call ends with."""
+        try:
+            clear, port, ticket = OFFER.unpack(await GrpcStream[bytes](call).read() or b"")
+        except (VersionRefused, Busy, struct.error):  # it is of another release, has lanes off, or has too many
+            return None
+        if clear and self._mode is not BulkMode.CLEAR:
+            return None
+        try:
+            async with asyncio.timeout(CONNECT_SECONDS):
+                lane = await self._dial(node, port, clear=clear)
+                ending.callback(lane.cut)
+                await lane.write(ticket)
+                _ = await lane.read()
+        except (OSError, DwError) as error:
+            _log.warning(
+                "no bulk lane to a node: fragments go over gRPC, which costs more",
+                peer=hex_id(node),
+                port=port,
+                error=str(error) or "no answer",
+                hint="set rpc.bulk_port there and open it in the firewall, or set rpc.bulk to off",
+            )
+            return None
+        call.add_done_callback(lambda _: lane.cut())
+        if call.done():
+            lane.cut()
+        _OPENED.add(1, way="clear" if clear else "tls")
+        return _Lane(Checksummed(lane) if clear else lane, GrpcStream(call))
+
+    async def _dial(self, node: NodeId, port: int, *, clear: bool) -> SocketCarrier:
+        _, lane = await asyncio.get_running_loop().create_connection(
+            SocketCarrier,
+            *self._place(node, port),
+            ssl=None if clear else tls_context(self._channels.credential, server=False),
+            server_hostname=None if clear else node_server_name(node),
+        )
+        return lane
+
+    def _beside_grpc(self, node: NodeId, port: int) -> tuple[str, int]:
+        address = self._channels.leads_to(node)
+        if address is None:
+            raise Unavailable("bulk.no_address", "the node's address is no longer known")
+        return address.rpartition(":")[0].strip("[]"), port
+
+
+class _Lane:
+    """A socket and its call. When the socket breaks, the call says why."""
+
+    def __init__(self, socket: Opened[Buffer], call: GrpcStream[bytes]) -> None:
+        self._socket, self._call = socket, call
+        self.write, self.finish, self.cut = socket.write, socket.finish, socket.cut
+
+    async def read(self) -> Buffer | None:
+        try:
+            return await self._socket.read()
+        except Unavailable:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CONNECT_SECONDS):
+                    _ = await self._call.read()
+            raise
+
+
+class _Stream:
+    """A carrier that connects when it is first used. `connect` notes on a stack what `cut` has to end."""
+
+    def __init__(self, connect: Callable[[ExitStack], Awaitable[Opened[Buffer]]]) -> None:
+        self._connect = connect
+        self._connecting = asyncio.Lock()
+        self._ending = ExitStack()
+        self._inner: Opened[Buffer] | None = None
+        self._is_cut = False
+
+    async def read(self) -> Buffer | None:
+        return await (self._inner or await self._connected()).read()
+
+    async def write(self, message: Buffer) -> None:
+        await (self._inner or await self._connected()).write(message)
+
+    async def finish(self) -> None:
+        await (await self._connected()).finish()
+
+    def cut(self) -> None:
+        self._is_cut = True
+        self._ending.close()
+
+    async def _connected(self) -> Opened[Buffer]:
+        async with self._connecting:
+            try:
+                if self._inner is None and not self._is_cut:
+                    self._inner = await self._connect(self._ending)
+            except grpc.aio.UsageError as error:
+                raise Unavailable("rpc.over", "the channel to the node was closed") from error
+            finally:
+                if self._inner is None or self._is_cut:
+                    self.cut()
+        if self._inner is None:
+            raise Unavailable("exchange.over", "the stream to the node has ended")
+        return self._inner
