@@ -1,6 +1,6 @@
 """Who may have how many of the process's file descriptors: the store what it can need, connections what is left.
 
-    store   databases (3 of a writer, 2 of a reader), volumes held open, log, channels to other nodes, and a reserve
+    store   databases (3 of a writer, 2 of a reader), volumes held open, log, channels and lanes, and a reserve
     s3, admin, grpc   connections: the settings, scaled down together where descriptors do not suffice for them
 
 Invariant: the connections of all listeners never take what the store can need, unless the limit is so low that they
@@ -12,6 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.config.settings import Settings
+from dwd.rpc.bulk.tickets import LANES_MAX
 
 WRITER_FILES = 3
 """A database, its write-ahead log and the index of that."""
@@ -59,6 +60,7 @@ def shares(settings: Settings, limit: int) -> Shares:
         + len(settings.devices) * FILES_A_DEVICE
         + FILES_OF_LOG
         + FILES_OF_PROCESS
+        + 2 * LANES_MAX
     )
     total = sum(wanted.values())
     left = max(CONNECTIONS_MIN, limit - store, limit // 4)

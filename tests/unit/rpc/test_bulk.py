@@ -10,6 +10,7 @@ from typing import Any
 
 import grpc
 import pytest
+import uvloop
 
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.ids import NodeId
@@ -81,6 +82,14 @@ async def test_bytes_go_in_the_clear_only_when_both_nodes_say_so(here: BulkMode,
         stream = wire.open()
         assert await way_of(stream) == way
         stream.cut()
+
+
+def test_a_lane_comes_about_when_the_loop_is_that_of_the_daemon() -> None:
+    async def ask() -> str:
+        async with grpc_wire(name_the_way, TLS) as wire:
+            return await way_of(wire.open())
+
+    assert uvloop.run(ask()) == "SocketCarrier"
 
 
 @pytest.mark.parametrize("silent", [False, True])
