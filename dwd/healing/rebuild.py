@@ -12,7 +12,6 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-from array import array
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeAlias
@@ -42,7 +41,7 @@ WRITE_SHARE = 0.8
 CHARGE_BYTES_MIN = BLOCK_BYTES // 16
 """A small block takes this much of the window, which bounds their number."""
 
-_Made: TypeAlias = "tuple[Buffer, array[int]]"
+_Made: TypeAlias = tuple[Buffer, Sequence[int]]
 """The bytes of a fragment and the checksums of its pages."""
 
 

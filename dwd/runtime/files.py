@@ -1,7 +1,7 @@
 """The file port: everything durable goes through it, so that tests can lose, tear and refuse bytes.
 
 Twins: `OsFiles` (dwd.runtime.os_files), `MemoryFiles` (forgets what was not synced when told to lose power)
-and `FaultyFiles` (wraps another and injects errors), the latter two in dwd.testing.files.
+and `FaultyFiles` (wraps another and injects errors), the latter two in dwd.testing.
 Methods block; callers run them on worker threads. Foreign exceptions become StorageFailed, NoSpace or Busy
 (descriptors or memory are short: nothing was done) here, as `dwd.runtime.system_errors` says.
 """

@@ -33,7 +33,7 @@ from dwd.node.ports import Disk, Ports
 from dwd.rpc.channels import Directory
 from dwd.runtime.tasks import Tasks
 from dwd.testing.clock import SkewedClock
-from dwd.testing.files import FaultyFiles
+from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.full_vfs import FULL_VFS, FullVfs
 from dwd.testing.relay import Link, Relay
 from dwd.testing.slow_fragments import SlowFragments

@@ -11,7 +11,8 @@ from dwd.base.errors import StorageFailed
 from dwd.runtime.files import Files
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.undo_log import UndoLog
-from dwd.testing.files import FaultyFiles, MemoryFiles
+from dwd.testing.faulty_files import FaultyFiles
+from dwd.testing.files import MemoryFiles
 from dwd.testing.recording_files import RecordingFiles
 
 

@@ -62,6 +62,7 @@ class FragmentServer:
 
     def add_to(self, server: RpcServer, bulk: BulkListener | None = None) -> None:
         """Register the service before the server starts. With `bulk` it offers lanes too."""
+        methods: dict[str, grpc.RpcMethodHandler[Any, Any]]
         methods = {"Exchange": grpc.stream_stream_rpc_method_handler(self._exchange)}
         if bulk is not None:
             methods["Lane"] = grpc.stream_stream_rpc_method_handler(lambda _, context: bulk.serve(context, self.serve))

@@ -18,7 +18,8 @@ from dwd.base.units import KIB
 from dwd.raft.core.types import EMPTY_HARD_STATE, HardState
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
-from dwd.testing.files import FaultyFiles, MemoryFiles
+from dwd.testing.faulty_files import FaultyFiles
+from dwd.testing.files import MemoryFiles
 from tests.property.raft_log.log_model import Change, Group, entry, position, state_after
 from tests.twins.virtual_time import SeededRng
 

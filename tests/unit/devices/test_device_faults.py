@@ -23,7 +23,7 @@ from dwd.devices.volumes.compaction import compact
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.devices.volumes.index import IndexDamaged
 from dwd.runtime.os_files import OsFiles
-from dwd.testing.files import FaultyFiles
+from dwd.testing.faulty_files import FaultyFiles
 from tests.twins.manual_clock import ManualClock
 from tests.twins.memory_blocks import CLUSTER, SeededRng
 from tests.unit.devices.test_device import fragment, key

@@ -26,7 +26,8 @@ from dwd.devices.volumes.volumes import Volumes
 from dwd.placement.core.profiles import parse_profile
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
-from dwd.testing.files import FaultyFiles, MemoryFiles
+from dwd.testing.faulty_files import FaultyFiles
+from dwd.testing.files import MemoryFiles
 from tests.twins.memory_blocks import CLUSTER, SeededRng
 from tests.twins.small_files import SmallFiles
 

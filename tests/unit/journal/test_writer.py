@@ -12,7 +12,8 @@ from dwd.base.errors import Busy, DwError, InvalidArgument, NoSpace, StorageFail
 from dwd.base.units import KIB
 from dwd.journal.frames import Position
 from dwd.journal.writer import GroupCommitWriter
-from dwd.testing.files import FaultyFiles, MemoryFiles
+from dwd.testing.faulty_files import FaultyFiles
+from dwd.testing.files import MemoryFiles
 from tests.unit.journal.journals import DIRECTORY, Policy, appender, events, frame, recover
 
 

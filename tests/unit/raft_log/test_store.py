@@ -14,7 +14,8 @@ from dwd.raft.core.types import HardState
 from dwd.raft.log.records import FRAME_ENTRIES_BYTES, decode_write, encode_write, split_write
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.raft.ports import Doubt, LogWrite
-from dwd.testing.files import FaultyFiles, MemoryFiles
+from dwd.testing.faulty_files import FaultyFiles
+from dwd.testing.files import MemoryFiles
 from tests.property.raft_log.log_model import entry, position
 from tests.twins.virtual_time import SeededRng
 from tests.twins.waiting import until

@@ -15,7 +15,8 @@ import pytest
 from dwd.base.errors import NoSpace, StorageFailed
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.undo_log import SECTOR_BYTES, UndoLog, drop_unsynced
-from dwd.testing.files import FaultyFiles, MemoryFiles
+from dwd.testing.faulty_files import FaultyFiles
+from dwd.testing.files import MemoryFiles
 from dwd.testing.recording_files import RecordingFiles
 from tests.twins.virtual_time import SeededRng
 

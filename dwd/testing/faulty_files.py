@@ -1,0 +1,191 @@
+"""A twin of the file port that wraps another and fails on demand."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from dwd.base.errors import NoSpace, StorageFailed
+from dwd.runtime.files import Buffer, File, Files
+from dwd.runtime.os_files import write_durably
+from dwd.runtime.system_errors import shortage
+from dwd.testing.errors import failed, refused
+from dwd.testing.files import all_or_none
+
+
+class FaultyFiles:
+    """Wraps another file system and fails as told. Set the attributes at any time, from any thread."""
+
+    def __init__(self, inner: Files) -> None:
+        self.inner = inner
+        self.space_bytes: int | None = None
+        """Bytes that may still be written or allocated before NoSpace; None: no limit."""
+        self.steps: int | None = None
+        """Changing operations that may still be done. The one after them is done in part, then nothing works."""
+        self.dead = False
+        self.sync_fails = False
+        self.failing_writes = 0
+        """How many of the next writes fail, half done."""
+        self.read_fails = False
+        self.failing_ranges: dict[Path, tuple[int, int]] = {}
+        """Sectors that cannot be read: offsets from, to."""
+        self.read_only = False
+        """The file system was remounted: reads go on."""
+        self.lacks_descriptors = False
+        """Nothing more can be opened, directories included; what is open goes on."""
+        self.before_sync: Callable[[], None] | None = None
+        """Called before every sync of a file: wait in it for a slow device."""
+        self.read_flips: dict[Path, dict[int, int]] = {}
+        """Masks by path and offset, applied to what is read."""
+
+    def open(self, path: Path, *, create: bool = False, writable: bool = True) -> File:
+        self.check()
+        self._take_descriptor(path)
+        if writable and self.read_only:
+            raise refused(f"opening {path}")
+        if create and not self.inner.exists(path):
+            self.step()
+        return _FaultyFile(self, self.inner.open(path, create=create, writable=writable), path)
+
+    def read(self, path: Path) -> bytes:
+        file = self.open(path, writable=False)
+        try:
+            return file.read_at(0, file.size())
+        finally:
+            file.close()
+
+    def write_durably(self, path: Path, content: Buffer) -> None:
+        write_durably(self, path, content)
+
+    def list(self, path: Path) -> list[str]:
+        self.check()
+        self._take_descriptor(path)
+        return self.inner.list(path)
+
+    def exists(self, path: Path) -> bool:
+        return self.inner.exists(path)
+
+    def make_directory(self, path: Path) -> None:
+        self.check()
+        self.inner.make_directory(path)
+
+    def remove(self, path: Path) -> None:
+        self.step()
+        self.inner.remove(path)
+
+    def rename(self, source: Path, target: Path) -> None:
+        self.step()
+        self.inner.rename(source, target)
+
+    def sync_directory(self, path: Path) -> None:
+        self._take_descriptor(path)
+        self.step()
+        self.inner.sync_directory(path)
+
+    def free_bytes(self, path: Path) -> tuple[int, int]:
+        available, total = self.inner.free_bytes(path)
+        return (available if self.space_bytes is None else min(available, self.space_bytes)), total
+
+    def is_read_only(self, path: Path) -> bool:
+        return self.read_only or self.inner.is_read_only(path)
+
+    def _take_descriptor(self, path: Path) -> None:
+        if self.lacks_descriptors:
+            raise shortage(errno.EMFILE, f"opening {path}")
+
+    def check(self) -> None:
+        if self.dead:
+            raise failed("the machine stopped")
+
+    def step(self) -> None:
+        """Count a changing operation. Raises StorageFailed when it is one too many."""
+        self.check()
+        if self.read_only:
+            raise refused("writing")
+        if self.steps is not None:
+            if self.steps == 0:
+                self.dead = True
+                raise failed("the machine stopped")
+            self.steps -= 1
+
+    def take_space(self, growth: int) -> int:
+        """How much of `growth` fits; the rest is to be refused."""
+        if self.space_bytes is None:
+            return growth
+        taken = min(growth, self.space_bytes)
+        self.space_bytes -= taken
+        return taken
+
+
+class _FaultyFile:
+    def __init__(self, files: FaultyFiles, inner: File, path: Path) -> None:
+        self._files = files
+        self._inner = inner
+        self._path = path
+
+    def write_at(self, offset: int, buffers: Sequence[Buffer]) -> int:
+        content = b"".join(buffers)
+        try:
+            self._files.step()
+        except StorageFailed:
+            if self._files.steps == 0 and content:
+                # The machine stopped inside this write.
+                _ = self._inner.write_at(offset, [content[: len(content) // 2]])
+                self._files.steps = -1
+            raise
+        if self._files.failing_writes > 0:
+            self._files.failing_writes -= 1
+            _ = self._inner.write_at(offset, [content[: len(content) // 2]])
+            raise failed(f"writing {self._path}")
+        growth = max(0, offset + len(content) - self._inner.size())
+        fits = len(content) - growth + self._files.take_space(growth)
+        written = self._inner.write_at(offset, [content[:fits]])
+        if fits < len(content):
+            raise NoSpace("storage.no_space", f"no space left while writing {self._path}", errno="ENOSPC")
+        return written
+
+    def read_at(self, offset: int, length: int) -> bytes:
+        self._files.check()
+        begin, end = self._files.failing_ranges.get(self._path, (0, 0))
+        if self._files.read_fails or (offset < end and begin < offset + length):
+            raise failed(f"reading {self._path}")
+        content = bytearray(self._inner.read_at(offset, length))
+        for at, mask in self._files.read_flips.get(self._path, {}).items():
+            if offset <= at < offset + len(content):
+                content[at - offset] ^= mask
+        return bytes(content)
+
+    def read_cached(self, offset: int, length: int) -> Buffer | None:
+        return all_or_none(self, offset, length)
+
+    def sync(self) -> None:
+        if self._files.before_sync is not None:
+            self._files.before_sync()
+        self._files.step()
+        if self._files.sync_fails:
+            raise failed(f"syncing {self._path}")
+        self._inner.sync()
+
+    def allocate(self, length: int) -> None:
+        self._files.step()
+        growth = max(0, length - self._inner.size())
+        if self._files.take_space(growth) < growth:
+            raise NoSpace("storage.no_space", f"no space left while allocating {self._path}", errno="ENOSPC")
+        self._inner.allocate(length)
+
+    def truncate(self, length: int) -> None:
+        self._files.step()
+        if self._files.space_bytes is not None:
+            self._files.space_bytes += max(0, self._inner.size() - length)
+        self._inner.truncate(length)
+
+    def size(self) -> int:
+        self._files.check()
+        return self._inner.size()
+
+    def drop_cache(self, offset: int, length: int) -> None:
+        self._inner.drop_cache(offset, length)
+
+    def close(self) -> None:
+        self._inner.close()
