@@ -13,6 +13,7 @@ from dwd.admin.rpc.dr.local_admin import LocalAdmin
 from dwd.admin.tokens import role_of_bearer
 from dwd.base.ids import NodeId
 from dwd.base.version import VERSION
+from dwd.blocks.rpc.server import FragmentServer
 from dwd.config.fields import declare_settings
 from dwd.config.listing import listing
 from dwd.config.values import Address
@@ -88,9 +89,9 @@ class Listeners:
             stack.push_async_callback(s3.stop)
             if settings.gateway.workers:
                 health.add_started("gateway workers", crew.why_not_started)
-                await stack.enter_async_context(
-                    crew.serving(s3, sockets, Desk(network, metadata, background.store, s3))
-                )
+                fragments = FragmentServer(background.storage.fragments, essentials.clock)
+                desk = Desk(network, metadata, background.store, s3, fragments)
+                await stack.enter_async_context(crew.serving(s3, sockets, desk))
             else:
                 _ = s3.start_on(sockets)
             yield cls(

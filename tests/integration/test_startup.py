@@ -115,6 +115,7 @@ def test_gateway_worker_stores_and_serves_objects_by_itself(node: Node) -> None:
             until("the object is stored", partial(s3.put_object, Bucket="bkt", Key="k", Body=content("k", size)))
             assert s3.get_object(Bucket="bkt", Key="k")["Body"].read() == content("k", size)
         until("the reads are counted", lambda: metric(node, "dwd_gateway_requests_total", "GetObject") == 3)
+        assert metric(node, "dwd_rpc_bulk_streams_total") == 0, "its own node was dialled over the network"
         assert metric(node, "dwd_gateway_passed_on_total", "GetObject") == 0
         assert daemon.end() == 0
         assert "gateway worker" not in daemon.text()

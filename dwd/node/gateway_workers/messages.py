@@ -18,6 +18,7 @@ from dwd.gateway.core.access_lines import Touched
 from dwd.gateway.exchange import Reply
 from dwd.gateway.telemetry import AccessRecord
 from dwd.observability.increments import Increments
+from dwd.rpc.bulk.tickets import BulkMode
 from dwd.security.credentials import Credential
 
 ROUND = struct.Struct(">QQ")
@@ -41,13 +42,15 @@ class _Message(BaseModel):
 
 
 class Orders(_Message):
-    """The first frame that a worker reads. `line`, `board` and `sockets` are descriptors that it has inherited."""
+    """The first frame that a worker reads. The last four fields are descriptors that it has inherited."""
 
     number: int
     settings: Settings
     connections: int
     """How many S3 connections the whole node may have."""
+    bulk: BulkMode
     line: int
+    hatch: int
     board: int
     sockets: tuple[int, ...]
 

@@ -196,7 +196,7 @@ def test_reports_and_leftovers_of_a_worker_reach_those_of_the_daemon() -> None:
         leaving=False,
     )
     node: Any = SimpleNamespace(reports=Reports(), leftovers=Leftovers(), host=None, client=None, databases=None)
-    Desk(node, node, node, node).take(Findings.model_validate_json(found.encode()))
+    Desk(node, node, node, node, node).take(Findings.model_validate_json(found.encode()))
     assert node.reports.take(9) == [report]
     assert node.leftovers.take(9) == [(2**63 - 1, FragmentKey(block, 3))]
 

@@ -23,6 +23,7 @@ from dwd.node.essentials import Basics
 from dwd.node.gateway_options import gateway_options
 from dwd.node.gateway_workers.board import BoardReader
 from dwd.node.gateway_workers.calls import CALL_SECONDS, Called, Handlers, Line, Verb
+from dwd.node.gateway_workers.hatch import HatchDialer
 from dwd.node.gateway_workers.inside.metadata import BorrowedFreshness, DaemonPeer, Onlooker
 from dwd.node.gateway_workers.inside.passing import Passing
 from dwd.node.gateway_workers.inside.triage import Triage
@@ -33,7 +34,6 @@ from dwd.node.tls import tls_for
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.service import ObjectService
 from dwd.observability.increments import Tally
-from dwd.rpc.bulk.dialer import BulkDialer
 from dwd.rpc.channels import Channels
 from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.os_files import OsFiles
@@ -44,7 +44,7 @@ FINDINGS_MAX = 200
 LOG_BYTES_MAX = MIB
 """These two bound one answer to a pulse."""
 NO_NODE = NodeId(0)
-"""A worker holds no device and no replica, so it reaches those of its own node like any other's."""
+"""A worker holds no device and no replica, so nothing is local to it."""
 
 
 class Gateway:
@@ -79,7 +79,9 @@ class Gateway:
         keeper = KeyringKeeper(identity=basics.identity, ring=basics.keyring, keep_at=None, view=meta.view)
         stack.callback(meta.view.watch(keeper.refresh))
         stack.push_async_callback(self._channels.close)
-        remote = RemoteFragments(self._channels, basics.clock, BulkDialer(self._channels, settings.rpc.bulk))
+        hatch = stack.enter_context(socket.socket(fileno=self._orders.hatch))
+        dialer = HatchDialer(self._channels, self._orders.bulk, basics.identity.node_id, hatch)
+        remote = RemoteFragments(self._channels, basics.clock, dialer)
         stack.push_async_callback(remote.close)
         router = FragmentRouter(ControlTopology(NO_NODE, meta.view), LocalFragments(basics.clock), remote)
         depots = depots_on(basics, meta, await stack.enter_async_context(open_remotes(basics, meta)))

@@ -15,6 +15,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit
 from dwd.node.gateway_workers.calls import STALL_SECONDS, Line, Verb, answer_calls, log_defect
+from dwd.node.gateway_workers.hatch import open_hatch
 from dwd.node.gateway_workers.messages import Findings, News, Orders
 from dwd.node.gateway_workers.outside.desk import Desk
 from dwd.observability.increments import Absorber
@@ -71,12 +72,15 @@ class Child:
 
 
 @asynccontextmanager
-async def started(build: str, orders_for: Callable[[int], Orders], desk: Desk, clock: Clock) -> AsyncIterator[Child]:
-    """Starts a worker, and kills it at the end. `orders_for` is given the descriptor of its line. Raises OSError."""
+async def started(
+    build: str, orders_for: Callable[[int, int], Orders], desk: Desk, clock: Clock
+) -> AsyncIterator[Child]:
+    """Starts a worker, and kills it at the end. `orders_for` is given its line and its hatch. Raises OSError."""
     async with AsyncExitStack() as stack:
         tasks = await stack.enter_async_context(Tasks("gateway worker", log_defect))
         (pulses, its_pulses), (calls, its_calls) = await _pair(stack), await _pair(stack)
-        orders = orders_for(its_calls.fileno())
+        hatch = stack.enter_context(open_hatch(desk.fragments, tasks))
+        orders = orders_for(its_calls.fileno(), hatch.fileno())
         await pulses.write(orders.encode())
         with its_pulses, its_calls:
             process = _spawn(build, its_pulses.fileno(), orders)
@@ -101,7 +105,7 @@ def _spawn(build: str, pulses: int, orders: Orders) -> subprocess.Popen[bytes]:
     return subprocess.Popen(  # noqa: S603 - this interpreter, and no argument comes from outside
         [sys.executable, "-P", "-m", "dwd.node.gateway_workers", build, str(pulses)],
         stdin=subprocess.DEVNULL,
-        pass_fds=(pulses, orders.line, orders.board, *orders.sockets),
+        pass_fds=(pulses, orders.line, orders.hatch, orders.board, *orders.sockets),
         env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
         start_new_session=True,  # Ctrl-C is for the daemon, which drains its workers
     )

@@ -26,6 +26,7 @@ from dwd.node.gateway_workers.outside.desk import Desk
 from dwd.node.gateway_workers.outside.seat import Seat
 from dwd.node.metadata import Metadata
 from dwd.observability import increments
+from dwd.rpc.bulk.tickets import BulkMode
 from dwd.runtime.tasks import Tasks
 
 
@@ -90,12 +91,15 @@ class Crew:
         post(frozenset(Part))
         return board
 
-    def _orders(self, number: int, sockets: list[socket.socket], board: Board, line: int) -> Orders:
+    def _orders(self, number: int, sockets: list[socket.socket], board: Board, line: int, hatch: int) -> Orders:
         return Orders(
             number=number,
             settings=self._essentials.settings,
             connections=self._essentials.descriptors.s3,
+            # A worker knows the daemon's ways to gRPC ports only, and must not dial past a detour.
+            bulk=BulkMode.OFF if self._essentials.ports.detour else self._essentials.settings.rpc.bulk,
             line=line,
+            hatch=hatch,
             board=board.descriptor,
             sockets=tuple(one.fileno() for one in sockets),
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dwd.base.errors import DwError, OutcomeUnknown
 from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.gateway.server import S3Server
@@ -21,7 +22,15 @@ from dwd.runtime.tasks import Tasks
 class Desk:
     """Serves all workers of a node."""
 
-    def __init__(self, network: Network, metadata: Metadata, store: ErasureBlockStore, server: S3Server) -> None:
+    def __init__(
+        self,
+        network: Network,
+        metadata: Metadata,
+        store: ErasureBlockStore,
+        server: S3Server,
+        fragments: FragmentServer,
+    ) -> None:
+        self.fragments = fragments
         self._network, self._store, self._server = network, store, server
         self._host, self._meta, self._databases = metadata.host, metadata.client, metadata.databases
 

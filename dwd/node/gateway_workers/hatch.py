@@ -1,0 +1,74 @@
+"""A worker's way to the devices of its own node: Unix sockets, which need neither TLS nor a ticket.
+
+For each stream the worker makes a pair of sockets, and hands one end to the daemon through the hatch. The hatch is a
+datagram socket that the worker has inherited.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+import grpc
+
+from dwd.base.errors import Unavailable
+from dwd.base.ids import NodeId
+from dwd.blocks.rpc.server import FragmentServer
+from dwd.rpc.bulk.dialer import BulkDialer
+from dwd.rpc.bulk.tickets import BulkMode
+from dwd.rpc.channels import Channels
+from dwd.rpc.exchange.carrier import Opened
+from dwd.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.runtime.files import Buffer
+from dwd.runtime.tasks import Tasks
+
+
+class HatchDialer(BulkDialer):
+    """Reaches the node `own` through the hatch, and every other as a daemon does."""
+
+    def __init__(self, channels: Channels, mode: BulkMode, own: NodeId, hatch: socket.socket) -> None:
+        super().__init__(channels, mode)
+        self._own, self._hatch = own, hatch
+
+    async def _connect(
+        self, node: NodeId, channel: grpc.aio.Channel, lane: str, otherwise: str, ending: ExitStack
+    ) -> Opened[Buffer]:
+        if node != self._own:
+            return await super()._connect(node, channel, lane, otherwise, ending)
+        try:
+            with ExitStack() as failed:
+                near, far = map(failed.enter_context, socket.socketpair())
+                _ = socket.send_fds(self._hatch, [b"\0"], [far.fileno()])
+                far.close()
+                _ = failed.pop_all()
+        except OSError as error:
+            raise Unavailable("gateway.no_stream", f"this node's daemon takes no stream: {error.strerror}") from error
+        carrier = await SocketCarrier.over(near)
+        ending.callback(carrier.cut)
+        return carrier
+
+
+@contextmanager
+def open_hatch(server: FragmentServer, tasks: Tasks) -> Iterator[socket.socket]:
+    """Yields the worker's end, and serves the streams that come through it."""
+    own, other = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+
+    async def serve(stream: socket.socket) -> None:
+        carrier = await SocketCarrier.over(stream)
+        try:
+            await server.serve(carrier)
+        finally:
+            carrier.cut()
+
+    def take() -> None:
+        for descriptor in socket.recv_fds(own, 1, 1)[1]:
+            _ = tasks.spawn(serve(socket.socket(fileno=descriptor)), name="fragments")
+
+    with own, other:
+        asyncio.get_running_loop().add_reader(own, take)
+        try:
+            yield other
+        finally:
+            asyncio.get_running_loop().remove_reader(own)
