@@ -10,9 +10,8 @@ COMMAND_BYTES_MAX = 1 * MIB
 INLINE_BYTES_DEFAULT = 16 * KIB
 """Objects up to this size ride in their PutObject command."""
 INLINE_BYTES_MAX = 256 * KIB
-BUNDLED_BYTES_DEFAULT = 256 * KIB
-"""Objects up to this size may share a block."""
 BUNDLED_BYTES_MAX = 1 * MIB
+"""Objects up to this size may share a block."""
 BLOCK_BYTES = 4 * MIB
 """Objects are cut into blocks of this size; the last one is shorter."""
 PACKED_BLOCK_BYTES_MAX = BLOCK_BYTES + 4 * KIB

@@ -49,7 +49,7 @@ class S3(Section):
         description="Objects up to this size live in the metadata instead of in blocks: one round instead of two.",
     )
     bundled_bytes_max: Size = Field(
-        default=limits.BUNDLED_BYTES_DEFAULT,
+        default=limits.BUNDLED_BYTES_MAX,
         ge=0,
         le=limits.BUNDLED_BYTES_MAX,
         description="Objects up to this size that arrive together share a block, which is written and synced once. "

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId
-from dwd.base.limits import BLOCK_BYTES
+from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
 from dwd.base.policy import Policy
 from dwd.blocks.ports import BlockStore
 from dwd.meta.core.shard.bundles.commands import MEMBERS_MAX
@@ -121,7 +121,7 @@ class Bundler:
         gathered.timer.cancel()
         puts = [put for put in gathered.puts if not put.seat.done()]
         try:
-            task = self._tasks.spawn(self._write_bundle(lane, puts), name="bundle") if len(puts) > 1 else None
+            task = self._tasks.spawn(self._write_bundle(lane, puts), name="bundle") if _pays(puts) else None
         except DwError:
             task = None
         if task is None:
@@ -148,6 +148,15 @@ class Bundler:
             start += len(put.data)
         if not taken:
             self._blocks.discard((stored,))
+
+
+def _pays(puts: list[_Put]) -> bool:
+    """Returns whether a bundle saves fragments. It does not for a pair that is copied apart, but coded together."""
+    match [len(put.data) for put in puts]:
+        case [one, other]:
+            return not max(one, other) < SMALL_BLOCK_BYTES <= one + other
+        case lengths:
+            return len(lengths) > 1
 
 
 def _leave_alone(puts: list[_Put]) -> None:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
-from dwd.base.limits import BUNDLED_BYTES_DEFAULT
+from dwd.base.limits import BUNDLED_BYTES_MAX
 from dwd.meta.client import MetaClient
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.objects.access_rules import Rules
@@ -65,7 +65,7 @@ async def object_node(
                 tasks=tasks,
                 inline_bytes_max=INLINE_BYTES_MAX,
                 rooms=Rooms(CLOCK),
-                bundler=Bundler(shelf, tasks, BUNDLED_BYTES_DEFAULT),
+                bundler=Bundler(shelf, tasks, BUNDLED_BYTES_MAX),
                 rules=Rules(meta),
                 quotas=Quotas(meta, CLOCK),
             )

@@ -41,7 +41,7 @@ SIZE = 140_000
 
 
 def body(key: str) -> bytes:
-    return hashlib.shake_128(key.encode()).hexdigest(SIZE // 2).encode()
+    return hashlib.shake_128(key.encode()).digest(SIZE - 8_000) + bytes(8_000)
 
 
 async def put(node: ObjectNode, key: str, bucket: str = "bkt", **how: Any) -> None:
@@ -110,6 +110,12 @@ async def test_put_goes_ahead_when_the_write_before_it_hangs(node: ObjectNode) -
     await until(lambda: node.shelf.writes == 2)
     node.shelf.gate.set()
     await puts
+
+
+async def test_pair_stays_apart_when_a_bundle_would_save_no_fragment(node: ObjectNode) -> None:
+    with patch("dwd.objects.bundler.SMALL_BLOCK_BYTES", SIZE + 1):
+        await together(node, *"ab")
+    assert node.shelf.writes == 3
 
 
 async def test_other_buckets_and_classes_stay_out(node: ObjectNode) -> None:
