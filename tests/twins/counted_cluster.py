@@ -115,6 +115,7 @@ class CountedCluster:
         patch.setattr(MemoryEnd, "write", self._counting("fragment-messages", write))
         for sync in ("fsync", "fdatasync"):
             patch.setattr(os, sync, self._counting("fsyncs", lambda _descriptor: None))
+        patch.setattr(os, "RWF_NOWAIT", 0)  # all is found in the page cache, on any file system
         writer = partial(GroupCommitWriter, start_worker=SimMailboxes(self._hand_over))
         patch.setattr("dwd.devices.volumes.volumes.GroupCommitWriter", writer)
 
@@ -198,8 +199,9 @@ class CountedCluster:
         topology: Any = SimpleNamespace(
             local_node=HERE, devices=lambda: views, layout=lambda: layout, layout_of=lambda _epoch: layout
         )
-        channels: Any = SimpleNamespace(to=lambda node, _lane: _Channel(wires[node]), moved=lambda *_: False)
-        remote = RemoteFragments(channels, CLOCK)
+        channels: Any = SimpleNamespace(to=lambda _node, _lane: None, moved=lambda *_: False)
+        dialer: Any = SimpleNamespace(open=lambda node, _channel, **_methods: wires[node].open())
+        remote = RemoteFragments(channels, CLOCK, dialer)
         self._stack.push_async_callback(remote.close)
         router = FragmentRouter(topology, LocalFragments(CLOCK), remote)
         store = ErasureBlockStore(topology=topology, fragments=router, clock=CLOCK, rng=SeededRng())
@@ -226,17 +228,6 @@ class CountedCluster:
         wire = MemoryWire(FragmentServer(local, CLOCK).serve)
         self._stack.push_async_callback(wire.close)
         return DeviceView(device=marker.device, node=node, zone="", rack="", weight=1, health=DeviceHealth.UP), wire
-
-
-class _Channel:
-    """Stands in for the gRPC channel to one node."""
-
-    def __init__(self, wire: MemoryWire) -> None:
-        self._wire = wire
-
-    def stream_stream(self, _method: str) -> Callable[[], Any]:
-        end = self._wire.open()
-        return lambda: SimpleNamespace(read=end.read, write=end.write, done_writing=end.finish, cancel=end.cut)
 
 
 def _fail(*why: object) -> None:
