@@ -23,11 +23,8 @@ FOLDER, ORDER = "COUNTS_FOLDER", "order"
 SIGNAL = signal.SIGUSR1
 OF_THE_LOOP = {"create_task": "tasks", "call_later": "timers", "call_soon_threadsafe": "hand-overs"}
 """What a call of each method counts as. uvloop's `call_at` calls `call_later`."""
-CARRIERS = {
-    "dwd.rpc.exchange.grpc_carriers": ("GrpcStream", "GrpcOneWay", "GrpcServed"),
-    "dwd.rpc.exchange.socket_carrier": ("SocketCarrier",),
-}
-"""Each call of their `write` is a message. A module that the daemon has not imported is passed over."""
+WATCH = "dwd.rpc.exchange.watch"
+"""Every message of an exchange passes its `StallWatch.write`, whether gRPC or a socket carries it."""
 _PR_SET_NAME = 15
 _NAME_BYTES = 15
 
@@ -55,9 +52,7 @@ class Counting:
         self._counts = Counter(dict.fromkeys((*OF_THE_LOOP.values(), "messages", "bytes sent"), 0))
         for method, what in OF_THE_LOOP.items():
             self._count_calls(type(asyncio.get_running_loop()), method, what)
-        for module in CARRIERS.keys() & sys.modules.keys():
-            for name in CARRIERS[module]:
-                self._count_calls(getattr(sys.modules[module], name), "write", "messages")
+        self._count_calls(sys.modules[WATCH].StallWatch, "write", "messages")
         before = statements()
         self._ending.callback(lambda: self._counts.update(SQL=(statements() - before).total()))
 
@@ -67,7 +62,7 @@ class Counting:
         def counted(*arguments: Any, **options: Any) -> Any:
             self._counts[what] += 1
             if what == "messages":
-                self._counts["bytes sent"] += size_of(arguments[1])
+                self._counts["bytes sent"] += size_of(arguments[-1])
             return plain(*arguments, **options)
 
         setattr(owner, method, counted)
