@@ -10,6 +10,7 @@ What is found missing or wrong is reported to repair.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -190,6 +191,8 @@ class _Gathering:
     _degraded: bool = False
     _spare: bool = False
     """More may be under way than is needed."""
+    _judged_at: float = -math.inf
+    """When slow requests were last made up for. One that has turned slow since must end the next wait at once."""
 
     @property
     def used(self) -> Iterable[int]:
@@ -246,14 +249,15 @@ class _Gathering:
         now = self.reader.clock.monotonic()
         if now >= deadline:
             raise DeadlineExceeded("blocks.deadline", "the block could not be read in time")
-        hedge_at = min((r.slow_at for r in self._active.requests.values() if r.slow_at > now), default=deadline)
-        await self._active.wait(min(deadline, hedge_at) - now, for_all=not self._spare)
+        asked = self._active.requests.values()
+        hedge_at = min((r.slow_at for r in asked if r.slow_at > self._judged_at), default=deadline)
+        await self._active.wait(max(0.0, min(deadline, hedge_at) - now), for_all=not self._spare)
         failed = False
         while ended := self._active.ended():
             failed |= not self._take(*ended)
         if not (failed or self._spare or self._active.requests):
             return
-        now = self.reader.clock.monotonic()
+        self._judged_at = now = self.reader.clock.monotonic()
         slow = sum(request.slow_at <= now for request in self._active.requests.values())
         self._degraded |= self.profile.kind is Kind.REED_SOLOMON and (failed or slow > 0)
         if self._degraded or failed or slow:

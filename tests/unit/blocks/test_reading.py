@@ -15,7 +15,8 @@ from dwd.base.errors import Busy, DwError
 from dwd.base.ids import LayoutEpoch, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks.core.breaker import FAILURES_MAX
-from dwd.devices.fragments import Fetched
+from dwd.blocks.latency import Latencies
+from dwd.devices.fragments import Fetched, FragmentRouter
 from tests.twins.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="b", key="k")
@@ -86,3 +87,17 @@ async def test_a_fragment_cut_short_on_its_way_is_not_used(tmp_path: Path, monke
         for offset in range(0, len(BIG), 75_000):
             views = await store.read(block, owner=OWNER, offset=offset, length=50_000, deadline=cluster.soon)
             assert b"".join(views) == BIG[offset : offset + 50_000]
+
+
+@pytest.mark.parametrize("profile", ["rs-4-2", "replica-3"])
+async def test_a_silent_device_is_passed_over_when_it_turned_slow_between_two_waits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, profile: str
+) -> None:
+    async with MemoryCluster(tmp_path) as cluster:
+        store = cluster.stores[NodeId(1)]
+        block = await store.write(BIG, policy=Policy(profile=profile), owner=OWNER, deadline=cluster.soon)
+        get, silence = FragmentRouter.get, [asyncio.Future[Fetched]()]
+        monkeypatch.setattr(FragmentRouter, "get", lambda *a, **k: silence.pop() if silence else get(*a, **k))
+        monkeypatch.setattr(Latencies, "read_hedge_seconds", lambda *_: 0.0)
+        views = await store.read(block, owner=OWNER, offset=0, length=len(BIG), deadline=cluster.soon)
+        assert b"".join(views) == BIG
