@@ -33,7 +33,7 @@ class UnderWay(Generic[Q, A]):
             asked = ask()
         except DwError as error:
             asked = answer = asyncio.get_running_loop().create_future()
-            answer.set_exception(error)
+            answer.set_exception(error.with_traceback(None))  # this frame would close a cycle around the fragment
         answer = asked if isinstance(asked, asyncio.Future) else self._tasks.spawn(asked, name="fragment")  # type: ignore[arg-type]
         self.requests[answer] = request
         if answer.done():

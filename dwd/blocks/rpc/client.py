@@ -205,6 +205,8 @@ class _Answer(asyncio.Future[T]):
             return
         try:
             self.set_result(self._decode(wire.decode_response(asked.result())))
+        except DwError as error:
+            self.set_exception(error.with_traceback(None))  # this frame would close a cycle around the message
         except Exception as error:  # noqa: BLE001 - whatever it is, the caller gets it
             self.set_exception(error)
 
