@@ -14,7 +14,7 @@ import pytest
 from dwd.base.ids import ClusterId, NodeId
 from dwd.rpc.bulk import dialer, listener
 from dwd.rpc.bulk.tickets import BulkMode
-from dwd.rpc.channels import Channels, Lane
+from dwd.rpc.channels import Channels
 from dwd.rpc.exchange.carrier import Opened
 from dwd.rpc.exchange.grpc_carriers import GrpcServed
 from dwd.rpc.server import RpcServer
@@ -71,7 +71,7 @@ class GrpcWire:
         self.dialer = dialer.BulkDialer(channels, mode)
 
     def open(self) -> Opened[Any]:
-        return self.dialer.open(THERE, self.channels.to(THERE, Lane.BULK), lane=LANE, otherwise=METHOD)
+        return self.dialer.open(THERE, lane=LANE, otherwise=METHOD)
 
 
 @asynccontextmanager

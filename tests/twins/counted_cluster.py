@@ -200,7 +200,7 @@ class CountedCluster:
             local_node=HERE, devices=lambda: views, layout=lambda: layout, layout_of=lambda _epoch: layout
         )
         channels: Any = SimpleNamespace(to=lambda _node, _lane: None, moved=lambda *_: False)
-        dialer: Any = SimpleNamespace(open=lambda node, _channel, **_methods: wires[node].open())
+        dialer: Any = SimpleNamespace(open=lambda node, **_: wires[node].open(), close=lambda: asyncio.sleep(0))
         remote = RemoteFragments(channels, CLOCK, dialer)
         self._stack.push_async_callback(remote.close)
         router = FragmentRouter(topology, LocalFragments(CLOCK), remote)

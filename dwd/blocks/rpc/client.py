@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 import grpc
@@ -29,6 +28,7 @@ from dwd.devices.volumes.fragment import FragmentKey
 from dwd.rpc.bulk.dialer import BulkDialer
 from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.asker import Asker
+from dwd.rpc.exchange.carrier import Opened
 from dwd.rpc.exchange.core.asking import Asked, AskLimits
 from dwd.rpc.exchange.core.bundles import Bundles, Pieces, size_of
 from dwd.rpc.exchange.links import Links
@@ -126,6 +126,7 @@ class RemoteFragments:
 
     async def close(self) -> None:
         await self._links.close()
+        await self._dialer.close()
 
     def _send(
         self,
@@ -172,9 +173,12 @@ class RemoteFragments:
             )
         return budget
 
-    def _open(self, node: NodeId, channel: grpc.aio.Channel) -> Stream:
-        connect = partial(self._dialer.open, node, channel, lane=LANE, otherwise=EXCHANGE)
-        return Asker(connect, Bundles(), self._clock, unanswered=_unanswered, limits=STREAM_LIMITS)
+    def _open(self, node: NodeId, _channel: grpc.aio.Channel) -> Stream:
+        def connect() -> Opened[Buffer]:
+            return self._dialer.open(node, lane=LANE, otherwise=EXCHANGE, retire=stream.retire)
+
+        stream: Stream = Asker(connect, Bundles(), self._clock, unanswered=_unanswered, limits=STREAM_LIMITS)
+        return stream
 
     def _left_ms(self, deadline: float) -> int:
         left = int((deadline - self._clock.monotonic()) * 1000)

@@ -9,7 +9,6 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Any
 
-import grpc
 import structlog
 
 from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
@@ -17,18 +16,24 @@ from dwd.base.ids import NodeId, hex_id
 from dwd.observability import metrics
 from dwd.rpc.bulk.protection import Checksummed, tls_context
 from dwd.rpc.bulk.tickets import LANES_MAX, OFFER, BulkMode
-from dwd.rpc.channels import Channels
+from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.carrier import Opened
 from dwd.rpc.exchange.grpc_carriers import GrpcStream
 from dwd.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.files import Buffer
+from dwd.runtime.tasks import Tasks
 from dwd.security.peers import node_server_name
 
 CONNECT_SECONDS = 1.5
 """A firewall that drops packets holds a new stream up for so long. A write gives a silent device up after 2 s."""
+RETRY_SECONDS_MIN = 30.0
+RETRY_SECONDS_MAX = 3_600.0
+"""The pauses of a stream on gRPC between its tries for a lane double from the one to the other."""
 
 Detour = Callable[[NodeId, int], tuple[str, int]]
 """Given a node and its bulk port, returns the host and port to dial."""
+Retire = Callable[[], None]
+"""Tells the owner of a stream on gRPC that a new stream would get a lane."""
 
 _OPENED = metrics.counter("dwd.rpc.bulk.streams", "Streams opened for fragments, by way: tls, clear, grpc", "{stream}")
 _log = structlog.get_logger("dwd.rpc")
@@ -41,28 +46,44 @@ class BulkDialer:
         self._channels, self._mode = channels, mode
         self._place = detour or self._beside_grpc
         self._calls: set[object] = set()
+        self._tasks = Tasks("rpc.bulk.dialer", _failed)
 
-    def open(self, node: NodeId, channel: grpc.aio.Channel, *, lane: str, otherwise: str) -> Opened[Buffer]:
+    def open(self, node: NodeId, *, lane: str, otherwise: str, retire: Retire | None = None) -> Opened[Buffer]:
         """Return a stream to the node: a lane that the method `lane` offers, or else a call of `otherwise`."""
-        return _Stream(partial(self._connect, node, channel, lane, otherwise))
+        ask = partial(self._ask_for_lane, node, lane)
 
-    async def _connect(
-        self, node: NodeId, channel: grpc.aio.Channel, lane: str, otherwise: str, ending: ExitStack
-    ) -> Opened[Buffer]:
-        if self._mode is not BulkMode.OFF and len(self._calls) < LANES_MAX:
-            call: Any = channel.stream_stream(lane)()
-            self._calls.add(call)
-            call.add_done_callback(self._calls.discard)
-            ending.callback(call.cancel)
-            if (opened := await self._take_offer(node, call, ending)) is not None:
+        async def connect(ending: ExitStack) -> Opened[Buffer]:
+            if (opened := await ask(ending)) is not None:
+                _OPENED.add(1, way=opened.way)
                 return opened
             ending.close()
-        call = channel.stream_stream(otherwise)()
-        ending.callback(call.cancel)
-        _OPENED.add(1, way="grpc")
-        return GrpcStream(call)
+            call = self._call(node, otherwise)
+            ending.callback(call.cancel)
+            if retire is not None and self._mode is not BulkMode.OFF:
+                ending.callback(self._tasks.spawn(_try_again(ask, retire), name="retry").cancel)
+            _OPENED.add(1, way="grpc")
+            return GrpcStream(call)
 
-    async def _take_offer(self, node: NodeId, call: Any, ending: ExitStack) -> Opened[Buffer] | None:
+        return _Stream(connect)
+
+    async def close(self) -> None:
+        """Try for no more lanes. Streams are ended by their owners."""
+        await self._tasks.close()
+
+    def _call(self, node: NodeId, method: str) -> Any:
+        """Look the channel up for each call: one that a new certificate has replaced meanwhile takes no more."""
+        return self._channels.to(node, Lane.BULK).stream_stream(method)()
+
+    async def _ask_for_lane(self, node: NodeId, lane: str, ending: ExitStack) -> _Lane | None:
+        if self._mode is BulkMode.OFF or len(self._calls) >= LANES_MAX:
+            return None
+        call = self._call(node, lane)
+        self._calls.add(call)
+        call.add_done_callback(self._calls.discard)
+        ending.callback(call.cancel)
+        return await self._take_offer(node, call, ending)
+
+    async def _take_offer(self, node: NodeId, call: Any, ending: ExitStack) -> _Lane | None:
         """Return the lane, or None where the node answers but no lane comes about. Raises what the call ends with."""
         try:
             clear, port, ticket = OFFER.unpack(await GrpcStream[bytes](call).read() or b"")
@@ -88,7 +109,6 @@ class BulkDialer:
         call.add_done_callback(lambda _: lane.cut())
         if call.done():
             lane.cut()
-        _OPENED.add(1, way="clear" if clear else "tls")
         return _Lane(Checksummed(lane) if clear else lane, GrpcStream(call))
 
     async def _dial(self, node: NodeId, port: int, *, clear: bool) -> SocketCarrier:
@@ -112,6 +132,7 @@ class _Lane:
 
     def __init__(self, socket: Opened[Buffer], call: GrpcStream[bytes]) -> None:
         self._socket, self._call = socket, call
+        self.way = "clear" if isinstance(socket, Checksummed) else "tls"
         self.write, self.finish, self.cut = socket.write, socket.finish, socket.cut
 
     async def read(self) -> Buffer | None:
@@ -152,11 +173,24 @@ class _Stream:
             try:
                 if self._inner is None and not self._is_cut:
                     self._inner = await self._connect(self._ending)
-            except grpc.aio.UsageError as error:
-                raise Unavailable("rpc.over", "the channel to the node was closed") from error
             finally:
                 if self._inner is None or self._is_cut:
                     self.cut()
         if self._inner is None:
             raise Unavailable("exchange.over", "the stream to the node has ended")
         return self._inner
+
+
+async def _try_again(ask: Callable[[ExitStack], Awaitable[_Lane | None]], retire: Retire) -> None:
+    """Try beside the stream, so that no request waits for a port that stays barred."""
+    pause, found = RETRY_SECONDS_MIN, False
+    while not found:
+        await asyncio.sleep(pause)
+        pause = min(2 * pause, RETRY_SECONDS_MAX)
+        with ExitStack() as trial, suppress(DwError):
+            found = await ask(trial) is not None
+    retire()
+
+
+def _failed(task: str, error: BaseException) -> None:
+    _log.error("a try for a bulk lane failed", task=task, exc_info=error)

@@ -11,6 +11,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.ids import NodeId
 from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.asker import Asker
+from dwd.rpc.exchange.core.asking import State
 from dwd.runtime.tasks import Tasks
 
 AskerT = TypeVar("AskerT", bound=Asker[Any, Any, Any, Any])
@@ -30,7 +31,7 @@ class Links(Generic[AskerT]):
         replaced, ends with its last answer. Raises NotFound for a node that the directory does not know.
         """
         link = self._links.get((node, number))
-        if link is not None and not link[0].ended and not self._channels.moved(node, self._lane, link[1]):
+        if link is not None and link[0].state is State.OPEN and not self._channels.moved(node, self._lane, link[1]):
             return link[0]
         channel = self._channels.to(node, self._lane)
         if link is not None:

@@ -24,6 +24,7 @@ from dwd.devices.device import Device
 from dwd.devices.fragments import FragmentRouter, Purpose, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.placement.core.profiles import parse_scheme
+from dwd.rpc.bulk import dialer, listener
 from dwd.rpc.bulk.listener import BulkListener
 from dwd.rpc.channels import Channels
 from dwd.rpc.exchange.core.bundles import Bundles
@@ -301,3 +302,37 @@ async def test_no_more_answers_are_made_than_a_peer_takes(tmp_path: Path) -> Non
                 assert len(at_once) <= 10, "more answers were made than there is room for"
                 answered.extend(at_once)
         assert sorted(answered) == list(range(500))
+
+
+async def test_fragments_take_a_lane_again_when_one_handshake_failed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def lanes() -> float:
+        return dialer._OPENED.values().get((("way", "tls"),), 0)
+
+    monkeypatch.setattr(dialer, "RETRY_SECONDS_MIN", 0.01)
+    async with wired(tmp_path) as (cluster, remote, _, _renew), asyncio.timeout(60):
+        node, before = NodeId(2), lanes()
+        device = next(device for device, view in cluster.topology.views.items() if view.node == node)
+        with monkeypatch.context() as flood:
+            flood.setattr(listener, "HANDSHAKES_MAX", 0)
+            assert await remote.held(node, device, [], verify=False, deadline=cluster.soon) == ()
+        assert lanes() == before
+        while lanes() == before:
+            assert await remote.held(node, device, [], verify=False, deadline=cluster.soon) == ()
+
+
+@pytest.mark.parametrize("node", [NodeId(2), NodeId(3)])
+async def test_a_request_is_answered_when_the_certificate_is_renewed_as_its_stream_opens(
+    tmp_path: Path, node: NodeId
+) -> None:
+    async with wired(tmp_path) as (cluster, remote, _, renew):
+        device = next(device for device, view in cluster.topology.views.items() if view.node == node)
+        key = FragmentKey(BlockId(bytes(BLOCK_ID_BYTES)), 0)
+        for turns in range(6):
+            answer = remote.get(node, device, key, offset=0, length=1, deadline=cluster.soon)
+            for _turn in range(turns):
+                await asyncio.sleep(0)
+            renew()
+            with pytest.raises(NotFound):
+                await answer
