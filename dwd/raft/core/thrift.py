@@ -28,7 +28,8 @@ def committed(state: State) -> None:
     """Spare the voters that were not needed for the commit just made.
 
     Learners are to catch up, and a voter of higher priority is to take over: neither is spared. Where there are
-    witnesses only they are, so that a data voter can follow a dead leader without their help.
+    witnesses only they are, so that a data voter can follow a dead leader without their help. Nobody is spared
+    while the commit rests on a voter that would not stand: it would refuse its vote to all who know less.
     """
     if not state.options.thrifty_appends or state.commit <= state.raced_after:
         return
@@ -36,10 +37,15 @@ def committed(state: State) -> None:
     if own is None:
         return
     role = MemberRole.WITNESS if state.configurations.witnesses else MemberRole.VOTER
-    for member in state.configuration.members:
-        progress = state.progress.get(member.replica)
-        if progress is not None:
-            progress.spared = progress.match < state.commit and member.role is role and member.priority <= own.priority
+    peers = [(m, state.progress[m.replica]) for m in state.configuration.members if m.replica in state.progress]
+    willing = all(
+        member.priority > 0 and not progress.reluctant
+        for member, progress in peers
+        if member.role is MemberRole.VOTER and progress.match >= state.commit
+    )
+    for member, progress in peers:
+        behind = progress.match < state.commit
+        progress.spared = willing and behind and member.role is role and member.priority <= own.priority
 
 
 def may_wait(state: State, progress: Progress) -> bool:

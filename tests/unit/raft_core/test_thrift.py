@@ -148,3 +148,14 @@ def test_a_follower_needs_no_news_when_the_answer_to_its_read_overtook_the_entri
     )
     single.step(append(1, entries=(entry(1, 1), entry(2, 1))))
     assert [done.index for effects in single.effects for done in effects.committed] == [1]
+
+
+@pytest.mark.parametrize("reluctant", [True, False], ids=["reluctant", "priority 0"])
+def test_nobody_is_spared_when_the_quickest_would_not_take_over(reluctant: bool) -> None:
+    single = leader(members(3, priorities={3: 1 if reluctant else 0}))
+    single.step(replace(alive(3, 1), reluctant=reluctant))
+    single.propose()
+    single.acknowledge(3)
+    single.sent.clear()
+    single.propose()
+    assert set(fed(single)) == {2, 3}
