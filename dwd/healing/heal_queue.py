@@ -95,6 +95,10 @@ class HealQueue:
             self.on_offer()
         return True
 
+    def exposed_wait(self) -> bool:
+        """Tell whether exposed blocks wait, so that `take` returns no others."""
+        return any(rank[0] == Urgency.EXPOSED for rank in self._lines)
+
     def take(self, busy: Container[NodeId | None] = ()) -> list[Item]:
         """Return the most urgent batch of one shard and one target that is not `busy`. Lines of one rank take turns,
         and nothing else is begun while exposed blocks wait. Each item is being worked on until `done`.

@@ -87,7 +87,8 @@ class RepairWorker:
         self._repairer, self._catalogue, self._queue = repairer, catalogue, queue
         self._walker, self._ledger, self._clock = walker, ledger, clock
         self._tasks = Tasks(self.name, lambda _name, _error: None)  # `work` raises what a batch raised
-        self._batches: dict[asyncio.Task[None], NodeId | None] = {}
+        self._batches: dict[asyncio.Task[None], tuple[NodeId | None, bool]] = {}
+        """The target of each batch under way, and whether its blocks are exposed."""
         self.healed = Healed()
 
     async def work(self) -> Progress:
@@ -107,12 +108,15 @@ class RepairWorker:
         await self._tasks.close()
 
     def _hand_out(self) -> None:
-        while len(self._batches) < BATCHES_MAX:
-            busy = {target for target, count in Counter(self._batches.values()).items() if count >= TARGET_BATCHES_MAX}
-            items = self._queue.take(busy)
+        """Begin batches up to the limits. Those of exposed blocks are counted apart, to wait for no paced ones."""
+        while True:
+            urgent = self._queue.exposed_wait()
+            counts = Counter(target for target, exposed in self._batches.values() if exposed == urgent)
+            busy = {target for target, count in counts.items() if count >= TARGET_BATCHES_MAX}
+            items = self._queue.take(busy) if counts.total() < BATCHES_MAX else []
             if not items:
                 return
-            self._batches[self._tasks.spawn(self._heal(items), name="batch")] = items[0].target
+            self._batches[self._tasks.spawn(self._heal(items), name="batch")] = (items[0].target, urgent)
 
     async def _heal(self, items: Sequence[Item]) -> None:
         began, retries = self._clock.monotonic(), self._queue.retries

@@ -241,3 +241,17 @@ def test_shards_take_turns_when_no_exposed_block_waits(monkeypatch: pytest.Monke
     assert not queue.offer(item(6))
     assert queue.take({TARGET}) == []
     assert [[each.block[0] for each in queue.take()] for _ in range(5)] == [[5], [1, 2], [4], [3], []]
+
+
+async def test_an_exposed_block_is_begun_when_slow_batches_keep_its_target_busy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(heal_queue, "ORDER_BLOCKS_MAX", 1)
+    async with MemoryCluster(tmp_path, nodes=2) as cluster:
+        heal = Heal(cluster)
+        batches = heal.repairs._heal = AsyncMock()
+        for first, urgency in ((10, Urgency.MOVE), (20, Urgency.EXPOSED)):
+            assert all(heal.queue.offer(item(first + n, urgency=urgency, target=TARGET)) for n in range(4))
+            heal.repairs._hand_out()
+        await asyncio.gather(*heal.repairs._batches)
+        assert [call.args[0][0].block[0] for call in batches.call_args_list] == [10, 11, 12, 20, 21, 22]
