@@ -6,18 +6,18 @@ build must therefore never change.
 
 from __future__ import annotations
 
-import gc
 import sys
 
 from dwd.base.exits import Exit
 from dwd.node.gateway_workers.build import build_on_disk
+from dwd.runtime.importing import importing
 from dwd.runtime.processes import die_with_parent
 
 if __name__ == "__main__":
     die_with_parent()
     if sys.argv[1] != build_on_disk():
         sys.exit(Exit.CONFLICT)
-    gc.disable()  # imports make no garbage
-    from dwd.node.gateway_workers.inside.process import run_worker
+    with importing():
+        from dwd.node.gateway_workers.inside.process import run_worker
 
     run_worker(int(sys.argv[2]))

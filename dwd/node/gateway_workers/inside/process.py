@@ -59,7 +59,6 @@ async def _serve(descriptor: int) -> None:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, gateway.leave)
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
-        gc.enable()
         await answer_calls(pulses, handlers, basics.clock, tasks)
 
 
