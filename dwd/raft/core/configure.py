@@ -123,5 +123,5 @@ def _follow_members(state: State) -> None:
     """Feed exactly the members of the configuration in force."""
     members = state.configurations.members
     state.progress = {replica: known for replica, known in state.progress.items() if replica in members}
-    for replica in sorted(members - state.progress.keys() - {state.replica}):
+    for replica in sorted(members.difference(state.progress, {state.replica})):
         state.progress[replica] = Progress(LogIndex(state.log.last_index + 1))
