@@ -24,7 +24,7 @@ def importing() -> Iterator[None]:
     """Spares the imports in its block the work that nobody needs. Use it before the process has other threads.
 
     The garbage collector neither runs nor ever looks at what is imported, which stays to the end. Each method of a
-    dataclass is compiled when it is first used: of some 6,000, a node uses a few hundred.
+    dataclass is compiled when it is first used, and most never are.
     """
     with ExitStack() as afterwards:
         gc.disable()
