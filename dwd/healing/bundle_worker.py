@@ -12,7 +12,7 @@ from itertools import accumulate
 
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, Conflict, DwError, NotFound
+from dwd.base.errors import Busy, Conflict, DwError, InvariantViolation, NotFound, OutcomeUnknown
 from dwd.base.ids import BlockId, GroupId, stamp_of
 from dwd.blocks.members import cut_member
 from dwd.blocks.ports import BlockStore
@@ -44,6 +44,8 @@ class BundleWorker:
         self._after: dict[GroupId, BlockId] = {}
         self._none = Settled()
         self._trouble: DwError | None = None
+        self._unwritable: set[str] = set()
+        """The buckets for which this pass found too few devices. Their other bundles would be read in vain."""
 
     async def work(self) -> Progress:
         """Takes one bundle of each shard led here. Raises the last failure once all others have had their turn."""
@@ -58,6 +60,7 @@ class BundleWorker:
                     self._trouble = error
         if any(group in self._after for group in groups):
             return Progress.BUSY
+        self._unwritable.clear()
         trouble, self._trouble = self._trouble, None
         if trouble is not None:
             raise trouble
@@ -71,7 +74,8 @@ class BundleWorker:
                 self._none.note(group, position)
         elif int.from_bytes(bundle.name[:8]) <= stamp_of(self._clock.unix_ms() - self._young_ms):
             self._after[group] = bundle.name
-            if (bucket := self._meta.view.bucket(bundle.owned.bucket)) is not None:
+            bucket = self._meta.view.bucket(bundle.owned.bucket)
+            if bucket is not None and bucket.name not in self._unwritable:
                 await self._rewrite(group, bucket, bundle)
 
     async def _rewrite(self, group: GroupId, bucket: BucketRow, bundle: BundleRow) -> None:
@@ -87,18 +91,26 @@ class BundleWorker:
         """Writes the members into one new block. What metadata may have taken is left to the orphan sweep."""
         owner, members = Owner(bucket=bucket.name, key=moving[0].key), [one.member for one in moving]
         kept = b"".join([cut_member(data, one) for one in members])
-        new = await self._store.write(kept, policy=bucket.policy, owner=owner, deadline=self._soon())
+        try:
+            new = await self._store.write(kept, policy=bucket.policy, owner=owner, deadline=self._soon())
+        except DwError:
+            self._unwritable.add(bucket.name)
+            raise
         if new.not_as_wanted and _losses_survived(new) < _losses_survived(old):
             self._store.discard((new,))
-            del self._after[group]  # the next bundle would fare no better
+            self._unwritable.add(bucket.name)
             raise Busy("blocks.rewrite_weaker", "a rewritten bundle would be less safe now", hint="bring devices back")
         starts = accumulate((one.length for one in members[:-1]), initial=0)
         moved = tuple(replace(one, start=start) for one, start in zip(members, starts, strict=True))
         command = MoveMembers(bucket=bucket.name, key=owner.key, bucket_epoch=bucket.epoch, stored=new, members=moved)
         try:
             _MOVED.add((await self._meta.shard(group, command, deadline=self._soon())).count)
-        except (NotFound, Conflict):
+        except (OutcomeUnknown, InvariantViolation):
+            raise
+        except DwError as error:
             self._store.discard((new,))
+            if not isinstance(error, (NotFound, Conflict)):
+                raise
 
     def _soon(self) -> float:
         return self._clock.monotonic() + STEP_SECONDS

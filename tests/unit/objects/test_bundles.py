@@ -14,7 +14,7 @@ from unittest.mock import patch
 import pytest
 
 from dwd.admin.rpc.objects import neighbours
-from dwd.base.errors import Busy, Conflict, Corrupt
+from dwd.base.errors import Busy, Conflict, Corrupt, DwError, OutcomeUnknown
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.healing.bundle_worker import BundleWorker
 from dwd.meta.core.shard.class_commands import DueBlocks, Moved, MoveVersions
@@ -178,17 +178,36 @@ async def test_bundle_is_rewritten_under_a_reader_when_less_than_half_is_alive(n
     assert not node.shelf.held
 
 
-async def test_bundle_stays_when_the_new_block_would_survive_less(node: ObjectNode) -> None:
-    await together(node, *"abc")
-    await delete(node, *"ab")
+@pytest.mark.parametrize("full", [False, True])
+async def test_bucket_that_lacks_devices_is_tried_once_and_holds_up_no_other(node: ObjectNode, full: bool) -> None:
+    await node.service.create_bucket(ADMIN, "wide", deadline=soon())
+    for bucket, keys in (("wide", "abc"), ("wide", "def"), ("bkt", "abc")):
+        await together(node, *keys, bucket=bucket)
+        for key in keys[:2]:
+            await node.service.delete(ADMIN, bucket, key, deadline=soon())
     write, held = node.shelf.write, set(node.shelf.held)
 
     async def short(data: bytes, **how: Any) -> Any:
-        return replace(await write(data, **how), missing=(2,))
+        wide = how["owner"].bucket == "wide"
+        if wide and full:
+            raise Busy("test.full", "no device has room")
+        return replace(await write(data, **how), missing=(2,) if wide else ())
 
     with patch.object(node.shelf, "write", short), pytest.raises(Busy):
         await rewrite(node)
-    assert set(node.shelf.held) == held
+    assert not (await told(node, "c")).block
+    assert (len(node.shelf.reads), len(set(node.shelf.held) ^ held)) == (2, 1)
+
+
+@pytest.mark.parametrize(("kind", "discarded"), [(Busy, 1), (OutcomeUnknown, 0)])
+async def test_rewritten_block_is_discarded_only_when_its_shard_surely_refused(
+    node: ObjectNode, kind: type[DwError], discarded: int
+) -> None:
+    await together(node, *"abc")
+    await delete(node, *"ab")
+    with patch.object(type(node.meta), "shard", side_effect=kind("test.refused", "not now")), pytest.raises(kind):
+        await rewrite(node)
+    assert len(node.shelf.discarded) == discarded
 
 
 async def test_copied_parts_and_old_versions_keep_their_members(node: ObjectNode) -> None:
