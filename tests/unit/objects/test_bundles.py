@@ -121,7 +121,7 @@ async def test_pair_stays_apart_when_a_bundle_would_save_no_fragment(node: Objec
 async def test_other_buckets_and_classes_stay_out(node: ObjectNode) -> None:
     await node.service.create_bucket(ADMIN, "other", deadline=soon())
     async with gathered(node, *"ab"):
-        others = asyncio.gather(put(node, "c", "other"), put(node, "d", **COLD))
+        others = asyncio.gather(put(node, "c", "other"), put(node, "d", "bkt", **COLD))
         await until(lambda: node.shelf.writes == 3)
     await others
 
