@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from dwd.base.blocks import Owner, StoredBlock
-from dwd.base.errors import OutcomeUnknown, Unavailable
+from dwd.base.errors import Busy, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, LayoutEpoch, NodeId
 from dwd.base.replication import Consistency, RpoGuard
 from dwd.blocks.reports import Report, Reports
@@ -58,12 +58,12 @@ async def line_to(handlers: Handlers) -> AsyncIterator[tuple[Line, Tasks]]:
 
 
 @asynccontextmanager
-async def passing_all() -> AsyncIterator[Gateway]:
+async def passing_all(instead: Handlers | None = None) -> AsyncIterator[Gateway]:
     """Yields a server that leaves every request to another, where nothing may be left open at the end."""
     async with (
         gateway() as daemon,
         Tasks("passed", log_defect) as passed,
-        line_to(PassedRequests(daemon.server, passed).handlers()) as (line, tasks),
+        line_to({**PassedRequests(daemon.server, passed).handlers(), **(instead or {})}) as (line, tasks),
         gateway(principal=Passing(line, tasks, lambda *_: False)) as worker,
     ):
         assert (await daemon.call("PUT", "/bkt")).status == 200
@@ -95,6 +95,15 @@ async def test_body_is_asked_for_only_when_the_daemon_has_let_the_caller_in() ->
         worker.forget()
         await until(lambda: not worker.server.active)
         assert (await worker.call("GET", "/bkt/k")).status == 404
+
+
+async def test_change_that_was_passed_on_is_never_denied_by_a_503() -> None:
+    async def refuse(_: Called) -> bytes:
+        raise Busy("gateway.daemon_busy", "too many requests wait")
+
+    async with passing_all({Verb.NEXT: refuse}) as worker:
+        assert (await worker.call("GET", "/bkt")).status == 503
+        assert (await worker.call("DELETE", "/bkt")).status == 500
 
 
 @pytest.mark.parametrize(("verb", "error"), [(Verb.PROPOSE, OutcomeUnknown), (Verb.ANSWER, Unavailable)])

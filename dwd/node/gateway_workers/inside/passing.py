@@ -9,7 +9,7 @@ from dataclasses import replace
 from itertools import count
 
 from dwd.base import wire
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, OutcomeUnknown
 from dwd.gateway.body import BodySource
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.routing import Operation
@@ -56,12 +56,21 @@ class Passing:
                     feeding = self._tasks.spawn(self._feed(number, body), name="feed")
                 elif said[0] != Step.WORKING:
                     yield memoryview(said)[1:]
-                said = await self._line.call(Verb.NEXT, number)
+                said = await self._next(number, passed.record.method)
         finally:
             with suppress(DwError):  # the daemon forgets it in the end
                 _ = self._tasks.spawn(self._line.call(Verb.DROP, number), name="drop")
             if feeding is not None and feeding.cancel():
                 _ = await asyncio.wait({feeding})
+
+    async def _next(self, number: int, method: str) -> bytes:
+        """Returns the next step. The daemon has the request by now, so no error may say that nothing was changed."""
+        try:
+            return await self._line.call(Verb.NEXT, number)
+        except DwError as error:
+            if method in {"GET", "HEAD"}:
+                raise
+            raise OutcomeUnknown("gateway.no_answer", error.message, hint=error.hint) from error
 
     async def _feed(self, number: int, body: BodySource) -> None:
         try:
