@@ -25,6 +25,8 @@ PULSE_SECONDS = 1.0
 START_SECONDS = 120
 SILENT_SECONDS = 3
 """After so long the daemon takes the worker's new connections."""
+SILENT_AT_STOP_SECONDS = 10
+"""A daemon that stops waits no longer for a silent worker, or its supervisor would kill it."""
 BACKOFF_SECONDS_MIN = 0.25
 BACKOFF_SECONDS_MAX = 60.0
 """A worker that served for so long is replaced after the shortest pause again."""
@@ -129,7 +131,7 @@ class Seat:
             _ = await asyncio.wait({pulse}, timeout=PULSE_SECONDS)
             if pulse.done():
                 return await child.fate() if pulse.exception() else ""
-            if starting and self._stopping.is_set():
+            if self._stopping.is_set() and (starting or waited >= SILENT_AT_STOP_SECONDS):
                 break
             if waited == SILENT_SECONDS and not starting:
                 self._become(GatewayWorkerState.SILENT)

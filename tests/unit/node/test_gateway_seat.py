@@ -1,0 +1,33 @@
+"""The supervision of one gateway worker."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import nullcontext
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from dwd.admin.gateway_workers import GatewayWorkerState
+from dwd.config.api_sections import Gateway
+from dwd.node.gateway_workers.calls import log_defect
+from dwd.node.gateway_workers.outside import seat as seats
+from dwd.runtime.clock import SystemClock
+from dwd.runtime.tasks import Tasks
+
+
+async def test_stop_does_not_wait_out_the_patience_for_a_silent_worker(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def pulse() -> None:
+        if seat.state is not GatewayWorkerState.STARTING:
+            seat.stop()
+            await asyncio.Event().wait()
+
+    monkeypatch.setattr(seats, "PULSE_SECONDS", 0.001)
+    child: Any = SimpleNamespace(pulse=pulse, gone=asyncio.Future(), leaving=False, pid=0)
+    patient = Gateway().model_copy(update={"worker_silence_seconds": 10**9})
+    async with Tasks("pulses", log_defect) as tasks, asyncio.timeout(60):
+        seat: seats.Seat = seats.Seat(
+            1, lambda: nullcontext(child), patient, lambda: None, clock=SystemClock(), tasks=tasks
+        )
+        await seat.run()
