@@ -62,7 +62,7 @@ def as_dw_error(error: apsw.Error, doing: str) -> DwError:
         return Corrupt("meta.database_damaged", f"the database is damaged ({error}) while {doing}")
     if isinstance(error, apsw.FullError):
         return NoSpace("meta.no_space", f"no space left while {doing}")
-    if isinstance(error, apsw.BusyError):  # a gateway worker may have been stopped while it held a lock
+    if isinstance(error, (apsw.BusyError, apsw.ProtocolError)):  # a gateway worker was stopped while it held a lock
         return Busy("meta.database_locked", f"another process held the database while {doing}", hint="try again")
     lacking = short_of(error)
     if lacking is not None:

@@ -11,6 +11,7 @@ import pytest
 from dwd.base.errors import Busy, Unavailable
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import HeadObject
+from dwd.meta.store.database import translated
 from dwd.meta.store.databases import folder_of
 from dwd.meta.store.guest import GuestDatabases
 from dwd.runtime.os_files import OsFiles
@@ -45,3 +46,8 @@ def test_applying_can_be_tried_again_when_another_process_held_the_database(shar
             shard.send(PUT)
     shard.send(PUT)
     assert shard.ask(HEAD).object
+
+
+def test_reader_that_sqlite_gave_up_on_breaks_no_invariant() -> None:
+    with pytest.raises(Busy), translated("reading"):
+        raise apsw.ProtocolError("locking protocol")
