@@ -41,11 +41,10 @@ class _RecordingVfsFile(apsw.VFSFile):
     def __init__(self, undo: UndoLog, base: str, name: str | apsw.URIFilename | None, flags: list[int]) -> None:
         filename = name.filename() if isinstance(name, apsw.URIFilename) else name
         path = Path(filename) if filename else None
-        creating = path is not None and not path.exists()
-        if path is not None and creating:
+        syncs_directory = flags[0] & apsw.SQLITE_OPEN_CREATE and flags[0] & _DIRECTORY_SYNCED
+        if path is not None and not path.exists():
             undo.created(path)
         super().__init__(base, name, flags)
-        syncs_directory = path is not None and creating and flags[0] & _DIRECTORY_SYNCED
         self._created_in = path.parent if path is not None and syncs_directory else None
         self._undo = undo
         # A name of None is a temporary file: nobody expects it to survive.
@@ -68,7 +67,7 @@ class _RecordingVfsFile(apsw.VFSFile):
             super().xTruncate(newsize)
 
     def xSync(self, flags: int) -> None:  # noqa: N802 - SQLite's name
-        """SQLite's own VFS syncs the directory with the first sync of a journal it made."""
+        """SQLite's own VFS syncs the directory with the first sync of a journal, whichever process made it."""
         if self._log is None:
             super().xSync(flags)
             return

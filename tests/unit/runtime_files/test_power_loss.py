@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import textwrap
+from contextlib import closing
 from pathlib import Path
 
 import apsw
@@ -231,3 +232,25 @@ def test_sqlite_keeps_only_what_it_synced_when_a_process_was_killed(tmp_path: Pa
     db = apsw.Connection(str(tmp_path / "data" / "db"))
     assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
     assert db.execute("SELECT x FROM t").fetchall() == ([(1,)] if synchronous == "FULL" else [])
+
+
+def test_old_log_of_sqlite_stays_away_when_a_gateway_worker_made_the_new_one(tmp_path: Path) -> None:
+    undo = killed(
+        tmp_path,
+        """
+        import apsw
+        from dwd.testing.recording_vfs import RECORDING_VFS, RecordingVfs
+        vfs = RecordingVfs(undo)
+        db = apsw.Connection(str(data / "db"), vfs=RECORDING_VFS)
+        db.execute("PRAGMA journal_mode = WAL; CREATE TABLE t (x)").fetchall()
+        db.close()
+        guest = apsw.Connection(str(data / "db"), flags=apsw.SQLITE_OPEN_READONLY)
+        guest.execute("SELECT x FROM t").fetchall()
+        db = apsw.Connection(str(data / "db"), vfs=RECORDING_VFS)
+        db.execute("INSERT INTO t VALUES (1); PRAGMA wal_checkpoint(RESTART)").fetchall()
+        die()
+        """,
+    )
+    _ = drop_unsynced(undo)
+    with closing(apsw.Connection(str(tmp_path / "data" / "db"))) as db:
+        assert db.execute("SELECT x FROM t").fetchall() == [(1,)]
