@@ -124,6 +124,9 @@ def test_node_serves_on_when_its_worker_is_killed_wedged_or_upgraded(node: Node,
             assert statuses(node, target) == {200: 20}
             wait_replaced(node, why)
             assert why in daemon.text()
+            until(
+                "the next harm loses no count", lambda: not metric(node, "dwd_gateway_requests_total", "GetObject") % 20
+            )
         assert statuses(node, target) == {200: 20}
         (node.source / "dwd" / "base" / "version.py").write_text('VERSION = "9.9.9"\n')
         os.kill(workers(node)[0]["pid"], signal.SIGTERM)
