@@ -11,12 +11,10 @@ import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-import grpc
-
 from dwd.base.errors import Unavailable
 from dwd.base.ids import NodeId
 from dwd.blocks.rpc.server import FragmentServer
-from dwd.rpc.bulk.dialer import BulkDialer
+from dwd.rpc.bulk.dialer import BulkDialer, Retire
 from dwd.rpc.bulk.tickets import BulkMode
 from dwd.rpc.channels import Channels
 from dwd.rpc.exchange.carrier import Opened
@@ -33,10 +31,10 @@ class HatchDialer(BulkDialer):
         self._own, self._hatch = own, hatch
 
     async def _connect(
-        self, node: NodeId, channel: grpc.aio.Channel, lane: str, otherwise: str, ending: ExitStack
+        self, node: NodeId, lane: str, otherwise: str, retire: Retire | None, ending: ExitStack
     ) -> Opened[Buffer]:
         if node != self._own:
-            return await super()._connect(node, channel, lane, otherwise, ending)
+            return await super()._connect(node, lane, otherwise, retire, ending)
         try:
             with ExitStack() as failed:
                 near, far = map(failed.enter_context, socket.socketpair())

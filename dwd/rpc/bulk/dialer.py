@@ -50,25 +50,26 @@ class BulkDialer:
 
     def open(self, node: NodeId, *, lane: str, otherwise: str, retire: Retire | None = None) -> Opened[Buffer]:
         """Return a stream to the node: a lane that the method `lane` offers, or else a call of `otherwise`."""
-        ask = partial(self._ask_for_lane, node, lane)
-
-        async def connect(ending: ExitStack) -> Opened[Buffer]:
-            if (opened := await ask(ending)) is not None:
-                _OPENED.add(1, way=opened.way)
-                return opened
-            ending.close()
-            call = self._call(node, otherwise)
-            ending.callback(call.cancel)
-            if retire is not None and self._mode is not BulkMode.OFF:
-                ending.callback(self._tasks.spawn(_try_again(ask, retire), name="retry").cancel)
-            _OPENED.add(1, way="grpc")
-            return GrpcStream(call)
-
-        return _Stream(connect)
+        return _Stream(partial(self._connect, node, lane, otherwise, retire))
 
     async def close(self) -> None:
         """Try for no more lanes. Streams are ended by their owners."""
         await self._tasks.close()
+
+    async def _connect(
+        self, node: NodeId, lane: str, otherwise: str, retire: Retire | None, ending: ExitStack
+    ) -> Opened[Buffer]:
+        ask = partial(self._ask_for_lane, node, lane)
+        if (opened := await ask(ending)) is not None:
+            _OPENED.add(1, way=opened.way)
+            return opened
+        ending.close()
+        call = self._call(node, otherwise)
+        ending.callback(call.cancel)
+        if retire is not None and self._mode is not BulkMode.OFF:
+            ending.callback(self._tasks.spawn(_try_again(ask, retire), name="retry").cancel)
+        _OPENED.add(1, way="grpc")
+        return GrpcStream(call)
 
     def _call(self, node: NodeId, method: str) -> Any:
         """Look the channel up for each call: one that a new certificate has replaced meanwhile takes no more."""
