@@ -1,6 +1,6 @@
 """Group commit for blocks: small puts that meet at this gateway are written as one block, a bundle (ADR 0067).
 
-A put that finds its lane free is written at once, alone. Those that arrive meanwhile wait for that write to end.
+While nothing of its cohort is being written, a put is written at once, alone. Later ones wait for that write to end.
 
 Invariants:
 * a bundle is written by a task of its own, so a put that is cancelled takes no neighbour with it;
@@ -35,8 +35,8 @@ _BUNDLES = metrics.counter("dwd.objects.bundles", "Blocks written for several sm
 _BUNDLED = metrics.counter("dwd.objects.bundled", "Objects written into such blocks", "{object}")
 
 
-class Lane(NamedTuple):
-    """What the members of a bundle have in common."""
+class Cohort(NamedTuple):
+    """Puts may share a bundle if they agree in all of this. `created` tells buckets of one name apart."""
 
     bucket: str
     created: int
@@ -75,22 +75,22 @@ class Bundler:
     def __init__(self, blocks: BlockStore, tasks: Tasks, object_bytes_max: int) -> None:
         self.object_bytes_max = object_bytes_max
         self._blocks, self._tasks = blocks, tasks
-        self._writing: Counter[Lane] = Counter()
-        self._gathered: dict[Lane, _Gathered] = {}
+        self._writing: Counter[Cohort] = Counter()
+        self._gathered: dict[Cohort, _Gathered] = {}
 
-    async def write(self, lane: Lane, key: str, data: Buffer, *, deadline: float) -> StoredBlock | Seat:
+    async def write(self, cohort: Cohort, key: str, data: Buffer, *, deadline: float) -> StoredBlock | Seat:
         """Returns a block of the object's own or a seat in a bundle, both durable. Raises as `BlockStore.write`."""
-        if lane in self._writing:
+        if cohort in self._writing:
             put = _Put(data, key, deadline, asyncio.get_running_loop().create_future())
-            self._gather(lane, put)
+            self._gather(cohort, put)
             if seat := await put.seat:
                 return seat
-        self._writing[lane] += 1
+        self._writing[cohort] += 1
         try:
-            owner = Owner(bucket=lane.bucket, key=key)
-            return await self._blocks.write(data, policy=lane.policy, owner=owner, deadline=deadline)
+            owner = Owner(bucket=cohort.bucket, key=key)
+            return await self._blocks.write(data, policy=cohort.policy, owner=owner, deadline=deadline)
         finally:
-            self._written(lane)
+            self._written(cohort)
 
     def give_up(self, seat: Seat) -> None:
         """Notes that no command names the seat, now or later. The last one discards the bundle."""
@@ -98,44 +98,44 @@ class Bundler:
         if not seat.taken:
             self._blocks.discard((seat.stored,))
 
-    def _gather(self, lane: Lane, put: _Put) -> None:
-        gathered = self._gathered.get(lane)
+    def _gather(self, cohort: Cohort, put: _Put) -> None:
+        gathered = self._gathered.get(cohort)
         if gathered is None or len(gathered.puts) == MEMBERS_MAX or gathered.length + len(put.data) > BLOCK_BYTES:
-            self._send(lane)
-            timer = asyncio.get_running_loop().call_later(WAIT_SECONDS_MAX, self._send, lane)
-            gathered = self._gathered[lane] = _Gathered(timer)
+            self._send(cohort)
+            timer = asyncio.get_running_loop().call_later(WAIT_SECONDS_MAX, self._send, cohort)
+            gathered = self._gathered[cohort] = _Gathered(timer)
         gathered.puts.append(put)
         gathered.length += len(put.data)
 
-    def _written(self, lane: Lane) -> None:
-        self._writing[lane] -= 1
-        if not self._writing[lane]:
-            del self._writing[lane]
-        self._send(lane)
+    def _written(self, cohort: Cohort) -> None:
+        self._writing[cohort] -= 1
+        if not self._writing[cohort]:
+            del self._writing[cohort]
+        self._send(cohort)
 
-    def _send(self, lane: Lane) -> None:
+    def _send(self, cohort: Cohort) -> None:
         """Ends the waiting of all who have gathered."""
-        gathered = self._gathered.pop(lane, None)
+        gathered = self._gathered.pop(cohort, None)
         if gathered is None:
             return
         gathered.timer.cancel()
         puts = [put for put in gathered.puts if not put.seat.done()]
         try:
-            task = self._tasks.spawn(self._write_bundle(lane, puts), name="bundle") if _pays(puts) else None
+            task = self._tasks.spawn(self._write_bundle(cohort, puts), name="bundle") if _pays(puts) else None
         except DwError:
             task = None
         if task is None:
             _leave_alone(puts)
             return
-        self._writing[lane] += 1
+        self._writing[cohort] += 1
         task.add_done_callback(lambda _: _leave_alone(puts))
-        task.add_done_callback(lambda _: self._written(lane))
+        task.add_done_callback(lambda _: self._written(cohort))
 
-    async def _write_bundle(self, lane: Lane, puts: list[_Put]) -> None:
-        data, owner = b"".join([put.data for put in puts]), Owner(bucket=lane.bucket, key=puts[0].key)
+    async def _write_bundle(self, cohort: Cohort, puts: list[_Put]) -> None:
+        data, owner = b"".join([put.data for put in puts]), Owner(bucket=cohort.bucket, key=puts[0].key)
         deadline = min(put.deadline for put in puts)
         try:
-            stored = await self._blocks.write(data, policy=lane.policy, owner=owner, deadline=deadline)
+            stored = await self._blocks.write(data, policy=cohort.policy, owner=owner, deadline=deadline)
         except DwError:
             return
         _BUNDLES.add(1)
@@ -151,7 +151,10 @@ class Bundler:
 
 
 def _pays(puts: list[_Put]) -> bool:
-    """Returns whether a bundle saves fragments. It does not for a pair that is copied apart, but coded together."""
+    """Returns whether a bundle saves fragments.
+
+    It saves none for two puts that would each be stored as copies, but are large enough together to be coded.
+    """
     match [len(put.data) for put in puts]:
         case [one, other]:
             return not max(one, other) < SMALL_BLOCK_BYTES <= one + other
@@ -160,7 +163,7 @@ def _pays(puts: list[_Put]) -> bool:
 
 
 def _leave_alone(puts: list[_Put]) -> None:
-    """Has those who got no seat write a block of their own."""
+    """Tells each put that got no seat to write a block of its own."""
     for put in puts:
         if not put.seat.done():
             put.seat.set_result(None)

@@ -27,7 +27,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED
 from dwd.meta.core.shard.commands import DropStaged, StageBlocks
-from dwd.objects.bundler import Bundler, Lane, Seat
+from dwd.objects.bundler import Bundler, Cohort, Seat
 from dwd.objects.context import Context, policy_for, propose
 from dwd.objects.core.cutter import Cutter
 from dwd.objects.core.packing import Packed, Packer
@@ -170,8 +170,8 @@ class Upload:
         if bundler is None or not self._may_share(bundler):
             return await self._write_alone(packed, plain)
         row = self._row
-        lane = Lane(row.name, row.created, self._context.meta.view.group_of(row.name, self._key), self._policy)
-        written = await bundler.write(lane, self._key, packed.data, deadline=self._deadline)
+        cohort = Cohort(row.name, row.created, self._context.meta.view.group_of(row.name, self._key), self._policy)
+        written = await bundler.write(cohort, self._key, packed.data, deadline=self._deadline)
         if isinstance(written, StoredBlock):
             return _holding(written, packed, plain)
         self._seated, self.stored.bundle_key = (written, packed), written.key
