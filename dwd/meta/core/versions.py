@@ -71,11 +71,6 @@ def _recovery(tx: Tx) -> None:
     vigils.upgrade(tx)
 
 
-def _speed(tx: Tx) -> None:
-    """Version 14 makes small requests cheaper."""
-    bundles.upgrade(tx)
-
-
 UPGRADES: Mapping[int, Upgrade] = {
     2: authorities.add_table,
     3: holdings.upgrade,
@@ -89,7 +84,7 @@ UPGRADES: Mapping[int, Upgrade] = {
     classes.DEPOTS_VERSION: classes.add_restores,
     shared_shard.VERSION: _regions,
     records.VERSION: _recovery,
-    14: _speed,
+    bundles.VERSION: bundles.upgrade,
 }
 
 
