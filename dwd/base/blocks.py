@@ -62,7 +62,7 @@ class StoredBlock:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BundleMember:
-    """What would be the block of a small object, lying from `start` on in a block that it shares: a bundle.
+    """The bytes of one small object in a bundle, the block that it shares with others. They begin at `start`.
 
     The other fields mean what they do in `StoredBlock`. `block` is its name, and empty until its shard has taken it in.
     """

@@ -18,7 +18,7 @@ _as_array = (ctypes.c_ubyte * PIECE_BYTES).from_buffer
 
 
 def crc32c(content: bytes | bytearray | memoryview, crc: int = 0) -> int:
-    """Return the CRC32C of what gave `crc`, followed by `content`."""
+    """Return the CRC32C of `content`. To continue a checksum, pass that of the bytes before as `crc`."""
     if len(content) < PIECE_BYTES or type(content) is bytes:
         return _extend(crc, bytes(content))
     view = memoryview(content).cast("B")

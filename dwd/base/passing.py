@@ -1,6 +1,6 @@
 """Declares the values that are made anew for every request.
 
-A frozen dataclass sets each field by a call, which makes it twice as dear to build. These values are frozen for the
+A frozen dataclass sets each field by a call, which makes it twice as slow to build. These values are frozen for the
 type checker alone, and it refuses every assignment to them.
 """
 

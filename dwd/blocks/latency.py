@@ -109,7 +109,7 @@ class Latencies:
         return now
 
     def answered(self, device: DeviceId, began: float, *, write: bool, at: float | None = None) -> None:
-        """`at` is when the answer came, where that was before now."""
+        """Record an answer that came at the monotonic time `at`, by default now."""
         record = self._record(device)
         record.inflight -= 1
         record.breaker.succeeded()

@@ -1,6 +1,6 @@
 """Reading a member of a bundle with the care that a block of its own would get.
 
-A part of it is covered by the checksums of pages, like any range. All of it is checked against its own checksum too.
+The checksums of pages cover every read. A read of the whole member is checked against the member's checksum too.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ async def read_member(
     length: int,
     deadline: float,
 ) -> list[memoryview]:
-    """Returns a range of the member, or without one of the block. Raises as `BlockStore.read` does."""
+    """Returns a range of the member, or of the block if `member` is None. Raises as `BlockStore.read` does."""
     if member is None:
         return await store.read(block, owner=owner, offset=offset, length=length, deadline=deadline)
     length = min(length, member.length - offset)

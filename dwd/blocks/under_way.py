@@ -42,7 +42,7 @@ class UnderWay(Generic[Q, A]):
             answer.add_done_callback(self._note)
 
     async def wait(self, seconds: float, *, for_all: bool) -> None:
-        """Wait at most `seconds` until one request has ended or, `for_all`, until all have or one has failed."""
+        """Wait at most `seconds` for a request to end. With `for_all`, wait until all have ended or one has failed."""
         self._for_all = for_all
         if not self._enough():
             loop = asyncio.get_running_loop()

@@ -26,7 +26,7 @@ BACKGROUND_BYTES_MAX = 32 * MIB
 and what compaction moves.
 """
 CACHED_BYTES_MAX = 2 * MIB + 64 * KIB
-"""A longer read goes to a thread even when it is cached: this one holds the event loop for a quarter millisecond."""
+"""A read of this size holds the event loop for a quarter millisecond. Longer ones go to a thread, cached or not."""
 DEVICE_SHARE = 2
 """One device may have half of either, so that one that hangs does not hold up the others."""
 PIECE_SECONDS = 60.0
@@ -106,7 +106,7 @@ class LocalFragments:
         return done
 
     def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
-        """Read for a client from the page cache, at once. None: `get` has to. Raises Unavailable, StorageFailed."""
+        """Read for a client from the page cache, or return None at once. Raises Unavailable, StorageFailed."""
         volumes = self._device(device).volumes
         if length > CACHED_BYTES_MAX or (read := volumes.read_cached(key, offset, length)) is None:
             return None

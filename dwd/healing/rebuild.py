@@ -57,7 +57,7 @@ class _Run:
 
 
 class Rebuilder:
-    """One a node. It works on `at_once` blocks of full size, or on more that are smaller."""
+    """Carries out all orders to one node. It works on `at_once` blocks of full size, or on more that are smaller."""
 
     def __init__(
         self,

@@ -250,7 +250,7 @@ class Reader:
                 span.end()
 
     async def _next_span(self, blocks: deque[PlacedBlock], position: int) -> _Span:
-        """Cuts this reader's share, or a narrow span without room, from the first block; drops a block that is done."""
+        """Cuts the next span from `blocks`, and drops those that are done. The span is narrow if there is no room."""
         while blocks and blocks[0].end <= position:
             blocks.popleft()
         if not blocks or blocks[0].offset > position:

@@ -21,7 +21,7 @@ UNWANTED = "rich"
 
 @contextmanager
 def importing() -> Iterator[None]:
-    """Spares the imports in its block the work that nobody needs. Use it before the process has other threads.
+    """Makes the imports inside the context cheaper. Use it before the process has other threads.
 
     The garbage collector neither runs nor ever looks at what is imported, which stays to the end. Each method of a
     dataclass is compiled when it is first used, and most never are.

@@ -140,7 +140,7 @@ class RemoteFragments:
         bulk: int = 0,
         answer_bytes: int = 0,
     ) -> Awaitable[T]:
-        """Return a plain future unless the request has to wait for room. `bulk` is the payload, either way."""
+        """Return a plain future unless the request has to wait for room. `bulk` is the size of the payload."""
         way = FOR_CLIENTS if purpose is Purpose.CLIENT else IN_BACKGROUND
         rank = 1 if purpose is Purpose.REPAIR else 0
 

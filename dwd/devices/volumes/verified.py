@@ -34,7 +34,7 @@ def read_range(
 
 
 def check(key: FragmentKey, place: Place, content: Buffer) -> FragmentHead:
-    """That `content`, head and bytes of a place, is this fragment and sound. Raises Corrupt."""
+    """Verify that `content`, as read from `place`, is this fragment and sound. Return its head. Raises Corrupt."""
     head = decode_head(content)
     if head.key != key or head.size != place.head or head.length != place.length or len(content) != place.bytes:
         raise Corrupt("blocks.fragment_misplaced", "another fragment lies where the index points")

@@ -28,7 +28,7 @@ CONNECT_SECONDS = 1.5
 """A firewall that drops packets holds a new stream up for so long. A write gives a silent device up after 2 s."""
 RETRY_SECONDS_MIN = 30.0
 RETRY_SECONDS_MAX = 3_600.0
-"""The pauses of a stream on gRPC between its tries for a lane double from the one to the other."""
+"""A stream on gRPC keeps trying for a lane. Its pause doubles each time, within these bounds."""
 
 Detour = Callable[[NodeId, int], tuple[str, int]]
 """Given a node and its bulk port, returns the host and port to dial."""

@@ -45,7 +45,7 @@ class Tickets:
 
     @contextmanager
     def issue(self, node: NodeId | None) -> Iterator[tuple[bytes, asyncio.Future[SocketCarrier]]]:
-        """Yield a ticket and the future connection that shows it. Both end with the block. Raises Busy.
+        """Yield a ticket and the future connection that shows it. Both end with the context. Raises Busy.
 
         `node` is whom the connection's certificate must name, and None where connections have none.
         """

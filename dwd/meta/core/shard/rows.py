@@ -110,7 +110,7 @@ class PlacedBlock:
 
     @property
     def content(self) -> StoredBlock | BundleMember:
-        """Returns what tells the length, checksum and packing of the extent's block."""
+        """Returns the member, or else the block. Take the length, checksum and packing from this, not from `owned`."""
         return self.member or self.owned.stored
 
     @property
