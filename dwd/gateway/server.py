@@ -37,8 +37,8 @@ from dwd.gateway.core.routing import Operation, route
 from dwd.gateway.cross_origin import preflight, told
 from dwd.gateway.errors import error_document, error_headers, s3_error
 from dwd.gateway.exchange import XML_TYPE, Exchange, Reply
+from dwd.gateway.main_server import MainServer
 from dwd.gateway.options import GatewayOptions
-from dwd.gateway.principal import Principal
 from dwd.gateway.redirects import redirection
 from dwd.gateway.s3.table import HANDLERS
 from dwd.gateway.sending import send
@@ -71,7 +71,7 @@ class S3Server:
         credentials: Credentials,
         clock: Clock,
         options: GatewayOptions | None = None,
-        principal: Principal | None = None,
+        main_server: MainServer | None = None,
     ) -> None:
         native_crc64.install()
         self._objects = objects
@@ -87,7 +87,7 @@ class S3Server:
         places = self._options.requests_max
         self._places = ByteBudget(clock, places, name="requests in progress", waiting_max=places // 2)
         self._stopping = False
-        self._principal = principal
+        self._main_server = main_server
         self.keeps_connections = True
         """While this is false each answer ends its connection, so that the client comes back to another process."""
         self._http: HttpServer | None = None
@@ -143,7 +143,7 @@ class S3Server:
         if self._http is not None:
             self._http.pre_shutdown()
             await self._http.shutdown(grace_seconds)
-        if self._principal is None:
+        if self._main_server is None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(LAST_LOGS_SECONDS):
                     await self.logs.deliver()
@@ -250,14 +250,14 @@ class S3Server:
         record.bucket, record.key = head.bucket[:64], head.key
         operation = route(head)
         record.head, record.operation = head, operation.value
-        if self._principal is not None and self._principal.is_needed(head, operation):
-            return await self._principal.carry_out(target, headers, body, record)
+        if self._main_server is not None and self._main_server.is_needed(head, operation):
+            return await self._main_server.carry_out(target, headers, body, record)
         if operation is Operation.PREFLIGHT:
             return preflight(self._objects, head)
         identity = await self._authenticator.authenticate(head, record.sender)
         record.caller, record.facts = identity.caller.user, identity.caller.facts
         if self._rates is not None:
-            await (self._principal or self).keep_rate(record.caller or f"from {grouped(record.sender.address)}")
+            await (self._main_server or self).keep_rate(record.caller or f"from {grouped(record.sender.address)}")
         if head.bucket:
             _check_bucket_name(head.bucket)
         if head.key:

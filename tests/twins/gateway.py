@@ -16,8 +16,8 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotoKeys
 
+from dwd.gateway.main_server import MainServer
 from dwd.gateway.options import GatewayOptions
-from dwd.gateway.principal import Principal
 from dwd.gateway.server import S3Server
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.authentication import Credential, Credentials
@@ -147,13 +147,13 @@ async def gateway(
     options: GatewayOptions | None = None,
     objects: Objects | None = None,
     keys: Credentials | None = None,
-    principal: Principal | None = None,
+    main_server: MainServer | None = None,
 ) -> AsyncIterator[Gateway]:
     """On this event loop. Without `keys` those of ALICE and BOB open it."""
     clock = SystemClock()
     store = objects if objects is not None else MemoryObjects(clock)
     options = options or GatewayOptions(port=0)
-    server = S3Server(store, keys or credentials(), clock, options, principal)
+    server = S3Server(store, keys or credentials(), clock, options, main_server)
     running = Gateway(port=await server.start(), server=server, objects=store, region=options.region)
     try:
         yield running

@@ -30,7 +30,7 @@ from dwd.meta.store.guest import GuestDatabases
 from dwd.node.gateway_workers.board import Board, BoardReader
 from dwd.node.gateway_workers.calls import Called, Handlers, Line, Verb, answer_calls, log_defect
 from dwd.node.gateway_workers.inside.metadata import DaemonPeer, Onlooker
-from dwd.node.gateway_workers.inside.passing import Passing
+from dwd.node.gateway_workers.inside.passing_on import PassingOn
 from dwd.node.gateway_workers.inside.triage import Triage
 from dwd.node.gateway_workers.messages import ROUND, Findings
 from dwd.node.gateway_workers.outside.desk import Desk
@@ -64,7 +64,7 @@ async def passing_all(instead: Handlers | None = None) -> AsyncIterator[Gateway]
         gateway() as daemon,
         Tasks("passed", log_defect) as passed,
         line_to({**PassedRequests(daemon.server, passed).handlers(), **(instead or {})}) as (line, tasks),
-        gateway(principal=Passing(line, tasks, lambda *_: False)) as worker,
+        gateway(main_server=PassingOn(line, tasks, lambda *_: False)) as worker,
     ):
         assert (await daemon.call("PUT", "/bkt")).status == 200
         yield worker

@@ -25,7 +25,7 @@ from dwd.node.gateway_workers.board import BoardReader
 from dwd.node.gateway_workers.calls import CALL_SECONDS, Called, Handlers, Line, Verb
 from dwd.node.gateway_workers.hatch import HatchDialer
 from dwd.node.gateway_workers.inside.metadata import BorrowedFreshness, DaemonPeer, Onlooker
-from dwd.node.gateway_workers.inside.passing import Passing
+from dwd.node.gateway_workers.inside.passing_on import PassingOn
 from dwd.node.gateway_workers.inside.triage import Triage
 from dwd.node.gateway_workers.messages import Findings, News, Orders
 from dwd.node.keyring import KeyringKeeper
@@ -98,7 +98,7 @@ class Gateway:
             ControlCredentials(meta.view, meta.freshness, basics.keyring),
             basics.clock,
             gateway_options(settings, self._orders.connections, tls, among=settings.gateway.workers),
-            Passing(self._line, self._tasks, self._is_plain),
+            PassingOn(self._line, self._tasks, self._is_plain),
         )
         return {Verb.PULSE: self._pulse, Verb.DRAIN: self._drain}
 

@@ -24,8 +24,8 @@ from dwd.runtime.tasks import Tasks
 _PASSED = metrics.counter("dwd.gateway.passed_on", "Requests that gateway workers left to the daemon", "{request}")
 
 
-class Passing:
-    """Implements `dwd.gateway.principal.Principal`."""
+class PassingOn:
+    """Implements `dwd.gateway.main_server.MainServer`."""
 
     def __init__(self, line: Line, tasks: Tasks, is_plain: Callable[[RequestHead, Operation], bool]) -> None:
         self._line, self._tasks, self._is_plain = line, tasks, is_plain

@@ -11,7 +11,7 @@ from dwd.gateway.exchange import Reply
 from dwd.gateway.telemetry import AccessRecord
 
 
-class Principal(Protocol):
+class MainServer(Protocol):
     """The server that can do everything, and counts the requests of each caller for the whole node."""
 
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
