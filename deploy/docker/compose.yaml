@@ -3,6 +3,7 @@
 #   docker compose -f deploy/docker/compose.yaml exec n1 dwctl cluster status
 #   docker compose -f deploy/docker/compose.yaml exec n1 cat /operator/s3.json      # the first S3 key
 # S3 answers on localhost:7481 ... 7486.
+# With four cores or more for each node, add DWD_GATEWAY_WORKERS below (see docs/how-to/many-cores.md).
 # Backups in a directory: add it to the volumes of every node, owned by user 7400 (see docs/how-to/backups.md).
 
 name: dwd
@@ -20,6 +21,7 @@ x-node: &node
 
 x-environment: &environment
   DWD_LISTEN_GRPC: 0.0.0.0:7400
+  DWD_RPC_BULK_PORT: "7402" # between machines, publish it under this same number
   DWD_LISTEN_S3: 0.0.0.0:7480
   DWD_LISTEN_ADMIN: 0.0.0.0:7490
   DWD_S3_DEFAULT_PROFILE: rs-4-2
