@@ -43,7 +43,7 @@ async def test_every_answer_finds_its_request_when_many_ask_at_once(make: Any) -
         assert len(asyncio.all_tasks()) == tasks, "a request costs no task"
         assert [len(await answer) for answer in answers] == [size + 1 for size in sizes]
         assert service.messages < 10, "what is asked in one turn of the loop leaves in one message"
-        assert not peer.waiting_count
+        assert not list(peer.waiting)
 
 
 @bounded
@@ -104,7 +104,7 @@ async def test_a_request_is_never_sent_when_its_caller_went_away_before(make: An
         gone.cancel()
         assert len(await kept) == 11
         assert service.started == 1
-        assert not peer.waiting_count
+        assert not list(peer.waiting)
 
 
 @bounded

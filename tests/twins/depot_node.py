@@ -17,6 +17,7 @@ from dwd.healing.class_worker import ClassWorker
 from dwd.healing.gc import GcOptions, GcWorker
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.control.commands import SetSetting
+from dwd.objects.bundler import Bundler
 from dwd.objects.service import ObjectService
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Caller, ListRequest
@@ -136,7 +137,8 @@ async def depot_node(root: Path, clock: Clock = CLOCK) -> AsyncIterator[DepotNod
         for name, value in ((DEPOT.scheme, str(DEPOT)), (class_setting("GLACIER"), DEPOT.scheme)):
             await node.meta.control(SetSetting(name=name, value=value), deadline=soon())
         catalogue = ClientCatalogue(node.meta)
-        service = ObjectService(replace(node.context, blocks=store))
+        bundler = Bundler(store, node.context.tasks, node.context.bundler.object_bytes_max)
+        service = ObjectService(replace(node.context, blocks=store, bundler=bundler))
         await service.create_bucket(ADMIN, "bkt", deadline=soon())
         try:
             yield DepotNode(

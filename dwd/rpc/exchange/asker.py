@@ -72,10 +72,6 @@ class Asker(Generic[Q, A, T, Message]):
         """
         return self._core.waiting
 
-    @property
-    def waiting_count(self) -> int:
-        return self._core.waiting_count
-
     def ask(
         self, request: Q, *, size: int, deadline: float, tag: T, answer_bytes: int = 0, purpose: int = 0
     ) -> asyncio.Future[A]:

@@ -92,6 +92,7 @@ class AdminCluster:
             meta=SimpleNamespace(view=view, shards=lambda: self.shards),
             channels=channels,
             workers=workers,
+            gateway_workers=tuple,
             recovery=SimpleNamespace(epoch=0),
             deadline=lambda seconds=OPERATION_SECONDS: CLOCK.monotonic() + seconds,
         )

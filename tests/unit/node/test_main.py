@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import gc
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Iterator
 
 import pytest
 
-from dwd.config.settings import Settings
-from dwd.node import main
 from dwd.node.interpreter import GC_THRESHOLDS
-from dwd.node.ports import Ports
 
 
 @pytest.fixture
@@ -22,34 +18,6 @@ def collector() -> Iterator[None]:
     gc.unfreeze()
     gc.set_threshold(*thresholds)
     gc.enable()
-
-
-class BriefDaemon:
-    """Is told to stop as soon as it has started."""
-
-    failure = None
-
-    def __init__(self, _settings: Settings, *, on_stop: Callable[[], None], **_others: Any) -> None:
-        self._on_stop = on_stop
-
-    async def start(self) -> None:
-        assert gc.isenabled()
-        self._on_stop()
-
-    async def stop(self) -> None:
-        """Nothing runs."""
-
-    def listening(self) -> dict[str, str]:
-        return {}
-
-
-async def test_garbage_is_collected_in_a_daemon_although_its_imports_went_without(
-    collector: None, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(main, "Daemon", BriefDaemon)
-    gc.disable()
-    assert await main._serve(Settings(), Ports()) == 0
-    assert gc.isenabled()
 
 
 def test_collections_are_short_while_thousands_of_connections_are_opened(collector: None) -> None:

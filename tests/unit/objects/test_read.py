@@ -138,6 +138,12 @@ async def test_reading_goes_on_when_the_deadline_of_opening_has_passed(
     assert received + b"".join([bytes(piece) async for piece in chunks]) == stored
 
 
+@pytest.fixture
+def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dwd.objects.rooms.PATIENCE_SECONDS", 0.001)
+
+
+@pytest.mark.usefixtures("impatient")
 async def test_only_narrow_spans_are_fetched_when_there_is_no_room_for_more(node: ObjectNode, stored: bytes) -> None:
     budget = node.context.rooms.held.budget
     async with budget.holding(HELD_BYTES_MAX, deadline=soon()):
@@ -150,6 +156,7 @@ async def test_only_narrow_spans_are_fetched_when_there_is_no_room_for_more(node
     assert (budget.used, node.context.rooms.reading.used) == (0, 0)
 
 
+@pytest.mark.usefixtures("impatient")
 async def test_room_is_given_back_when_clients_stall_and_leave(node: ObjectNode, stored: bytes) -> None:
     held, stalled = node.context.rooms.held, []
     for number in range(200):
