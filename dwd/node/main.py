@@ -20,7 +20,7 @@ from dwd.node.ports import Ports
 from dwd.observability import tracing
 from dwd.runtime.descriptors import DescriptorLimit
 from dwd.runtime.notify import notifier_from
-from dwd.runtime.threads import started_pool
+from dwd.runtime.threads import put_threads_behind, started_pool
 
 _log = structlog.get_logger("dwd.node")
 
@@ -63,6 +63,7 @@ async def _serve(settings: Settings, ports: Ports) -> int:
         await daemon.start()
         gc.collect()
         gc.freeze()
+        put_threads_behind()
         _log.info("serving", **daemon.listening())
         await stopping.wait()
         notifier.stopping()

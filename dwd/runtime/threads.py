@@ -7,8 +7,11 @@ to give: the work lies in its queue and whoever submitted it is told that it doe
 from __future__ import annotations
 
 import errno
+import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
 
 from dwd.runtime.system_errors import shortage
 
@@ -26,3 +29,17 @@ def started_pool(threads: int, name: str) -> ThreadPoolExecutor:
         raise shortage(errno.EAGAIN, f"starting the threads of {name}") from error
     _ = together.wait()
     return pool
+
+
+def put_threads_behind() -> None:
+    """Keep the other threads of this process from displacing the calling one when it wakes them.
+
+    A woken thread needs the interpreter lock, which its waker still holds. On a busy machine it takes the waker's core
+    only to wait for that lock. SCHED_BATCH spares the two switches and leaves each thread its share; see sched(7).
+    A policy that the operator chose stays.
+    """
+    with suppress(OSError):
+        for thread in {int(task.name) for task in Path("/proc/self/task").iterdir()} - {threading.get_native_id()}:
+            with suppress(ProcessLookupError):
+                if os.sched_getscheduler(thread) == os.SCHED_OTHER:
+                    os.sched_setscheduler(thread, os.SCHED_BATCH, os.sched_param(0))
