@@ -21,8 +21,6 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
-from dwd.rpc.bulk.listener import BulkListener
-
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 import grpc
@@ -158,7 +156,7 @@ def serve(conn: Connection, its: Credential, folder: Path) -> None:
 async def _serve(conn: Connection, its: Credential, folder: Path) -> None:
     server = RpcServer("127.0.0.1:0", its, Everyone(), clock=CLOCK)
     local = LocalFragments(CLOCK)
-    FragmentServer(local, CLOCK).add_to(server, BulkListener(server, "127.0.0.1"))
+    FragmentServer(local, CLOCK).add_to(server)
     server.add_generic(
         "bench.Bare",
         {

@@ -27,7 +27,7 @@ ENV PATH=/opt/dwd/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 USER dwd
 WORKDIR /var/lib/dwd
 VOLUME /var/lib/dwd
-EXPOSE 7400 7402 7480 7490
+EXPOSE 7400 7480 7490
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=5s --timeout=3s --start-period=60s --retries=6 \
   CMD ["python", "-c", "import urllib.request as u; u.urlopen('http://127.0.0.1:7490/health/started', timeout=2)"]

@@ -21,7 +21,6 @@ x-node: &node
 
 x-environment: &environment
   DWD_LISTEN_GRPC: 0.0.0.0:7400
-  DWD_RPC_BULK_PORT: "7402" # between machines, publish it under this same number
   DWD_LISTEN_S3: 0.0.0.0:7480
   DWD_LISTEN_ADMIN: 0.0.0.0:7490
   DWD_S3_DEFAULT_PROFILE: rs-4-2

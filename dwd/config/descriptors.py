@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.config.settings import Settings
-from dwd.rpc.bulk.tickets import LANES_MAX
+from dwd.rpc.bulk.tickets import LANES_MAX, BulkMode
 
 WRITER_FILES = 3
 """A database, its write-ahead log and the index of that."""
@@ -60,7 +60,7 @@ def shares(settings: Settings, limit: int) -> Shares:
         + len(settings.devices) * FILES_A_DEVICE
         + FILES_OF_LOG
         + FILES_OF_PROCESS
-        + 2 * LANES_MAX
+        + (0 if settings.rpc.bulk is BulkMode.OFF else 2 * LANES_MAX)
     )
     total = sum(wanted.values())
     left = max(CONNECTIONS_MIN, limit - store, limit // 4)

@@ -12,9 +12,9 @@ class Rpc(Section):
     """How fragments travel between nodes. Everything else always goes over gRPC with mutual TLS."""
 
     bulk: BulkMode = Field(
-        default=BulkMode.TLS,
-        description="tls: on sockets of their own, with mutual TLS. clear: the same without TLS, between nodes that "
-        "both say so; whoever can tap that network can read, change and delete stored data. off: over gRPC.",
+        default=BulkMode.OFF,
+        description="off: over gRPC with mutual TLS. clear: on sockets of their own without TLS, between nodes that "
+        "both say so. That is cheaper, but whoever can tap the network can read, change and delete stored data.",
     )
     bulk_port: int = Field(
         default=0,

@@ -83,7 +83,7 @@ class Network:
             membership=membership,
             channels=channels,
             server=server,
-            bulk=_bulk_listener(essentials, server),
+            bulk=_bulk_listener(essentials),
             dialer=BulkDialer(channels, essentials.settings.rpc.bulk, essentials.ports.detour),
             certificate=NodeCertificate(
                 essentials.paths.identity, essentials.identity, essentials.clock, server, channels
@@ -139,13 +139,12 @@ class Network:
         self.server.close_peer(node)
 
 
-def _bulk_listener(essentials: Essentials, server: RpcServer) -> BulkListener | None:
+def _bulk_listener(essentials: Essentials) -> BulkListener | None:
     rpc = essentials.settings.rpc
     if rpc.bulk is BulkMode.OFF:
         return None
-    if clear := rpc.bulk is BulkMode.CLEAR:
-        _log.warning("fragments travel between nodes without TLS", setting="rpc.bulk")
-    return BulkListener(server, essentials.settings.listen.grpc.host, rpc.bulk_port, clear=clear)
+    _log.warning("fragments travel between nodes without TLS", setting="rpc.bulk")
+    return BulkListener(essentials.settings.listen.grpc.host, rpc.bulk_port)
 
 
 def _operators_left(membership: Membership, now_ms: int) -> list[tuple[float, dict[str, str | int]]]:

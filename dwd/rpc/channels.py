@@ -57,7 +57,6 @@ class Channels:
     """Owned by one event loop."""
 
     def __init__(self, credential: Credential, directory: Directory) -> None:
-        self.credential = credential
         self._credentials = channel_credentials(credential)
         self._directory = directory
         self._kept: dict[tuple[str, Lane], _Kept] = {}
@@ -106,7 +105,6 @@ class Channels:
         Calls and streams on the old channels go on, for at most `leave_seconds`: whoever keeps a stream for long asks
         `moved` before it uses it again.
         """
-        self.credential = credential
         self._credentials = channel_credentials(credential)
         for kept in self._kept.values():
             self._close_later(kept, leave_seconds)

@@ -54,7 +54,7 @@ class RpcServer:
         bounds = limits or Limits()
         self._address = address
         self._mutual = bearers is None
-        self.credential = credential
+        self._credential = credential
         self._clock = clock
         self._admission = admission
         self._live = LiveCalls(bounds)
@@ -109,7 +109,7 @@ class RpcServer:
 
     def renew(self, credential: Credential) -> None:
         """Show a new certificate to every connection from now on; present ones go on."""
-        self.credential = credential
+        self._credential = credential
         self._expires_unix_ms = _expiry(credential)
         self._pending = _configuration(credential)
 
@@ -143,7 +143,7 @@ class RpcServer:
 
     def _credentials(self) -> grpc.ServerCredentials:
         return grpc.dynamic_ssl_server_credentials(
-            _configuration(self.credential),
+            _configuration(self._credential),
             self._take_pending,  # type: ignore[arg-type]  # None is allowed, the stubs forget it
             require_client_authentication=self._mutual,
         )

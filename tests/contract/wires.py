@@ -66,8 +66,8 @@ def credential_of(authority: Authority, node: NodeId) -> Credential:
 class GrpcWire:
     """Two nodes of one process under mutual TLS."""
 
-    def __init__(self, authority: Authority, server: RpcServer, channels: Channels, mode: BulkMode) -> None:
-        self.authority, self.server, self.channels = authority, server, channels
+    def __init__(self, server: RpcServer, channels: Channels, mode: BulkMode) -> None:
+        self.server, self.channels = server, channels
         self.dialer = dialer.BulkDialer(channels, mode)
 
     def open(self) -> Opened[Any]:
@@ -85,7 +85,7 @@ async def grpc_wire(
     async def exchange(_: object, context: Any) -> None:
         await serve(GrpcServed(context))
 
-    bulk = listener.BulkListener(server, "127.0.0.1", clear=mode is BulkMode.CLEAR)
+    bulk = listener.BulkListener("127.0.0.1")
     methods = {"Exchange": grpc.stream_stream_rpc_method_handler(exchange)}
     if mode is not BulkMode.OFF:
         methods["Lane"] = grpc.stream_stream_rpc_method_handler(lambda _, context: bulk.serve(context, serve))
@@ -96,7 +96,7 @@ async def grpc_wire(
         with pytest.MonkeyPatch.context() as patch:  # a busy machine is no firewall
             patch.setattr(dialer, "CONNECT_SECONDS", connect_seconds)
             patch.setattr(listener, "TICKET_SECONDS", SECONDS)
-            yield GrpcWire(authority, server, channels, mode)
+            yield GrpcWire(server, channels, mode)
     finally:
         await channels.close()
         await server.stop(0)
@@ -130,7 +130,7 @@ async def faulty_wire(serve: Serve) -> AsyncIterator[FaultyWire]:
 
 WIRES: dict[str, Callable[[Serve], AbstractAsyncContextManager[Wire]]] = {
     "grpc": grpc_wire,
-    "lane": functools.partial(grpc_wire, mode=BulkMode.TLS),
+    "lane": functools.partial(grpc_wire, mode=BulkMode.CLEAR),
     "memory": memory_wire,
     "faulty": faulty_wire,
 }

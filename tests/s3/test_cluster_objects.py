@@ -6,11 +6,9 @@ import base64
 import gzip
 import hashlib
 import os
-import re
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
-from urllib.request import urlopen
 
 import google_crc32c
 import obstore
@@ -20,7 +18,6 @@ from botocore.exceptions import ClientError
 
 from dwd.gateway import native_crc64
 from dwd.s3protocol import crc64
-from tests.integration.harness import Cluster
 from tests.s3.clients import Clients
 from tests.s3.streaming import streaming_put
 
@@ -276,12 +273,3 @@ def test_nothing_is_stored_when_a_signed_chunk_was_changed(clients: Clients, s3:
     assert status == 403
     assert b"SignatureDoesNotMatch" in body
     assert failure(s3.head_object, Bucket=BUCKET, Key="tampered") == ("404", 404)
-
-
-def test_fragments_take_bulk_lanes_when_nothing_is_configured(s3: Any, six: Cluster) -> None:
-    s3.put_object(Bucket=BUCKET, Key="over-lanes", Body=bytes(2 << 20))
-    pages = []
-    for node in six.document["nodes"]:
-        with urlopen(f"http://{node['admin']}/metrics", timeout=60) as answer:
-            pages.append(answer.read().decode())
-    assert re.search(r'(?m)^dwd_rpc_bulk_streams_total.*way="tls"', "".join(pages))

@@ -14,7 +14,7 @@ import structlog
 from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
 from dwd.base.ids import NodeId, hex_id
 from dwd.observability import metrics
-from dwd.rpc.bulk.protection import Checksummed, tls_context
+from dwd.rpc.bulk.checksummed import Checksummed
 from dwd.rpc.bulk.tickets import LANES_MAX, OFFER, BulkMode
 from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.carrier import Opened
@@ -22,7 +22,6 @@ from dwd.rpc.exchange.grpc_carriers import GrpcStream
 from dwd.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
-from dwd.security.peers import node_server_name
 
 CONNECT_SECONDS = 1.5
 """A firewall that drops packets holds a new stream up for so long. A write gives a silent device up after 2 s."""
@@ -35,14 +34,14 @@ Detour = Callable[[NodeId, int], tuple[str, int]]
 Retire = Callable[[], None]
 """Tells the owner of a stream on gRPC that a new stream would get a lane."""
 
-_OPENED = metrics.counter("dwd.rpc.bulk.streams", "Streams opened for fragments, by way: tls, clear, grpc", "{stream}")
+_OPENED = metrics.counter("dwd.rpc.bulk.streams", "Streams opened for fragments, by way: clear, grpc", "{stream}")
 _log = structlog.get_logger("dwd.rpc")
 
 
 class BulkDialer:
     """Opens this node's lanes. Without a `detour` it dials the host that has the peer's gRPC listener."""
 
-    def __init__(self, channels: Channels, mode: BulkMode = BulkMode.TLS, detour: Detour | None = None) -> None:
+    def __init__(self, channels: Channels, mode: BulkMode = BulkMode.OFF, detour: Detour | None = None) -> None:
         self._channels, self._mode = channels, mode
         self._place = detour or self._beside_grpc
         self._calls: set[object] = set()
@@ -61,7 +60,7 @@ class BulkDialer:
     ) -> Opened[Buffer]:
         ask = partial(self._ask_for_lane, node, lane)
         if (opened := await ask(ending)) is not None:
-            _OPENED.add(1, way=opened.way)
+            _OPENED.add(1, way="clear")
             return opened
         ending.close()
         call = self._call(node, otherwise)
@@ -87,14 +86,12 @@ class BulkDialer:
     async def _take_offer(self, node: NodeId, call: Any, ending: ExitStack) -> _Lane | None:
         """Return the lane, or None where the node answers but no lane comes about. Raises what the call ends with."""
         try:
-            clear, port, ticket = OFFER.unpack(await GrpcStream[bytes](call).read() or b"")
+            port, ticket = OFFER.unpack(await GrpcStream[bytes](call).read() or b"")
         except (VersionRefused, Busy, struct.error):  # it is of another release, has lanes off, or has too many
-            return None
-        if clear and self._mode is not BulkMode.CLEAR:
             return None
         try:
             async with asyncio.timeout(CONNECT_SECONDS):
-                lane = await self._dial(node, port, clear=clear)
+                _, lane = await asyncio.get_running_loop().create_connection(SocketCarrier, *self._place(node, port))
                 ending.callback(lane.cut)
                 await lane.write(ticket)
                 _ = await lane.read()
@@ -110,16 +107,7 @@ class BulkDialer:
         call.add_done_callback(lambda _: lane.cut())
         if call.done():
             lane.cut()
-        return _Lane(Checksummed(lane) if clear else lane, GrpcStream(call))
-
-    async def _dial(self, node: NodeId, port: int, *, clear: bool) -> SocketCarrier:
-        _, lane = await asyncio.get_running_loop().create_connection(
-            SocketCarrier,
-            *self._place(node, port),
-            ssl=None if clear else tls_context(self._channels.credential, server=False),
-            server_hostname=None if clear else node_server_name(node),
-        )
-        return lane
+        return _Lane(Checksummed(lane), GrpcStream(call))
 
     def _beside_grpc(self, node: NodeId, port: int) -> tuple[str, int]:
         address = self._channels.leads_to(node)
@@ -133,7 +121,6 @@ class _Lane:
 
     def __init__(self, socket: Opened[Buffer], call: GrpcStream[bytes]) -> None:
         self._socket, self._call = socket, call
-        self.way = "clear" if isinstance(socket, Checksummed) else "tls"
         self.write, self.finish, self.cut = socket.write, socket.finish, socket.cut
 
     async def read(self) -> Buffer | None:

@@ -11,22 +11,20 @@ import socket
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
+from urllib.parse import unquote
 
 import structlog
 
 from dwd.base.errors import DwError, Unavailable
-from dwd.base.ids import NodeId
 from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.observability import metrics
-from dwd.rpc.bulk.protection import Checksummed, tls_context
+from dwd.rpc.bulk.checksummed import Checksummed
 from dwd.rpc.bulk.tickets import LANES_MAX, OFFER, TICKET_BYTES, TICKET_SECONDS, Tickets
 from dwd.rpc.exchange.carrier import Carrier
 from dwd.rpc.exchange.socket_carrier import SocketCarrier
-from dwd.rpc.guard import peer_of
-from dwd.rpc.server import RpcServer, cannot_listen
+from dwd.rpc.server import cannot_listen
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
-from dwd.security.peers import PeerKind, parse_identity
 
 if TYPE_CHECKING:
     from dwd.rpc.guard import Context
@@ -40,11 +38,10 @@ _log = structlog.get_logger("dwd.rpc")
 
 
 class BulkListener:
-    """Listens from its creation until `close`, with the certificate that `server` shows."""
+    """Listens from its creation until `close`."""
 
-    def __init__(self, server: RpcServer, host: str, port: int = 0, *, clear: bool = False) -> None:
+    def __init__(self, host: str, port: int = 0) -> None:
         """Raises InvalidArgument (cannot listen there) and Unavailable (the port is taken)."""
-        self._server, self._clear = server, clear
         self._tickets = Tickets(LANES_MAX)
         try:
             family, *_, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
@@ -58,16 +55,16 @@ class BulkListener:
 
     async def serve(self, context: Context, serve: Callable[[Carrier[Buffer]], Awaitable[None]]) -> None:
         """Offer the caller a lane and `serve` it. Raises Busy, Unavailable, and whatever `serve` raises."""
-        with self._tickets.issue(None if self._clear else peer_of(context).node_id) as (ticket, shown):
+        with self._tickets.issue(_host_of(context)) as (ticket, shown):
             try:
                 async with asyncio.timeout(TICKET_SECONDS):
-                    await context.write(OFFER.pack(self._clear, self.port, ticket))
+                    await context.write(OFFER.pack(self.port, ticket))
                     lane = await shown
             except TimeoutError:
                 raise Unavailable("bulk.ticket_expired", "the ticket was not shown in time") from None
             lane.message_bytes_max = MESSAGE_BYTES_MAX
             await lane.write(b"")
-            await serve(Checksummed(lane) if self._clear else lane)
+            await serve(Checksummed(lane))
             await lane.finish()
             _ = await context.read()  # the caller ends the call once it has read everything
 
@@ -79,37 +76,34 @@ class BulkListener:
     async def _accept(self) -> None:
         while True:
             try:
-                connection, _ = await asyncio.get_running_loop().sock_accept(self._socket)
+                connection, address = await asyncio.get_running_loop().sock_accept(self._socket)
             except OSError:
                 await asyncio.sleep(PAUSE_SECONDS)
                 continue
             if self._tickets.outstanding and len(self._tasks) <= HANDSHAKES_MAX:
-                _ = self._tasks.spawn(self._admit(connection), name="admit")
+                _ = self._tasks.spawn(self._admit(connection, address[0]), name="admit")
             else:
                 _REFUSED.add(1)
                 connection.close()
 
-    async def _admit(self, connection: socket.socket) -> None:
+    async def _admit(self, connection: socket.socket, host: str) -> None:
         lane = SocketCarrier(TICKET_BYTES)
         try:
             with ExitStack() as unless_admitted:
-                tls = None if self._clear else tls_context(self._server.credential, server=True)
                 async with asyncio.timeout(TICKET_SECONDS):
-                    _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: lane, connection, ssl=tls)
+                    _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: lane, connection)
                     unless_admitted.callback(lane.cut)
                     ticket = await lane.read()
-                self._tickets.redeem(bytes(ticket or b""), self._node_at(lane), lane)
+                self._tickets.redeem(bytes(ticket or b""), host.removeprefix("::ffff:"), lane)
                 _ = unless_admitted.pop_all()
         except (OSError, DwError) as error:
             _REFUSED.add(1)
             _log.debug("a connection to the bulk port was refused", error=str(error))
 
-    def _node_at(self, lane: SocketCarrier) -> NodeId | None:
-        tls = lane.transport.get_extra_info("ssl_object")
-        if tls is None:
-            return None
-        peer = parse_identity(tls.getpeercert(binary_form=True), self._server.credential.cluster_id)
-        return peer.node_id if peer.kind is PeerKind.NODE else None
+
+def _host_of(context: Context) -> str:
+    """Return the caller's IP address. gRPC writes it as `ipv4:10.0.0.1:7` or `ipv6:%5B::1%5D:7`."""
+    return unquote(context.peer()).partition(":")[2].rpartition(":")[0].strip("[]")
 
 
 def _failed(task: str, error: BaseException) -> None:

@@ -1,7 +1,7 @@
-"""A socket as a carrier: TCP, TLS or Unix.
+"""A socket as a carrier: TCP or Unix.
 
     frame      [length u32][message of that length], big-endian
-    the end    [0xFFFFFFFF]: TLS cannot close one direction alone
+    the end    [0xFFFFFFFF]: a connection that closes without it is broken
 
 A large message is received straight into a buffer of its own. Readers may keep views of every message.
 """
@@ -21,8 +21,8 @@ from dwd.runtime.files import Buffer
 
 INTAKE_BYTES = 80 * KIB
 """Frames up to this size are received many at once. It holds a page of a fragment with its heads."""
-SLICE_BYTES = 272 * KIB
-"""Written at a time. OpenSSL keeps buffers as large as the largest write, and a slice stays in the cache."""
+UNSENT_BYTES_MAX = 512 * KIB
+"""Once so much waits for the socket, the next write waits too."""
 UNREAD_BYTES_MAX = 256 * KIB
 """Once so much waits for a reader that is busy elsewhere, the socket is not read on."""
 
@@ -68,15 +68,9 @@ class SocketCarrier(asyncio.BufferedProtocol):
         self._unread_bytes -= _LENGTH.size + len(message)
         return message
 
-    async def write(self, message: Buffer) -> None:
-        head, view = _LENGTH.pack(len(message)), memoryview(message)
-        try:
-            await self._send((head + view,) if len(view) < INTAKE_BYTES else (head, view[:SLICE_BYTES]))
-            for start in range(SLICE_BYTES, len(view), SLICE_BYTES):
-                await self._send((view[start : start + SLICE_BYTES],))
-        except asyncio.CancelledError:
-            self.cut()  # half a frame may have left
-            raise
+    async def write(self, message: Buffer, *, prefix: bytes = b"") -> None:
+        """Send `prefix` and `message` as one message, without a copy."""
+        await self._send((_LENGTH.pack(len(prefix) + len(message)) + prefix, message))
 
     async def finish(self) -> None:
         await self._send((_LENGTH.pack(_END),))
@@ -93,7 +87,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)
-        self.transport.set_write_buffer_limits(high=2 * SLICE_BYTES, low=SLICE_BYTES)
+        self.transport.set_write_buffer_limits(high=UNSENT_BYTES_MAX)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._break(Unavailable("exchange.lost", f"the connection broke: {exc or 'the peer closed it'}"))

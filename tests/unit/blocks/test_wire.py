@@ -26,6 +26,7 @@ from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksum
 from dwd.placement.core.profiles import parse_scheme
 from dwd.rpc.bulk import dialer, listener
 from dwd.rpc.bulk.listener import BulkListener
+from dwd.rpc.bulk.tickets import BulkMode
 from dwd.rpc.channels import Channels
 from dwd.rpc.exchange.core.bundles import Bundles
 from dwd.rpc.exchange.core.serving import ServeLimits
@@ -71,13 +72,13 @@ async def wired(
         servers = []
         for node in cluster.node_ids[1:]:
             server = RpcServer("127.0.0.1:0", credential_of(authority, node), Everyone(), clock=clock)
-            bulk = BulkListener(server, "127.0.0.1")
+            bulk = BulkListener("127.0.0.1")
             ending.push_async_callback(bulk.close)
             FragmentServer(cluster.wire.services[node], clock).add_to(server, bulk if node == 2 else None)
             addresses.known[node] = f"127.0.0.1:{await server.start()}"
             servers.append(server)
         channels = Channels(credential_of(authority, NodeId(1)), addresses)
-        remote = RemoteFragments(channels, clock)
+        remote = RemoteFragments(channels, clock, dialer.BulkDialer(channels, BulkMode.CLEAR))
         try:
             yield (
                 cluster,
@@ -308,7 +309,7 @@ async def test_fragments_take_a_lane_again_when_one_handshake_failed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def lanes() -> float:
-        return dialer._OPENED.values().get((("way", "tls"),), 0)
+        return dialer._OPENED.values().get((("way", "clear"),), 0)
 
     monkeypatch.setattr(dialer, "RETRY_SECONDS_MIN", 0.01)
     async with wired(tmp_path) as (cluster, remote, _, _renew), asyncio.timeout(60):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 from contextlib import closing, suppress
-from dataclasses import replace
 from typing import Any
 
 import grpc
@@ -13,22 +12,17 @@ import pytest
 import uvloop
 
 from dwd.base.errors import Corrupt, Unavailable
-from dwd.base.ids import NodeId
 from dwd.rpc.bulk import listener
+from dwd.rpc.bulk.checksummed import Checksummed
 from dwd.rpc.bulk.dialer import BulkDialer
-from dwd.rpc.bulk.protection import Checksummed, tls_context
 from dwd.rpc.bulk.tickets import OFFER, BulkMode
 from dwd.rpc.channels import Lane
 from dwd.rpc.exchange.carrier import Carrier
 from dwd.rpc.exchange.grpc_carriers import GrpcStream
 from dwd.rpc.exchange.socket_carrier import SocketCarrier
-from dwd.runtime.clock import SystemClock
-from dwd.security.authority import create_authority
-from dwd.security.credentials import Credential
-from dwd.security.peers import node_server_name
-from tests.contract.wires import CLUSTER, HERE, LANE, THERE, GrpcWire, bounded, credential_of, grpc_wire
+from tests.contract.wires import HERE, LANE, THERE, GrpcWire, bounded, grpc_wire
 
-TLS, CLEAR, OFF = BulkMode.TLS, BulkMode.CLEAR, BulkMode.OFF
+CLEAR, OFF = BulkMode.CLEAR, BulkMode.OFF
 
 
 async def name_the_way(carrier: Carrier[Any]) -> None:
@@ -43,37 +37,26 @@ async def way_of(stream: Carrier[Any]) -> str:
 
 async def ticket_of(wire: GrpcWire) -> tuple[GrpcStream[bytes], int, bytes]:
     call: Any = wire.channels.to(THERE, Lane.BULK).stream_stream(LANE)()
-    _, port, ticket = OFFER.unpack(await call.read())
+    port, ticket = OFFER.unpack(await call.read())
     return GrpcStream(call), port, ticket
 
 
-async def show(port: int, ticket: bytes, credential: Credential) -> SocketCarrier | None:
+async def show(port: int, ticket: bytes, source: str = "127.0.0.1") -> Checksummed | None:
     """Return the lane, or None where it is refused."""
     try:
         _, lane = await asyncio.get_running_loop().create_connection(
-            SocketCarrier,
-            "127.0.0.1",
-            port,
-            ssl=tls_context(credential, server=False),
-            server_hostname=node_server_name(THERE),
+            SocketCarrier, "127.0.0.1", port, local_addr=(source, 0)
         )
         await lane.write(ticket)
         _ = await lane.read()
     except (OSError, Unavailable):
         return None
-    return lane
+    return Checksummed(lane)
 
 
 @pytest.mark.parametrize(
     ("here", "there", "way"),
-    [
-        (TLS, TLS, "SocketCarrier"),
-        (CLEAR, CLEAR, "Checksummed"),
-        (CLEAR, TLS, "SocketCarrier"),
-        (TLS, CLEAR, "GrpcServed"),
-        (TLS, OFF, "GrpcServed"),
-        (OFF, TLS, "GrpcServed"),
-    ],
+    [(CLEAR, CLEAR, "Checksummed"), (CLEAR, OFF, "GrpcServed"), (OFF, CLEAR, "GrpcServed")],
 )
 @bounded
 async def test_bytes_go_in_the_clear_only_when_both_nodes_say_so(here: BulkMode, there: BulkMode, way: str) -> None:
@@ -86,44 +69,41 @@ async def test_bytes_go_in_the_clear_only_when_both_nodes_say_so(here: BulkMode,
 
 def test_a_lane_comes_about_when_the_loop_is_that_of_the_daemon() -> None:
     async def ask() -> str:
-        async with grpc_wire(name_the_way, TLS) as wire:
+        async with grpc_wire(name_the_way, CLEAR) as wire:
             return await way_of(wire.open())
 
-    assert uvloop.run(ask()) == "SocketCarrier"
+    assert uvloop.run(ask()) == "Checksummed"
 
 
 @pytest.mark.parametrize("silent", [False, True])
 @bounded
 async def test_a_stream_runs_over_grpc_when_a_firewall_bars_the_port(silent: bool) -> None:
-    async with grpc_wire(name_the_way, TLS, connect_seconds=0.05) as wire:
+    async with grpc_wire(name_the_way, CLEAR, connect_seconds=0.05) as wire:
         with closing(socket.socket()) as barred:
             barred.bind(("127.0.0.1", 0))
             if silent:
                 barred.listen()
-            wire.dialer = BulkDialer(wire.channels, TLS, lambda *_: barred.getsockname())
+            wire.dialer = BulkDialer(wire.channels, CLEAR, lambda *_: barred.getsockname())
             assert await way_of(wire.open()) == "GrpcServed"
 
 
 @bounded
-async def test_a_ticket_is_refused_when_it_is_guessed_of_another_node_or_replayed() -> None:
-    async with grpc_wire(name_the_way, TLS) as wire:
-        own = wire.channels.credential
+async def test_a_ticket_is_refused_when_it_is_guessed_from_another_host_or_replayed() -> None:
+    async with grpc_wire(name_the_way, CLEAR) as wire:
         _keeps_the_port_open = await ticket_of(wire)
         _call, port, ticket = await ticket_of(wire)
-        forged = credential_of(create_authority(CLUSTER, clock=SystemClock()), HERE)
-        assert not await show(port, bytes(32), own)
-        assert not await show(port, ticket, credential_of(wire.authority, NodeId(3)))
-        assert not await show(port, ticket, replace(forged, authority=own.authority))
-        lane = await show(port, ticket, own)
+        assert not await show(port, bytes(32))
+        assert not await show(port, ticket, "127.0.0.2")
+        lane = await show(port, ticket)
         assert lane is not None
-        assert not await show(port, ticket, own)
-        assert await way_of(lane) == "SocketCarrier"
+        assert not await show(port, ticket)
+        assert await way_of(lane) == "Checksummed"
         lane.cut()
 
 
 @bounded
 async def test_a_ticket_is_refused_when_it_is_late(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with grpc_wire(name_the_way, TLS) as wire:
+    async with grpc_wire(name_the_way, CLEAR) as wire:
         _keeps_the_port_open, port, _ = await ticket_of(wire)
         with monkeypatch.context() as patch:
             patch.setattr(listener, "TICKET_SECONDS", 0.05)
@@ -131,14 +111,14 @@ async def test_a_ticket_is_refused_when_it_is_late(monkeypatch: pytest.MonkeyPat
             call: Any = wire.channels.to(THERE, Lane.BULK).stream_stream(LANE)()
             with suppress(grpc.RpcError):
                 _ = [offer async for offer in call]
-        assert not await show(port, bytes(32), wire.channels.credential)
+        assert not await show(port, bytes(32))
 
 
 @bounded
 async def test_a_lane_ends_when_its_node_is_removed() -> None:
-    async with grpc_wire(name_the_way, TLS) as wire:
+    async with grpc_wire(name_the_way, CLEAR) as wire:
         _call, port, ticket = await ticket_of(wire)
-        lane = await show(port, ticket, wire.channels.credential)
+        lane = await show(port, ticket)
         assert lane is not None
         assert wire.server.close_peer(HERE) == 1
         with pytest.raises(Unavailable):

@@ -1,0 +1,33 @@
+"""Real daemons that move fragments in the clear."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+
+from tests.integration.clients import Anywhere
+from tests.integration.harness import Cluster
+
+pytestmark = [pytest.mark.integration, pytest.mark.campaign]
+
+
+def test_objects_take_lanes_and_outlive_a_node_when_bulk_is_clear(tmp_path: Path) -> None:
+    cluster, content = Cluster(tmp_path, 3), os.urandom(9 << 20)
+    cluster.env["DWD_RPC_BULK"] = "clear"
+    try:
+        client = Anywhere(cluster.up())
+        client.call(lambda s3: s3.create_bucket(Bucket="lanes"))
+        client.put("lanes", "key", content)
+        pages = []
+        for node in cluster.document["nodes"]:
+            with urlopen(f"http://{node['admin']}/metrics", timeout=60) as answer:
+                pages.append(answer.read().decode())
+        assert re.search(r'(?m)^dwd_rpc_bulk_streams_total.*way="clear"', "".join(pages))
+        cluster.act("kill", "n3")
+        assert client.get("lanes", "key") == content
+    finally:
+        cluster.down()
