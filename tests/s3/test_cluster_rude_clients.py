@@ -15,6 +15,7 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
+from dwd.gateway.options import GatewayOptions
 from tests.integration.harness import until
 from tests.s3.clients import Clients
 
@@ -87,7 +88,8 @@ async def test_nothing_is_left_behind_when_clients_vanish_in_the_middle(clients:
 
 async def test_others_are_told_to_slow_down_when_too_many_requests_wait(clients: Clients, s3: Any) -> None:
     waiting = [
-        await connect(clients, head(clients, "PUT", f"crowd/{number}", length=10) + b"half") for number in range(500)
+        await connect(clients, head(clients, "PUT", f"crowd/{number}", length=10) + b"half")
+        for number in range(GatewayOptions().requests_max)
     ]
     answer = ""
     try:
@@ -95,7 +97,7 @@ async def test_others_are_told_to_slow_down_when_too_many_requests_wait(clients:
             reader, writer = await connect(clients, head(clients, "PUT", "late", length=10) + b"half")
             waiting.append((reader, writer))
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(0.5):
+                async with asyncio.timeout(2 * GatewayOptions().place_seconds):
                     answer = (await reader.readuntil(b"</Error>")).decode().lower()
         assert answer.startswith("http/1.1 503 ")
         assert "\r\nretry-after: 1\r\n" in answer
