@@ -10,6 +10,7 @@ import json
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
@@ -52,6 +53,7 @@ class Mixed:
         self.bucket = bucket_name
         self.loaded = Load(cluster, bucket_name)
         self.written: dict[str, int] = {}
+        self.newer: dict[str, bool] = {}
 
     @contextmanager
     def load(self) -> Iterator[None]:
@@ -100,6 +102,7 @@ class Mixed:
         pid = (self.cluster.root / name / "dwd.pid").read_text().strip()
         path = f"PYTHONPATH={source}".encode()
         assert (path in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")) == (source is not None)
+        self.newer[name] = source is None
 
     def state(self, name: str) -> str:
         return next(str(n["state"]) for n in self.cluster.status()["nodes"] if n["name"] == name)
@@ -127,8 +130,14 @@ class Mixed:
                 self.written[key] = size
         for name, s3 in clients.items():
             for key in (k for k in self.written if k.startswith(f"{step}/")):
-                body = s3.get_object(Bucket=self.bucket, Key=key)["Body"].read()
+                body = self.given(name, s3, key)
                 assert body == content(key, self.written[key]), f"{name} gives something else for {key}"
+
+    def given(self, name: str, s3: Any, key: str) -> bytes:
+        """Read an object. An earlier daemon may be asked again: it refuses requests while control changes leaders."""
+        ask = partial(s3.get_object, Bucket=self.bucket, Key=key)
+        answer = ask() if self.newer.get(name) else until(f"{name} gives {key}", ask)
+        return bytes(answer["Body"].read())
 
     def taken(self, s3: Any, key: str, size: int) -> bool:
         """Whether the node stores it; False when it asks to come again."""
