@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterable, Mapping
@@ -20,6 +21,7 @@ from perf import s3_load
 DWCTL = [sys.executable, "-m", "dwctl.main"]
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 MIB_KIB = 1024
+_COMPLAINT = re.compile(r'^[^{]|"level":"(?!info)|"status":5|leadership')
 COMPLAINTS = 8
 WITHOUT_NUMBER = 1 << 30
 """A count that no run reaches: it ends by its time."""
@@ -173,11 +175,11 @@ class Cluster(Store):
         self.pids = self.pids[:-count]
 
     def complaints(self) -> str:
-        """Return the last warnings, errors and changes of leaders of each daemon: its log goes with the folder."""
+        """Return the last warnings, refusals and changes of leaders of each daemon: its log goes with the folder."""
         told = []
         for log in sorted(self.folder.glob("*/*.log")):
             lines = log.read_text(errors="replace").splitlines()
-            told += [line for line in lines if '"level":"info"' not in line or "leadership" in line][-COMPLAINTS:]
+            told += [line for line in lines if _COMPLAINT.search(line)][-COMPLAINTS:]
         return "\n".join(told)
 
     def down(self) -> None:
