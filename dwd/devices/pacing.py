@@ -44,8 +44,8 @@ LAG_SECONDS = 0.1
 CALM_LOOKS = 4
 """Looks at the floor, after clients came, in which their calm is measured."""
 CALM_WEIGHT = 0.3
-GROWTH = 0.04
-"""Of the ceiling, a look."""
+GROWTH = 0.005
+"""Of the ceiling, a look. All devices grow at once, and a percentile is slow to tell that it was too much."""
 SHRINK = 0.6
 URGENT_SHARE = 0.25
 URGENT_FACTOR = 4.0

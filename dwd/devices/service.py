@@ -110,7 +110,7 @@ class LocalFragments:
         volumes = self._device(device).volumes
         if length > CACHED_BYTES_MAX or (read := volumes.read_cached(key, offset, length)) is None:
             return None
-        self.pacing.of(device).client_waited(0.0)
+        self.pacing.of(device).client_waited(self.pacing.lag())  # the event loop is all that it waits for
         return Fetched(head=read[0], content=read[1])
 
     async def _from_disk(

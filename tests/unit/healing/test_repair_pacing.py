@@ -53,13 +53,13 @@ async def test_repair_grows_beside_clients_as_long_as_they_do_not_wait_longer() 
     slow = await disk.clients(0.02, looks=pacing.CALM_LOOKS)
     faster = await disk.clients(0.02, looks=10)
     assert slow == FLOOR_BYTES < faster < CEILING
-    assert await disk.clients(0.02, looks=40) == CEILING
+    assert await disk.clients(0.02, looks=320) == CEILING
 
 
 @pytest.mark.parametrize("lag", [0.0, 1.0])
 async def test_repair_slows_down_when_clients_wait_more_than_twice_as_long_or_the_loop_is_late(lag: float) -> None:
     disk = Disk()
-    await disk.clients(0.02, looks=60)
+    await disk.clients(0.02, looks=480)
     disk.pacing.lag = lambda: lag
     waits = 0.02 if lag else 0.05
     assert await disk.clients(waits, looks=12) < CEILING / 20
@@ -67,13 +67,13 @@ async def test_repair_slows_down_when_clients_wait_more_than_twice_as_long_or_th
 
 async def test_clients_that_wait_next_to_nothing_do_not_slow_repair_down() -> None:
     disk = Disk()
-    await disk.clients(0.000_1, looks=60)
+    await disk.clients(0.000_1, looks=480)
     assert await disk.clients(0.005, looks=10) == CEILING
 
 
 async def test_exposed_blocks_go_on_when_other_repair_is_at_its_floor() -> None:
     disk = Disk()
-    await disk.clients(0.02, looks=60)
+    await disk.clients(0.02, looks=480)
     await disk.clients(1.0, looks=30)
     assert disk.pacer.rate == FLOOR_BYTES
     assert disk.pacer._urgent._rate == CEILING * pacing.URGENT_SHARE
@@ -90,7 +90,7 @@ async def test_rate_is_what_an_operator_says_whatever_clients_wait() -> None:
 async def test_a_high_ceiling_counts_only_when_clients_are_idle() -> None:
     disk = Disk()
     disk.pacing.ceiling = 2_048 * MIB
-    assert await disk.clients(0.02, looks=60) == pacing.CEILING_BYTES
+    assert await disk.clients(0.02, looks=480) == pacing.CEILING_BYTES
     disk.clock.advance(10)
     await disk.pacer.admit(1, urgent=False)
     assert disk.pacer.rate == 2_048 * MIB
