@@ -12,8 +12,7 @@ import zlib
 from collections.abc import Callable
 from typing import Protocol
 
-import google_crc32c
-
+from dwd.base.checksum import crc32c
 from dwd.objects.values import ChecksumKind
 from dwd.runtime.files import Buffer
 from dwd.s3protocol import crc64
@@ -29,7 +28,6 @@ HEADER_OF = {kind: f"x-amz-checksum-{kind.value.lower()}" for kind in ChecksumKi
 KIND_OF_HEADER = {header: kind for kind, header in HEADER_OF.items()}
 FULL_OBJECT_ONLY = frozenset({ChecksumKind.CRC64NVME})
 COMPOSITE_ONLY = frozenset({ChecksumKind.SHA1, ChecksumKind.SHA256})
-_COPY_BYTES = 64 * 1024
 
 
 class Hasher(Protocol):
@@ -60,13 +58,7 @@ def _step_crc32(value: int, data: Buffer) -> int:
 
 
 def _step_crc32c(value: int, data: Buffer) -> int:
-    # The extension takes nothing but bytes; pieces that stay in the cache make the copy nearly free.
-    if isinstance(data, bytes):
-        return int(google_crc32c.extend(value, data))
-    view = memoryview(data)
-    for at in range(0, len(view), _COPY_BYTES):
-        value = int(google_crc32c.extend(value, bytes(view[at : at + _COPY_BYTES])))
-    return value
+    return crc32c(data, value)
 
 
 def new_hasher(kind: ChecksumKind) -> Hasher:
