@@ -46,7 +46,7 @@ COUNTED = ("tasks", "timers", "hand-overs", "messages", "system calls", "fsyncs"
 MOVED = {"bytes sent": "KiB sent", "bytes read or written": "KiB r/w"}
 LEGEND = """\
 All figures are for one operation and of all daemons. Counts include what runs meanwhile, such as heartbeats.
-Python is the interpreter; C is all other libraries, compiled cores too. Hand-overs are calls from threads into a loop.
+Python is the interpreter; C is all other libraries. Hand-overs are calls from threads into a loop.
 Messages and KiB sent are of the streams between nodes. KiB r/w went through read(2), write(2) and their kin for files.
 Copies within a process are not counted; page faults show those into new memory. Dashes need `perf` and its rights."""
 

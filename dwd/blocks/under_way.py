@@ -34,7 +34,9 @@ class UnderWay(Generic[Q, A]):
         except DwError as error:
             asked = answer = asyncio.get_running_loop().create_future()
             answer.set_exception(error.with_traceback(None))  # this frame would close a cycle around the fragment
-        answer = asked if isinstance(asked, asyncio.Future) else self._tasks.spawn(asked, name="fragment")  # type: ignore[arg-type]
+        if not isinstance(asked, asyncio.Future):
+            asked = self._tasks.spawn(asked, name="fragment")  # type: ignore[arg-type]  # it is a coroutine
+        answer = asked
         self.requests[answer] = request
         if answer.done():
             self._note(answer)

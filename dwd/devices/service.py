@@ -26,7 +26,7 @@ BACKGROUND_BYTES_MAX = 32 * MIB
 and what compaction moves.
 """
 CACHED_BYTES_MAX = 2 * MIB + 64 * KIB
-"""A read of this size holds the event loop for a quarter millisecond. Longer ones go to a thread, cached or not."""
+"""A longer read goes to a thread even when it is cached, so that it does not hold up the event loop."""
 DEVICE_SHARE = 2
 """One device may have half of either, so that one that hangs does not hold up the others."""
 PIECE_SECONDS = 60.0

@@ -38,7 +38,7 @@ APPLICATION_ID = 0x64776278
 FLUSH_ROWS_MAX = 2_000
 """Rows of one transaction: readers wait for it."""
 RECENT_MAX = 16_384
-"""Places kept in memory, at about 400 bytes each."""
+"""Places kept in memory for each device."""
 
 _OFFSET_BITS = 40
 """Volumes are smaller than 2^40 bytes, and there are fewer than 2^24 of them."""
