@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from dwd.base.errors import InvariantViolation
 from dwd.meta.core import once
 from dwd.meta.core.control import api_tokens, authorities, documents, operators, quotas, remotes
+from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.shared import schema as shared_control
 from dwd.meta.core.shard import classes, completed, cursors, holdings, part_checksums, versions
@@ -27,7 +28,7 @@ from dwd.meta.core.tx import Tx
 
 OLDEST = 1
 """What new groups begin at. It rises only in a release that no longer opens older groups."""
-NEWEST = 14
+NEWEST = 15
 """No release has versions above 1 yet: what they do may still change, and then clusters that run them, of development
 trees, are made anew.
 """
@@ -71,6 +72,11 @@ def _recovery(tx: Tx) -> None:
     vigils.upgrade(tx)
 
 
+def _operations(tx: Tx) -> None:
+    """Version 15 gives groups what operating a cluster needs."""
+    events.upgrade(tx)
+
+
 UPGRADES: Mapping[int, Upgrade] = {
     2: authorities.add_table,
     3: holdings.upgrade,
@@ -85,6 +91,7 @@ UPGRADES: Mapping[int, Upgrade] = {
     shared_shard.VERSION: _regions,
     records.VERSION: _recovery,
     bundles.VERSION: bundles.upgrade,
+    events.VERSION: _operations,
 }
 
 
