@@ -47,8 +47,11 @@ def run_job(
     force: bool = False,
     as_json: bool = False,
     more: More | None = None,
+    destroys: str = "",
 ) -> jobs_pb2.JobInfo | None:
     """Print the plan, ask, start, follow. The job once it is done and that was printed; None after a dry run.
+
+    `destroys` names what the job destroys. Whoever is asked must type that name.
 
     Raises what planning and starting raise; DwError when the job failed, Conflict when it was cancelled, typer.Exit
     with the id printed without `wait`, OutcomeUnknown when nobody can be asked any more.
@@ -61,7 +64,7 @@ def run_job(
         return None
     for line in plan_lines(plan):
         sink.note(line)
-    confirm(f"{kind}: go on?", yes=yes)
+    confirm(f"{kind}: go on?", yes=yes, name=destroys)
     agreed = "" if yes else plan.hash
     job = start_job(client, kind, arguments, wait=wait, force=force, as_json=as_json, agreed=agreed)
     ended = follow_job(client, job, as_json=as_json)

@@ -146,11 +146,12 @@ def can_ask() -> bool:
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 
-def confirm(question: str, *, yes: bool) -> None:
-    """Ask a person at a terminal before something is changed that is not easily undone; the one place that asks.
+def confirm(question: str, *, yes: bool, name: str = "") -> None:
+    """Asks a person at a terminal before a change that is not easily undone. It is the one place that asks.
 
-    `yes`: it was said in advance, by `--yes`. Raises SafetyRefused when the answer is no, and where nobody can be
-    asked: a pipe that happens to say nothing must not mean yes.
+    `yes` means that `--yes` answered in advance. A verb that destroys something says in `question` what is lost, and
+    gives its `name`: only that name, typed out, is then a yes. Raises SafetyRefused when the answer is no, and where
+    nobody can be asked: a pipe that happens to say nothing must not mean yes.
     """
     if yes:
         return
@@ -158,9 +159,11 @@ def confirm(question: str, *, yes: bool) -> None:
         raise SafetyRefused(
             "dwctl.nobody_to_ask",
             f'nothing was done: "{question}" is asked first, and there is no terminal to ask at',
-            hint="say --yes; with --dry-run, verbs that move data show what they would do",
+            hint="say --yes; --dry-run shows what would be done",
         )
-    sys.stderr.write(f"{question} [y/N] ")
+    sys.stderr.write(fitted(f"{question}\nType {name} to go on:" if name else f"{question} [y/N]", sys.stderr) + " ")
     sys.stderr.flush()
-    if sys.stdin.readline().strip().lower() not in {"y", "yes"}:
-        raise SafetyRefused("dwctl.not_confirmed", "nothing was done", hint="answer y, or say --yes")
+    answer = sys.stdin.readline().strip()
+    if not (answer == name if name else answer.lower() in {"y", "yes"}):
+        wanted = f"type {name}" if name else "answer y"
+        raise SafetyRefused("dwctl.not_confirmed", "nothing was done", hint=f"{wanted}, or say --yes")
