@@ -10,9 +10,9 @@ from typing import TypeVar
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, NodeId
 from dwd.dr.core.admin_port import AdminSocket
-from dwd.dr.records import CALL_SECONDS, Records
 from dwd.jobs.book import JobBook
 from dwd.meta.client import MetaClient
+from dwd.meta.records import CALL_SECONDS, Records
 from dwd.objects.context import Context
 from dwd.security.keyring import Keyring
 from dwd.transfer.remotes import Remotes

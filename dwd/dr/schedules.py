@@ -16,7 +16,7 @@ from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, JobId
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.parts import DrParts
-from dwd.dr.records import Kept, Records
+from dwd.meta.records import Kept, Records
 from dwd.runtime.worker import Progress
 
 _log = structlog.get_logger("dwd.dr")

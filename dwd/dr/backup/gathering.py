@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 
 from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, Stamp
+from dwd.base.json_form import from_json, to_json
 from dwd.dr.backup.copier import Copier
 from dwd.dr.backup.holds import Hold
 from dwd.dr.backup.outlook import Outlook
 from dwd.dr.backup.pace import Pace
 from dwd.dr.backup.tracks import Source, shards_of
-from dwd.dr.core.json_form import from_json, to_json
 from dwd.dr.core.saved import VersionName
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.parts import DrParts

@@ -16,6 +16,7 @@ import structlog
 
 from dwd.base.errors import Busy, Conflict, Corrupt, InvalidArgument
 from dwd.base.ids import job_name
+from dwd.base.json_form import from_json, to_json
 from dwd.base.units import format_bytes
 from dwd.dr.backup.gathering import Cursor, Gathering
 from dwd.dr.backup.holds import Hold, history_lost, hold_name
@@ -24,9 +25,8 @@ from dwd.dr.backup.policies import require_policy
 from dwd.dr.backup.tracks import RUN_KIND, Loss, Track, end_archive, live_runs, loss_among, shards_of, source_of, tracks
 from dwd.dr.backup.urging import urge
 from dwd.dr.catalogue import gate
-from dwd.dr.catalogue.entries import Policy, Run, numbered, runs, written
+from dwd.dr.catalogue.entries import Policy, Run, runs, written
 from dwd.dr.catalogue.opening import open_named
-from dwd.dr.core.json_form import from_json, to_json
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.archive import reach
 from dwd.dr.repository.chain import read_link
@@ -36,6 +36,7 @@ from dwd.dr.repository.repository import Repository
 from dwd.dr.repository.writer import Writer, open_writer
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.shard.history.commands import HISTORY_LOST, ReleaseHold, SetHold, TrimHistory
+from dwd.meta.records import numbered
 from dwd.runtime.abreast import abreast
 
 _log = structlog.get_logger("dwd.dr")

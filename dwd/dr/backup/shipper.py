@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, Stamp, stamp_ms
+from dwd.base.json_form import to_json
 from dwd.base.units import MIB
 from dwd.dr.backup.copier import Copier
 from dwd.dr.backup.holds import Hold
@@ -21,7 +22,6 @@ from dwd.dr.backup.tracks import Track, amend, end_archive, loss_among, shards_o
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Policy
 from dwd.dr.catalogue.opening import open_named
-from dwd.dr.core.json_form import to_json
 from dwd.dr.core.saved import SavedChange
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.parts import DrParts

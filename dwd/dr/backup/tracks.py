@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 import structlog
 
 from dwd.base.ids import GroupId, JobId, Stamp
-from dwd.dr.catalogue.entries import Gap, Policy, Run, gaps, numbered
+from dwd.dr.catalogue.entries import Gap, Policy, Run, gaps
 from dwd.dr.core.saved import UNSAVED_NAMES_MAX, SavedVersion, Scope
 from dwd.dr.parts import DrParts
-from dwd.dr.records import Records
 from dwd.meta.core.control.job_rows import JobArgument, JobRow
+from dwd.meta.records import Records, numbered
 
 _log = structlog.get_logger("dwd.dr")
 

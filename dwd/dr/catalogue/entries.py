@@ -15,7 +15,7 @@ from dwd.base.units import GIB
 from dwd.dr.core.retention import Retention
 from dwd.dr.core.saved import Scope
 from dwd.dr.parts import DrParts
-from dwd.dr.records import Records
+from dwd.meta.records import Records
 
 REPO_KIND = "backup.repo"
 POLICY_KIND = "backup.policy"
@@ -124,11 +124,6 @@ def gaps(parts: DrParts, repo: str) -> Records[Gap]:
 def verdicts(parts: DrParts, repo: str) -> Records[Verdict]:
     """Returns the last verdicts on a repository, by depth, and that of its last prune."""
     return parts.records(f"backup.verdict/{repo}", Verdict)
-
-
-def numbered(number: int) -> str:
-    """Returns a name that sorts as its number does."""
-    return f"{number:020}"
 
 
 def check_name(name: str, what: str) -> None:

@@ -18,11 +18,11 @@ from dataclasses import dataclass, field, replace
 from dwd.base.errors import Busy, DwError
 from dwd.base.ids import JobId, job_name
 from dwd.dr.parts import DrParts
-from dwd.dr.records import Records
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.job_queries import GetJob
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.fencing import Fence
+from dwd.meta.records import Records
 
 VISIT_MS = 120_000
 RENEW_SECONDS = 30.0

@@ -8,11 +8,11 @@ from pathlib import Path
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.dr.catalogue.entries import Repo, repos
 from dwd.dr.parts import DrParts
-from dwd.dr.records import Kept
 from dwd.dr.repository.repository import Repository, open_repository
 from dwd.dr.repository.targets.directory import DirectoryTarget
 from dwd.dr.repository.targets.port import Target
 from dwd.dr.repository.targets.s3 import S3Target
+from dwd.meta.records import Kept
 
 _LOCATION = re.compile(r"/.{1,1000}|(?P<remote>[^:/]+):(?P<bucket>[A-Za-z0-9._-]{1,255})(?P<prefix>/.{0,700})?")
 

@@ -8,12 +8,12 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import JobId, job_name, parse_job_name
-from dwd.dr.catalogue.entries import numbered
 from dwd.dr.drills.core.orders import OFFERS
 from dwd.dr.drills.core.report import Report
 from dwd.dr.parts import DrParts
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.records import numbered
 
 REPORTS_KEPT = 200
 """The number is counted for each scenario."""
@@ -45,8 +45,7 @@ class Archive:
         """Keeps a report with the trend that leads to it, and drops the oldest."""
         await self.signer()
         earlier = [kept async for kept in self._reports.each(f"{report.scenario}/")]
-        for kept in earlier[: 1 - REPORTS_KEPT]:
-            await self._reports.remove(kept.name, fence=job.fence)
+        await self._reports.trim(REPORTS_KEPT - 1, prefix=f"{report.scenario}/", fence=job.fence)
         alike = [one.value for one in earlier if (one.value.live, one.value.repo) == (report.live, report.repo)]
         report = replace(report, trend=tuple(one.point() for one in (*alike, report)[-TREND_MAX:]))
         await self._reports.put(f"{report.scenario}/{numbered(job.id)}", report, fence=job.fence)

@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
-from dwd.dr.catalogue.entries import numbered
 from dwd.dr.drills.core.ring import SLOTS, content
 from dwd.dr.parts import DrParts
+from dwd.meta.records import numbered
 from dwd.objects.bodies import GivenBody
 from dwd.objects.context import fresh_bucket
 from dwd.objects.service import ObjectService

@@ -15,7 +15,6 @@ from dwd.base.errors import Conflict, DwError
 from dwd.base.failovers import Outcome
 from dwd.base.ids import JobId, NodeId, hex_id, job_name
 from dwd.dr.parts import DrParts
-from dwd.dr.records import Records
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.commands import SetNodeStanding
 from dwd.meta.core.control.job_commands import CreateJob
@@ -24,6 +23,7 @@ from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish, arguments_
 from dwd.meta.core.control.jobs import JOBS_LIVE_MAX
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import NodeRow, NodeStanding
+from dwd.meta.records import Records
 
 INJECTION_KIND = "drill.injection"
 POLL_SECONDS = 0.25

@@ -15,9 +15,9 @@ import structlog
 
 from dwd.base.errors import Busy, DwError, SafetyRefused
 from dwd.base.ids import job_name
+from dwd.base.json_form import from_json, to_json
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Depth, Outcome, Verdict, verdicts
-from dwd.dr.core.json_form import from_json, to_json
 from dwd.dr.drills.archive import Archive
 from dwd.dr.drills.canaries import Canaries
 from dwd.dr.drills.core.orders import KIND, Order, order_of

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from dwd.base.errors import Busy, Corrupt, DwError, VersionRefused
-from dwd.dr.core.json_form import from_json, to_json
+from dwd.base.json_form import from_json, to_json
 from dwd.dr.repository.core.damage import damaged, unlisted
 from dwd.dr.repository.core.keys import SALT_BYTES, verified
 from dwd.dr.repository.core.values import Manifest, Stub, number_in, numbered

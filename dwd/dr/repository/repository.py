@@ -27,7 +27,7 @@ from dwd.base.errors import (
     SafetyRefused,
     VersionRefused,
 )
-from dwd.dr.core.json_form import from_json, to_json
+from dwd.base.json_form import from_json, to_json
 from dwd.dr.repository.core.damage import damaged, missing
 from dwd.dr.repository.core.keys import (
     HEAD,

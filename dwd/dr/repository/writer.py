@@ -20,7 +20,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import Stamp, stamp_ms
-from dwd.dr.core.json_form import to_json
+from dwd.base.json_form import to_json
 from dwd.dr.core.saved import SavedChange, SavedVersion, Scope
 from dwd.dr.repository.blobs import BlobWriter
 from dwd.dr.repository.chain import append

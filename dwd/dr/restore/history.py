@@ -6,10 +6,9 @@ from dataclasses import dataclass
 
 from dwd.base.errors import NotFound
 from dwd.base.ids import JobId, Stamp, job_name
-from dwd.dr.catalogue.entries import numbered
 from dwd.dr.parts import DrParts
-from dwd.dr.records import Records
 from dwd.dr.repository.core.content_root import EMPTY_ROOT
+from dwd.meta.records import Records, numbered
 
 KEPT_MAX = 200
 
@@ -66,9 +65,5 @@ async def record_of(parts: DrParts, job: JobId) -> Restoration:
 
 async def trim(parts: DrParts) -> None:
     """Removes the oldest records of jobs that are over."""
-    records = restorations(parts)
-    found = [(kept.name, kept.value.job) async for kept in records.each()]
     live = {row.job for row in parts.meta.view.live_jobs()}
-    for name, job in found[:-KEPT_MAX]:
-        if job not in live:
-            await records.remove(name)
+    await restorations(parts).trim(KEPT_MAX, spare=lambda restoration: restoration.job in live)

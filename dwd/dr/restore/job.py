@@ -10,12 +10,11 @@ import structlog
 
 from dwd.base.errors import AlreadyExists, Conflict, Corrupt, NotFound
 from dwd.base.ids import GroupId, JobId, Stamp, job_name
+from dwd.base.json_form import from_json, to_json
 from dwd.base.policy import AUTO, Policy
 from dwd.base.units import format_bytes
 from dwd.base.versions import UNLOCKED, Versioning
 from dwd.dr.catalogue import gate
-from dwd.dr.catalogue.entries import numbered
-from dwd.dr.core.json_form import from_json, to_json
 from dwd.dr.core.saved import UNSAVED_NAMES_MAX, VersionName
 from dwd.dr.core.saved_control import SavedBucket
 from dwd.dr.repository.archive import FOR_EVER
@@ -37,6 +36,7 @@ from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.rows import BucketRow, Standing
 from dwd.meta.core.shard.commands import UnsealBucket
 from dwd.meta.core.shard.placing.commands import CloseVigil, OpenVigil
+from dwd.meta.records import numbered
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.context import fresh_bucket, upgrade_under_way
 from dwd.objects.core.locking import LockRule, encode_rule

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import JobId, Stamp, stamp_ms
+from dwd.base.json_form import from_json
 from dwd.base.units import KIB, MIB
 from dwd.base.versions import Versioning
-from dwd.dr.core.json_form import from_json
 from dwd.dr.core.saved import VersionName
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.parts import DrParts

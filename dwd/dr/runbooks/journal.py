@@ -113,12 +113,9 @@ class Journal:
 
     async def trim(self, fence: Fence) -> None:
         """Removes the oldest runs that are over, and orders that never became a job."""
-        runs = [(kept.name, kept.value.job) async for kept in self.runs.each()]
         live = self._parts.jobs().live()
-        for name in [name for name, job in runs if all(row.job != job for row in live)][:-RUNS_KEPT]:
-            async for step in self.steps.each(f"{name}/"):
-                await self.steps.remove(step.name, fence=fence)
-            await self.runs.remove(name, fence=fence)
+        running = {row.job for row in live}
+        await self.runs.trim(RUNS_KEPT, spare=lambda run: run.job in running, details=self.steps, fence=fence)
         named = {argument.value for row in live for argument in row.arguments}
         async for order in self.orders.each():
             if order.name not in named and order.value.began_unix_ms + ORDER_MS < self._parts.clock.unix_ms():

@@ -12,7 +12,6 @@ from dataclasses import replace
 from dwd.base.errors import Busy, Conflict, DwError, NotFound, PermissionDenied
 from dwd.base.ids import job_name, stamp_ms
 from dwd.dr.parts import DrParts
-from dwd.dr.records import Kept
 from dwd.dr.runbooks.aside import aside
 from dwd.dr.runbooks.calls import Webhooks
 from dwd.dr.runbooks.core.interpreter import Interpreter, Mode, Turn
@@ -25,6 +24,7 @@ from dwd.dr.runbooks.performer import Performer
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.fencing import FENCED
+from dwd.meta.records import Kept
 
 LIVE_MAX = 16
 """Leaves most of the cluster's live jobs to others, those that runs start among them."""

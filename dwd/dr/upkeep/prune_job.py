@@ -19,11 +19,11 @@ from dataclasses import replace
 import structlog
 
 from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
+from dwd.base.json_form import from_json, to_json
 from dwd.base.units import format_bytes
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Outcome, Verdict, gaps, runs, verdicts, written
 from dwd.dr.catalogue.opening import open_named
-from dwd.dr.core.json_form import from_json, to_json
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.chain import give_up, read_chain, retire
 from dwd.dr.repository.core.segments import archived_at

@@ -9,8 +9,8 @@ from dwd.dr.catalogue.entries import Depth, Outcome, Repo, Verdict, policies, ve
 from dwd.dr.catalogue.opening import require_repo
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.parts import DrParts
-from dwd.dr.records import Kept
 from dwd.dr.schedules import Schedule, schedules, set_schedule
+from dwd.meta.records import Kept
 
 PRUNE = "prune"
 WORKS = (*(depth.value for depth in Depth), PRUNE)

@@ -11,11 +11,11 @@ from dataclasses import dataclass, replace
 import structlog
 
 from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, InvalidArgument, VersionRefused
+from dwd.base.json_form import from_json, to_json
 from dwd.base.units import counted, format_bytes, parse_duration
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Depth, Outcome, Verdict, verdicts, written
 from dwd.dr.catalogue.opening import open_named, require_repo
-from dwd.dr.core.json_form import from_json, to_json
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.inventory import check_file
 from dwd.dr.repository.repository import CONDEMNED, Repository

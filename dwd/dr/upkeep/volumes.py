@@ -17,8 +17,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, Corrupt, InvalidArgument
+from dwd.base.json_form import from_json, to_json
 from dwd.base.units import KIB, format_bytes
-from dwd.dr.core.json_form import from_json, to_json
 from dwd.dr.repository.core.damage import damaged
 from dwd.dr.repository.core.keys import HEAD, SIGNATURE_BYTES, verified
 from dwd.dr.repository.inventory import check_bytes

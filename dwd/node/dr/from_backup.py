@@ -9,7 +9,7 @@ from pathlib import Path
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
-from dwd.dr.core.json_form import to_json
+from dwd.base.json_form import to_json
 from dwd.dr.core.saved_control import SavedRemote
 from dwd.dr.repository.identities import Identity, read_identity
 from dwd.dr.repository.reader import Reader

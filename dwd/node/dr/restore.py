@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
+from dwd.base.json_form import from_json
 from dwd.dr.backup.urging import urge_all
-from dwd.dr.core.json_form import from_json
 from dwd.dr.parts import DrParts
 from dwd.dr.restore.founding import Founder, Order
 from dwd.dr.restore.instant import InstantRestores

@@ -12,8 +12,8 @@ import pytest
 
 from dwd.admin import remotes, storage_classes
 from dwd.base.errors import Busy, Conflict, InvalidArgument, Unavailable
-from dwd.dr.records import Records
 from dwd.meta.core.control.remote_rows import KeySource
+from dwd.meta.records import Records
 from dwd.objects.values import ObjectHeaders
 from dwd.runtime.clock import SystemClock
 from tests.twins.depot_node import ADMIN, DEPOT, DepotNode, depot_node

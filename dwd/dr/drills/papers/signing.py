@@ -7,8 +7,8 @@ import json
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.json_form import to_json
 from dwd.base.signed_reports import with_signature
-from dwd.dr.core.json_form import to_json
 from dwd.dr.drills.core.report import Report
 from dwd.dr.drills.papers.html_form import as_html
 

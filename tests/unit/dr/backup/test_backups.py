@@ -14,15 +14,14 @@ import pytest
 from dwd.admin.rpc.dr import backups
 from dwd.base.errors import DwError, NoSpace, NotFound, Unavailable
 from dwd.base.ids import GroupId, JobId, Stamp, stamp_of
+from dwd.base.json_form import from_json
 from dwd.base.versions import Versioning
 from dwd.dr.backup import archiver, copier, gathering, holds, pace, shipper
 from dwd.dr.backup.archiver import Archiver
 from dwd.dr.backup.status import RPO, Watch
 from dwd.dr.backup.sweeper import HoldSweeper
 from dwd.dr.catalogue.entries import Outcome, Repo, Verdict, gaps, repos, verdicts
-from dwd.dr.core.json_form import from_json
 from dwd.dr.core.saved_control import SavedControl
-from dwd.dr.records import Records
 from dwd.dr.repository.identities import new_identity
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.repository import create_repository
@@ -33,6 +32,7 @@ from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.shard.history.commands import GetHolds
+from dwd.meta.records import Records
 from dwd.node.dr.backup import backup_kinds
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.packing import PackedBlock

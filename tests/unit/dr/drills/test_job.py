@@ -21,7 +21,6 @@ from dwd.dr.drills.core.report import Report, Result
 from dwd.dr.drills.escrow import borrow, lend
 from dwd.dr.drills.injections import Injection, injections
 from dwd.dr.drills.rehearsal import Outline, Rehearsal
-from dwd.dr.records import Records
 from dwd.dr.scratch import yard
 from dwd.jobs.kinds import JobPlan
 from dwd.meta.core.control.commands import SetNodeStanding
@@ -29,6 +28,7 @@ from dwd.meta.core.control.job_commands import CreateJob
 from dwd.meta.core.control.job_rows import JobState, JobWish, arguments_of, plan_hash
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import NodeStanding
+from dwd.meta.records import Records
 from tests.twins.dr_node import DrNode, dr_node
 from tests.twins.meta_nodes import add_node, soon
 from tests.twins.waiting import PATIENCE_SECONDS, until

@@ -2,7 +2,7 @@
 
     records   path | revision, body, sealed
 
-Backups, drills and runbooks keep their settings and their history here. Each of them trims its own history.
+Other packages keep settings and histories here through `dwd.meta.records`. Each of them trims its own history.
 """
 
 from __future__ import annotations

@@ -7,21 +7,32 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, Conflict
-from dwd.dr.core.json_form import from_json, to_json
-from dwd.jobs.ports import JobMeta
+from dwd.base.errors import Busy, Conflict, InvariantViolation
+from dwd.base.json_form import from_json, to_json
+from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord
 from dwd.meta.core.fencing import Fence
+from dwd.meta.core.query import Query
+from dwd.meta.core.receipt import Receipt
 from dwd.security.keyring import Keyring
 from dwd.security.rewrapping import RECORD_PURPOSE
 
+A = TypeVar("A")
 V = TypeVar("V")
 
 CALL_SECONDS = 10.0
 UPDATE_ATTEMPTS = 20
+
+
+class RecordKeeper(Protocol):
+    """What records need of metadata. `MetaClient` has it, and so does `JobMeta`."""
+
+    async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt: ...
+
+    async def read(self, query: Query[A], *, deadline: float) -> A: ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,13 +48,16 @@ class Kept(Generic[V]):
 class Records(Generic[V]):
     """The records of one kind. Reads are linearizable. Every call raises what proposing or asking raises.
 
-    A job passes its `fence`, so that a runner which lost its lease changes nothing.
+    A job passes its `fence`, so that a runner which lost its lease changes nothing. Only records with secrets need a
+    `ring`.
     """
 
-    def __init__(self, kind: str, shape: type[V], *, meta: JobMeta, ring: Keyring, clock: Clock) -> None:
+    def __init__(
+        self, kind: str, shape: type[V], *, meta: RecordKeeper, clock: Clock, ring: Keyring | None = None
+    ) -> None:
         self._folder, self._meta, self._clock = f"{kind}/", meta, clock
         self._shape = shape
-        self._ring = ring.for_purpose(RECORD_PURPOSE)
+        self._ring = ring.for_purpose(RECORD_PURPOSE) if ring else None
 
     async def find(self, name: str) -> Kept[V] | None:
         """Returns None where there is no such record."""
@@ -75,7 +89,7 @@ class Records(Generic[V]):
         meta.record_changed unless the record has the `expected` revision, which is ABSENT for a new one.
         """
         path = self._folder + name
-        sealed = self._ring.seal(secret, context=path.encode()) if secret else secret
+        sealed = self._keyring().seal(secret, context=path.encode()) if secret else secret
         command = SetRecord(path=path, body=to_json(value), expected=expected, sealed=sealed)
         return (await self._meta.control(command, deadline=self._deadline(), fence=fence)).index
 
@@ -91,16 +105,40 @@ class Records(Generic[V]):
                     raise
             else:
                 return value
-        raise Busy("dr.record_contended", f"others keep changing {self._folder}{name}", hint="try again")
+        raise Busy("meta.record_contended", f"others keep changing {self._folder}{name}", hint="try again")
 
     async def remove(self, name: str, *, expected: int | None = None, fence: Fence | None = None) -> bool:
         """Returns whether there was such a record. Raises Conflict as `put` does."""
         command = SetRecord(path=self._folder + name, body=b"", expected=expected)
         return (await self._meta.control(command, deadline=self._deadline(), fence=fence)).existed
 
+    async def trim(
+        self,
+        keep: int,
+        *,
+        prefix: str = "",
+        spare: Callable[[V], bool] = lambda _: False,
+        details: Records[Any] | None = None,
+        fence: Fence | None = None,
+    ) -> None:
+        """Bounds a history: removes all but the last `keep` records by name, and counts none that is to be spared.
+
+        The `details` of a record are named "NAME/...". They go first, so that none is left without its record.
+        """
+        names = [kept.name async for kept in self.each(prefix) if not spare(kept.value)]
+        for name in names[: max(0, len(names) - keep)]:
+            if details is not None:
+                await details.trim(0, prefix=f"{name}/", fence=fence)
+            await self.remove(name, fence=fence)
+
     def secret(self, kept: Kept[V]) -> bytes:
         """Returns the secret of a record; it is empty where there is none. Raises Corrupt, VersionRefused."""
-        return kept.sealed and self._ring.open(kept.sealed, context=(self._folder + kept.name).encode())
+        return kept.sealed and self._keyring().open(kept.sealed, context=(self._folder + kept.name).encode())
+
+    def _keyring(self) -> Keyring:
+        if self._ring is None:
+            raise InvariantViolation(f"the records {self._folder} were opened without a keyring")
+        return self._ring
 
     def _kept(self, row: RecordRow) -> Kept[V]:
         name, value = row.path.removeprefix(self._folder), from_json(self._shape, row.body)
@@ -108,3 +146,8 @@ class Records(Generic[V]):
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
+
+
+def numbered(number: int) -> str:
+    """Returns a name that sorts as its number does."""
+    return f"{number:020}"

@@ -25,7 +25,7 @@ def from_json(shape: type[V], encoded: bytes) -> V:
     except ValidationError:  # its text quotes the input, which may be secret
         value = None
     if not isinstance(value, shape):
-        raise Corrupt("dr.unreadable", f"a stored {shape.__name__} cannot be read")
+        raise Corrupt("stored.unreadable", f"a stored {shape.__name__} cannot be read")
     return value
 
 
