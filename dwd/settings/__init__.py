@@ -1,0 +1,1 @@
+"""Settings of the cluster: how one is declared, and the one resolver that says which value holds."""

@@ -1,0 +1,171 @@
+"""The kinds of values that settings have: how each is read, bounded, stored and shown.
+
+Invariants: `parse` reads what `store` writes, and gives the same value back.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.numbers import parse_number
+from dwd.base.units import DAY_SECONDS, format_bytes, parse_bytes, parse_duration
+
+T = TypeVar("T")
+
+_TIME_UNITS = (("d", DAY_SECONDS), ("h", 3_600), ("m", 60))
+
+
+class Kind(ABC, Generic[T]):
+    """A type with its bounds."""
+
+    @property
+    @abstractmethod
+    def allowed(self) -> str:
+        """What may be written, as the end of the sentence "It takes ..."."""
+
+    @abstractmethod
+    def parse(self, text: str) -> T:
+        """Raises InvalidArgument or ValueError where the text is no such value, or is out of bounds."""
+
+    def store(self, value: T) -> str:
+        """Returns the form that control keeps. It is never empty."""
+        return str(value)
+
+    def show(self, value: T) -> str:
+        """Returns the form that people read. `parse` reads it too."""
+        return self.store(value)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Whole(Kind[int]):
+    """A whole number that is not negative. `unit` is a plural: "minutes"."""
+
+    least: int
+    most: int
+    unit: str = ""
+
+    @property
+    def allowed(self) -> str:
+        return f"{self.least} to {self.most} {self.unit}".rstrip()
+
+    def parse(self, text: str) -> int:
+        number = parse_number(text)
+        if number is None or not self.least <= number <= self.most:
+            raise ValueError(text)
+        return number
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Real(Kind[float]):
+    """A number that may have a fraction."""
+
+    least: float
+    most: float
+    unit: str = ""
+
+    @property
+    def allowed(self) -> str:
+        return f"{self.store(self.least)} to {self.store(self.most)} {self.unit}".rstrip()
+
+    def parse(self, text: str) -> float:
+        number = float(text)
+        if not self.least <= number <= self.most:
+            raise ValueError(text)
+        return number
+
+    def store(self, value: float) -> str:
+        return str(value).removesuffix(".0")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Size(Kind[int]):
+    """Bytes, written like "64MiB"."""
+
+    least: int
+    most: int
+
+    @property
+    def allowed(self) -> str:
+        return f"{self.show(self.least)} to {self.show(self.most)}"
+
+    def parse(self, text: str) -> int:
+        count = parse_bytes(text)
+        if not self.least <= count <= self.most:
+            raise ValueError(text)
+        return count
+
+    def show(self, value: int) -> str:
+        rounded = format_bytes(value).replace(" ", "")
+        return rounded if parse_bytes(rounded) == value else str(value)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Duration(Kind[int]):
+    """Seconds, written like "90s", "10m", "2h" or "7d"."""
+
+    least: int
+    most: int
+
+    @property
+    def allowed(self) -> str:
+        return f"{self.store(self.least)} to {self.store(self.most)}"
+
+    def parse(self, text: str) -> int:
+        seconds = parse_duration(text)
+        if not self.least <= seconds <= self.most:
+            raise ValueError(text)
+        return seconds
+
+    def store(self, value: int) -> str:
+        exact = (f"{value // seconds}{unit}" for unit, seconds in _TIME_UNITS if value and value % seconds == 0)
+        return next(exact, f"{value}s")
+
+
+@dataclass(frozen=True, slots=True)
+class OneOf(Kind[T]):
+    """One of a few words, each of which stands for a value."""
+
+    words: Mapping[str, T]
+
+    @property
+    def allowed(self) -> str:
+        *first, last = self.words
+        return f"{', '.join(first)} or {last}"
+
+    def parse(self, text: str) -> T:
+        if text.lower() not in self.words:
+            raise ValueError(text)
+        return self.words[text.lower()]
+
+    def store(self, value: T) -> str:
+        return next(word for word, meant in self.words.items() if meant == value)
+
+
+@dataclass(frozen=True, slots=True)
+class OrWord(Kind[T | None]):
+    """A value of another kind, or one word such as "auto", which is read as None."""
+
+    kind: Kind[T]
+    word: str
+
+    @property
+    def allowed(self) -> str:
+        return f"{self.word}, or {self.kind.allowed}"
+
+    def parse(self, text: str) -> T | None:
+        return None if text.lower() == self.word else self.kind.parse(text)
+
+    def store(self, value: T | None) -> str:
+        return self.word if value is None else self.kind.store(value)
+
+    def show(self, value: T | None) -> str:
+        return self.word if value is None else self.kind.show(value)
+
+
+SWITCH = OneOf({"on": True, "off": False})
+UNREADABLE = (InvalidArgument, ValueError)
+"""What `Kind.parse` raises."""
