@@ -17,6 +17,7 @@ from typing import Protocol
 from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, JobId
 from dwd.meta.core.control.commands import ControlCommand
+from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_rows import JobPlan
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.receipt import Receipt
@@ -79,6 +80,10 @@ class RunningJob(Protocol):
 
     async def control(self, command: ControlCommand) -> Receipt:
         """Propose to control under this lease."""
+        ...
+
+    async def record(self, event: RecordEvent) -> None:
+        """Adds an event to the history as an effect of this job. A step that runs again does not double it."""
         ...
 
     async def shard(self, group: GroupId, command: ShardCommand) -> Receipt:

@@ -18,7 +18,9 @@ from dwd.base.errors import Conflict, DwError, InvalidArgument
 from dwd.base.ids import GroupId, JobId, job_name
 from dwd.jobs.kinds import JobPlan, LeaseLost
 from dwd.jobs.ports import JobMeta
+from dwd.meta import events
 from dwd.meta.core.control.commands import ControlCommand
+from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_commands import FinishJob, ReportJob
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.meta.core.control.jobs import CURSOR_BYTES_MAX, RESULT_CHARACTERS_MAX
@@ -135,6 +137,11 @@ class LeasedJob:
         self._require()
         with _leaving(self):
             return await self._meta.control(command, deadline=self._deadline(), fence=self.fence)
+
+    async def record(self, event: RecordEvent) -> None:
+        self._require()
+        with _leaving(self):
+            await events.record(self._meta, event, deadline=self._deadline(), fence=self.fence)
 
     async def shard(self, group: GroupId, command: ShardCommand) -> Receipt:
         self._require()

@@ -22,6 +22,7 @@ from dwd.meta.core.apply import Checkpoint, Command, Envelope, RegisterSession, 
 from dwd.meta.core.control import commands as control_commands
 from dwd.meta.core.control import job_queries
 from dwd.meta.core.control import queries as control_queries
+from dwd.meta.core.control.events import commands as event_commands
 from dwd.meta.core.control.records import commands as record_commands
 from dwd.meta.core.control.shared import commands as federation_commands
 from dwd.meta.core.fencing import Fence
@@ -44,6 +45,7 @@ from dwd.pb.meta.v1 import (
     bundles_pb2,
     conflict_records_pb2,
     control_pb2,
+    events_pb2,
     federation_pb2,
     history_pb2,
     meta_pb2,
@@ -61,6 +63,7 @@ Convert = Callable[[Any], Any]
 _MESSAGES = (
     conflict_records_pb2,
     control_pb2,
+    events_pb2,
     federation_pb2,
     history_pb2,
     lending_pb2,
@@ -247,6 +250,7 @@ _QUERIES = _query_kinds(
     control_queries,
     job_queries,
     record_commands,
+    event_commands,
     shard_queries,
     upload_queries,
     aging_commands,

@@ -32,7 +32,7 @@ from dwd.meta.store.databases import Readable
 
 A = TypeVar("A")
 
-WATCHED = frozenset(Part) - {Part.JOBS}
+WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS}
 """What a watcher is told of unless it says otherwise: jobs change each second while one runs."""
 CACHED_MAX = 10_000
 """Buckets, users and keys remembered, each; past it the cache starts anew."""

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dwd.base.ids import GroupId, JobId, LogIndex, Stamp
 from dwd.jobs.kinds import JobKind, JobPlan
 from dwd.meta.core.control.commands import ControlCommand
+from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ShardCommand
@@ -26,6 +27,7 @@ class SoloJob:
         self.blockers: list[str] = []
         self.reports = 0
         self.proposed: list[ControlCommand | tuple[GroupId, ShardCommand]] = []
+        self.events: list[RecordEvent] = []
         self.result = ""
 
     @property
@@ -54,6 +56,9 @@ class SoloJob:
     async def control(self, command: ControlCommand) -> Receipt:
         self.proposed.append(command)
         return Receipt(index=LogIndex(1), stamp=Stamp(1))
+
+    async def record(self, event: RecordEvent) -> None:
+        self.events.append(event)
 
     async def shard(self, group: GroupId, command: ShardCommand) -> Receipt:
         self.proposed.append((group, command))

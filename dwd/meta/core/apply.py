@@ -121,17 +121,20 @@ class Commands(Protocol):
 class ControlCommands:
     def __init__(self, tx: Tx) -> None:
         self.control = Control(tx)
+        self._fence: Fence | None = None
+        """The lease of the command in hand, from `check_fence` until `keep_fence`: its job is the cause of events."""
 
     def apply(self, command: Command, at: At) -> Receipt:
         if not isinstance(command, ControlCommand):
             raise InvariantViolation(f"{type(command).__name__} is no command of control")
-        return control_apply.apply(self.control, command, at)
+        return control_apply.apply(self.control, command, at, self._fence)
 
     def check_fence(self, fence: Fence) -> None:
         jobs.check_fence(self.control, fence)
+        self._fence = fence
 
-    def keep_fence(self, fence: Fence) -> None:
-        """The job's own row says it already."""
+    def keep_fence(self, fence: Fence) -> None:  # noqa: ARG002 - the job's own row says it already
+        self._fence = None
 
     def flush(self) -> None:
         self.control.flush()

@@ -15,6 +15,8 @@ from dwd.meta.core.control import api_tokens, documents, operators, quotas, remo
 from dwd.meta.core.control.api_token_commands import ApiTokenCommand
 from dwd.meta.core.control.authority_commands import AUTHORITIES_VERSION, AuthorityCommand
 from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.events import table as events
+from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.operator_commands import OperatorCommand
 from dwd.meta.core.control.quota_commands import SetQuota
 from dwd.meta.core.control.records import table as records
@@ -40,6 +42,7 @@ from dwd.meta.core.shard.strong.commands import StrongCommand
 from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.meta.core.versions import OLDEST
 
+TOO_EARLY = "meta.version_needed"
 SINCE: Mapping[type[object], int] = {
     **dict.fromkeys(typing.get_args(AuthorityCommand), AUTHORITIES_VERSION),
     **dict.fromkeys(typing.get_args(OperatorCommand), operators.VERSION),
@@ -55,6 +58,7 @@ SINCE: Mapping[type[object], int] = {
     **dict.fromkeys(typing.get_args(HistoryCommand), history.VERSION),
     **dict.fromkeys(typing.get_args(PlacingCommand), vigils.VERSION),
     SetRecord: records.VERSION,
+    RecordEvent: events.VERSION,
     MoveMembers: bundles.VERSION,
     SharePart: extents.VERSION,
     DeleteSeen: DELETE_SEEN_VERSION,
@@ -81,7 +85,7 @@ def require_version(command: object, active: int, *, once: bool = False) -> None
 
 def too_early(what: str, needed: int) -> Conflict:
     return Conflict(
-        "meta.version_needed",
+        TOO_EARLY,
         f"{what} needs version {needed} of its group, which is not active yet",
         hint="it becomes active by itself once every node runs a daemon that knows it; try again then",
     )

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from dwd.base.errors import InvariantViolation
 from dwd.meta.core import once
 from dwd.meta.core.control import api_tokens, authorities, documents, operators, quotas, remotes
+from dwd.meta.core.control.events import seed as first_events
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.shared import schema as shared_control
@@ -74,7 +75,7 @@ def _recovery(tx: Tx) -> None:
 
 def _operations(tx: Tx) -> None:
     """Version 15 gives groups what operating a cluster needs."""
-    events.upgrade(tx)
+    first_events.upgrade(tx)
 
 
 UPGRADES: Mapping[int, Upgrade] = {

@@ -23,6 +23,8 @@ from dwd.meta.core.control import (
 from dwd.meta.core.control.api_token_commands import ApiTokenCommand
 from dwd.meta.core.control.authority_commands import AuthorityCommand
 from dwd.meta.core.control.document_commands import DocumentCommand
+from dwd.meta.core.control.events import recording
+from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_commands import JobCommand
 from dwd.meta.core.control.key_commands import KeyCommand
 from dwd.meta.core.control.operator_commands import OperatorCommand
@@ -34,12 +36,15 @@ from dwd.meta.core.control.shared import apply as shared
 from dwd.meta.core.control.shared import tracking
 from dwd.meta.core.control.shared.commands import FederationCommand
 from dwd.meta.core.control.state import Control
+from dwd.meta.core.fencing import Fence
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
 
 
-def apply(control: Control, command: commands.ControlCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fence | None = None) -> Receipt:
+    """Raises the DwError the command earned, before its first write. `fence` names the job that sent it."""
+    if isinstance(command, RecordEvent):
+        return recording.record_event(control, command, at, fence)
     if isinstance(command, FederationCommand):
         return shared.apply(control, command, at)
     implied = tracking.implied_by(control, command)

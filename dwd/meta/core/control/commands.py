@@ -12,6 +12,7 @@ from dwd.base.policy import Criticality, Tier
 from dwd.meta.core.control.api_token_commands import ApiTokenCommand
 from dwd.meta.core.control.authority_commands import AuthorityCommand
 from dwd.meta.core.control.document_commands import DocumentCommand
+from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_commands import JobCommand
 from dwd.meta.core.control.key_commands import KeyCommand
 from dwd.meta.core.control.operator_commands import OperatorCommand
@@ -365,4 +366,4 @@ ClusterCommand = (
     | SetShardMap
     | JobCommand
 )
-ControlCommand = ClusterCommand | FederationCommand
+ControlCommand = ClusterCommand | FederationCommand | RecordEvent

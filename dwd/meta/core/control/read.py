@@ -17,6 +17,8 @@ from dwd.meta.core.control import (
     read_jobs,
     remotes,
 )
+from dwd.meta.core.control.events import read as events
+from dwd.meta.core.control.events.commands import GetEvent, ListEvents
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import ListRecords
 from dwd.meta.core.control.rows import (
@@ -84,6 +86,8 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
             return remotes.remotes(reader)
         case ListRecords():
             return records.page(reader, query)
+        case ListEvents() | GetEvent():
+            return events.answer(reader, query)
         case queries.GetJoinToken():
             return join_token(reader, query.token)
         case job_queries.GetJob():

@@ -26,6 +26,7 @@ class Part(StrEnum):
     REGIONS = "regions"
     ACCOUNTS = "accounts"
     RECORDS = "records"
+    EVENTS = "events"
 
 
 class Control:

@@ -1,22 +1,166 @@
-"""Keeps events: from version 15 of control on."""
+"""Keeps events: from version 15 of control on.
+
+    events           event | unix_ms, kind, text, about, severity, cause, asked_by, key, elapsed_ms, rows_before
+    event_subjects   subject, event
+
+Invariants:
+* the order is that of control's log, and times never go back: no node's clock has a say in either;
+* a cause comes before its effect;
+* old events go only when a new one is written, so an idle cluster writes nothing.
+
+Hazard: one wrong stamp in the log would make every event look old. So ages are taken from `elapsed_ms`, in which a gap
+between two events counts for a day at most, and events are kept a day longer than promised.
+"""
 
 from __future__ import annotations
 
-from dwd.meta.core.tx import Tx, has_table
+import hashlib
+import re
+
+from dwd.base.errors import InvalidArgument
+from dwd.meta.core.control.events.commands import Cause, RecordEvent
+from dwd.meta.core.tx import Reader, Tx, Value, has_version
 
 VERSION = 15
-_TABLE = """
+DAY_MS = 24 * 60 * 60 * 1000
+KEPT_MS = 30 * DAY_MS
+GAP_MS_MAX = DAY_MS
+ROWS_MAX = 300_000
+"""Of both tables together."""
+SUBJECTS_MAX = 1_024
+SUBJECT_CHARACTERS_MAX = 320
+KIND_CHARACTERS_MAX = 64
+KINDS_MAX = 16
+CAUSES_MAX = 8
+TEXT_CHARACTERS_MAX = 400
+BY_CHARACTERS_MAX = 128
+TRIMMED_ROWS_MAX = 2 * SUBJECTS_MAX
+"""One new event removes about so many old rows at most: more than it adds, and few enough to hold nobody up."""
+SEARCHED_MAX = 2_000
+"""A cause is looked for among so many of the latest events about its subject."""
+KIND = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
+_TABLES = (
+    """
 CREATE TABLE events (
     event INTEGER PRIMARY KEY,
-    unix_ms INTEGER NOT NULL,
+    unix_ms INTEGER NOT NULL,          -- by the stamps of the log
     kind TEXT NOT NULL,
     text TEXT NOT NULL,
-    cause INTEGER NOT NULL
+    about TEXT NOT NULL,               -- subjects, one a line
+    severity INTEGER NOT NULL,
+    cause INTEGER NOT NULL,            -- an earlier event; 0: none
+    asked_by TEXT NOT NULL,
+    key BLOB,                          -- a digest, where the event may be sent again
+    elapsed_ms INTEGER NOT NULL,       -- since the first event, long gaps shortened
+    rows_before INTEGER NOT NULL       -- rows that all earlier events took
 ) STRICT
-"""
+""",
+    "CREATE INDEX events_cause ON events (cause) WHERE cause > 0",
+    "CREATE UNIQUE INDEX events_key ON events (key) WHERE key IS NOT NULL",
+    "CREATE TABLE event_subjects (subject TEXT, event INTEGER, PRIMARY KEY (subject, event)) STRICT, WITHOUT ROWID",
+)
 
 
-def upgrade(tx: Tx) -> None:
-    """Makes the table of control; shards have none."""
-    if has_table(tx, "jobs"):
-        tx.run(_TABLE)
+def create(tx: Tx) -> None:
+    for statement in _TABLES:
+        tx.run(statement)
+
+
+def are_kept(reader: Reader) -> bool:
+    return has_version(reader, VERSION)
+
+
+def check(event: RecordEvent) -> None:
+    """Raises InvalidArgument for an event that may not be appended."""
+    kinds = (event.kind, *(kind for cause in event.causes for kind in cause.kinds))
+    if any(len(kind) > KIND_CHARACTERS_MAX or KIND.fullmatch(kind) is None for kind in kinds):
+        raise InvalidArgument("event.kind", "a kind of event is words with dots between them")
+    if len(event.causes) > CAUSES_MAX or any(len(c.kinds) > KINDS_MAX or c.within_ms < 0 for c in event.causes):
+        raise InvalidArgument("event.causes", f"an event names up to {CAUSES_MAX} causes of {KINDS_MAX} kinds each")
+    if len(event.about) > SUBJECTS_MAX or not all(is_subject(subject) for subject in event.about):
+        raise InvalidArgument("event.subjects", f"an event is about up to {SUBJECTS_MAX} subjects with short names")
+
+
+def is_subject(subject: str) -> bool:
+    return 0 < len(subject) <= SUBJECT_CHARACTERS_MAX and all(letter >= " " for letter in subject)
+
+
+def recorded(reader: Reader, key: str) -> int:
+    """Returns the number of the event with this key, or 0."""
+    row = reader.row("SELECT event FROM events WHERE key = ?", (_digest(key),)) if key else None
+    return 0 if row is None else int(row[0])
+
+
+def append(tx: Tx, event: RecordEvent, unix_ms: int) -> int:
+    """Writes the event, removes some that are too old or too many, and returns its number."""
+    last = tx.row("SELECT event, unix_ms, elapsed_ms, rows_before, about FROM events ORDER BY event DESC LIMIT 1")
+    number, elapsed_ms, rows_before = 1, 0, 0
+    if last is not None:
+        unix_ms = max(unix_ms, last[1])
+        number, elapsed_ms = last[0] + 1, last[2] + min(unix_ms - last[1], GAP_MS_MAX)
+        rows_before = last[3] + 1 + len(subjects_of(last[4]))
+    cause = next(filter(None, (_find(tx, cause, unix_ms) for cause in event.causes)), 0)
+    about = tuple(dict.fromkeys(filter(is_subject, event.about)))
+    tx.run(
+        "INSERT INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        (
+            number,
+            unix_ms,
+            event.kind,
+            _line(event.text, TEXT_CHARACTERS_MAX),
+            "\n".join(about),
+            event.severity,
+            cause,
+            _line(event.by, BY_CHARACTERS_MAX),
+            _digest(event.key) if event.key else None,
+            elapsed_ms,
+            rows_before,
+        ),
+    )
+    tx.run_many("INSERT INTO event_subjects VALUES (?, ?)", [(subject, number) for subject in about])
+    _trim(tx, elapsed_ms - KEPT_MS - GAP_MS_MAX, rows_before + 1 + len(about) - ROWS_MAX)
+    return number
+
+
+def subjects_of(column: str) -> tuple[str, ...]:
+    return tuple(column.split("\n")) if column else ()
+
+
+def of_kinds(kinds: tuple[str, ...]) -> tuple[str, list[Value]]:
+    """Returns the condition, with its bindings, that an event is of one of these kinds or of one below them."""
+    condition = " OR ".join(["(kind >= ? AND kind < ?)"] * len(kinds)) or "1"
+    # Of the letters of a kind, only the dot sorts before the slash.
+    return f"({condition})", [bound for kind in kinds for bound in (kind, f"{kind}/")]
+
+
+def _find(reader: Reader, cause: Cause, now_unix_ms: int) -> int:
+    latest = "event_subjects WHERE subject = ?" if cause.about else "events WHERE ? = ''"
+    kinds, bindings = of_kinds(cause.kinds)
+    row = reader.row(
+        f"SELECT event, unix_ms FROM events WHERE event IN (SELECT event FROM {latest} ORDER BY event DESC LIMIT ?)"  # noqa: S608 - no input
+        f" AND {kinds} ORDER BY event DESC LIMIT 1",
+        (cause.about, SEARCHED_MAX, *bindings),
+    )
+    return 0 if row is None or 0 < cause.within_ms < now_unix_ms - row[1] else int(row[0])
+
+
+def _trim(tx: Tx, elapsed_ms_min: int, rows_before_min: int) -> None:
+    removed = 0
+    while removed < TRIMMED_ROWS_MAX:
+        oldest = tx.row("SELECT event, about, elapsed_ms, rows_before FROM events ORDER BY event LIMIT 1")
+        if oldest is None or (oldest[2] >= elapsed_ms_min and oldest[3] >= rows_before_min):
+            return
+        subjects = [(subject, oldest[0]) for subject in subjects_of(oldest[1])]
+        tx.run_many("DELETE FROM event_subjects WHERE subject = ? AND event = ?", subjects)
+        tx.run("DELETE FROM events WHERE event = ?", (oldest[0],))
+        removed += 1 + len(subjects)
+
+
+def _digest(key: str) -> bytes:
+    return hashlib.sha256(key.encode()).digest()[:16]
+
+
+def _line(text: str, characters_max: int) -> str:
+    """Texts quote what clients sent, and end up on terminals: control characters become spaces."""
+    cut = text if len(text) <= characters_max else f"{text[: characters_max - 1]}…"
+    return "".join(" " if letter < " " or "\x7f" <= letter <= "\x9f" else letter for letter in cut)

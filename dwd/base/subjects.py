@@ -1,0 +1,35 @@
+"""Names of the things that events are about: the kind of thing, a slash, and what people call it."""
+
+from __future__ import annotations
+
+from dwd.base.ids import hex_id, job_name
+
+
+def node(name: str) -> str:
+    """A node goes by its name, so that its history can be found after it was removed."""
+    return f"node/{name}"
+
+
+def device(device_id: int) -> str:
+    return f"device/{hex_id(device_id)}"
+
+
+def group(group_id: int) -> str:
+    """A shard goes by its group, and control is group 0."""
+    return f"group/{group_id}"
+
+
+def job(job_id: int) -> str:
+    return f"job/{job_name(job_id)}"
+
+
+def bucket(name: str) -> str:
+    return f"bucket/{name}"
+
+
+def setting(name: str) -> str:
+    return f"setting/{name}"
+
+
+def zone(name: str) -> str:
+    return f"zone/{name}"

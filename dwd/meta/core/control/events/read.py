@@ -1,0 +1,100 @@
+"""Answers about events. A control that keeps none yet has an empty history."""
+
+from __future__ import annotations
+
+from dwd.meta.core.control.events import table
+from dwd.meta.core.control.events.commands import (
+    PAGE_MAX,
+    EventAnswer,
+    EventQuery,
+    EventRow,
+    EventsAnswer,
+    GetEvent,
+    ListEvents,
+    Severity,
+)
+from dwd.meta.core.tx import Reader, Row, Value
+
+PAGE_CHARACTERS = 256 * 1024
+"""A page ends with the event that takes it past this."""
+CAUSES_MAX = 32
+EFFECTS_MAX = 100
+_COLUMNS = "event, unix_ms, kind, text, about, severity, cause, asked_by"
+
+
+def answer(reader: Reader, query: EventQuery) -> EventsAnswer | EventAnswer:
+    if isinstance(query, GetEvent):
+        return _with_chain(reader, query.event) if table.are_kept(reader) else EventAnswer()
+    return _page(reader, query) if table.are_kept(reader) else EventsAnswer()
+
+
+def _page(reader: Reader, query: ListEvents) -> EventsAnswer:
+    ends = reader.row("SELECT (SELECT min(event) FROM events), (SELECT max(event) FROM events)") or (0, 0)
+    oldest, newest = ends[0] or 0, ends[1] or 0
+    after = max(query.after, _last_before(reader, query.since_unix_ms, oldest, newest))
+    kinds, bindings = table.of_kinds(query.kinds)
+    conditions = ["event > ?", "event < ?", "severity >= ?", kinds]
+    values: list[Value] = [after, query.before or newest + 1, query.severity, *bindings, *query.about]
+    source = "event_subjects AS first CROSS JOIN events USING (event)" if query.about else "events"
+    other = "EXISTS (SELECT 1 FROM event_subjects AS other WHERE other.subject = ? AND other.event = first.event)"
+    conditions += ["first.subject = ?", *[other] * (len(query.about) - 1)] if query.about else []
+    order = "DESC" if query.latest else "ASC"
+    statement = f"SELECT {_COLUMNS} FROM {source} WHERE {' AND '.join(conditions)} ORDER BY event {order}"  # noqa: S608 - no input
+    found: list[EventRow] = []
+    limit, size, more = max(1, min(query.limit, PAGE_MAX)), 0, False
+    for row in reader.rows(statement, values):
+        more = len(found) == limit or size > PAGE_CHARACTERS
+        if more:
+            break
+        found.append(_event(row))
+        size += len(row[3]) + len(row[4])
+    return EventsAnswer(events=tuple(found[::-1] if query.latest else found), more=more, oldest=oldest, newest=newest)
+
+
+def _last_before(reader: Reader, unix_ms: int, oldest: int, newest: int) -> int:
+    """Bisects for the last event before that time: numbers have no gaps, and times never go back."""
+    low, high = oldest - 1, newest if unix_ms else 0
+    while low < high:
+        middle = (low + high + 1) // 2
+        row = reader.row("SELECT unix_ms FROM events WHERE event = ?", (middle,))
+        low, high = (middle, high) if row is not None and row[0] < unix_ms else (low, middle - 1)
+    return low
+
+
+def _with_chain(reader: Reader, number: int) -> EventAnswer:
+    event = _get(reader, number)
+    if event is None:
+        return EventAnswer()
+    causes: list[EventRow] = []
+    earlier = event
+    while len(causes) < CAUSES_MAX and (cause := _get(reader, earlier.cause)) is not None:
+        causes.append(earlier := cause)
+    later = reader.rows(
+        "WITH RECURSIVE effects (event) AS (SELECT ? UNION ALL SELECT events.event FROM effects"
+        " JOIN events ON cause = effects.event AND cause > 0 ORDER BY 1 LIMIT ?) SELECT event FROM effects",
+        (number, EFFECTS_MAX + 2),
+    )
+    numbers = [row[0] for row in later][1:]
+    effects = tuple(filter(None, (_get(reader, effect) for effect in numbers[:EFFECTS_MAX])))
+    return EventAnswer(
+        event=event, causes=tuple(causes[::-1]), effects=effects, more_effects=len(numbers) > EFFECTS_MAX
+    )
+
+
+def _get(reader: Reader, number: int) -> EventRow | None:
+    row = reader.row(f"SELECT {_COLUMNS} FROM events WHERE event = ?", (number,))  # noqa: S608 - no input
+    return None if row is None else _event(row)
+
+
+def _event(row: Row) -> EventRow:
+    event, unix_ms, kind, text, about, severity, cause, by = row
+    return EventRow(
+        event=event,
+        unix_ms=unix_ms,
+        kind=kind,
+        text=text,
+        about=table.subjects_of(about),
+        severity=Severity(severity),
+        cause=cause,
+        by=by,
+    )

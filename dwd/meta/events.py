@@ -1,0 +1,25 @@
+"""Records an event that no command of control implies."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from dwd.base.errors import Conflict
+from dwd.meta.core.control.commands import ControlCommand
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.fencing import Fence
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.since import TOO_EARLY
+
+
+class Proposing(Protocol):
+    async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt: ...
+
+
+async def record(meta: Proposing, event: RecordEvent, *, deadline: float, fence: Fence | None = None) -> None:
+    """Adds the event to the history, unless control is of a version that keeps none. Raises what proposals raise."""
+    try:
+        _ = await meta.control(event, deadline=deadline, fence=fence)
+    except Conflict as error:
+        if error.code != TOO_EARLY:
+            raise
