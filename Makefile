@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
 #   users        setup run demo demo-regions demo-recovery test
-#   developers   proto fmt lint type unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-cost docs check lock clean
+#   developers   proto fmt lint type unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-cost docs man check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -21,7 +21,7 @@ PYTEST := $(PY) -m pytest
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions sim-bundles mutants-bundles power-loss history fuzz fuzz-rest perf perf-cost docs check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions sim-bundles mutants-bundles power-loss history fuzz fuzz-rest perf perf-cost docs man check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -156,6 +156,10 @@ perf-cost: $(READY) ## what a request costs, beside its budget (AGAINST=tree com
 
 docs: $(READY) ## write deploy/dwd.toml and docs/commands.md from the code
 	$(PY) tools/docs.py
+
+man: $(READY) ## write the man pages of dwd and dwctl into dist/man
+	rm -rf dist/man
+	$(PY) tools/man.py dist/man
 
 # Exactly what CI runs. The tests come last: their closing line ends the output.
 check: $(READY) fmt-check lint type generated ## everything that must hold before a change lands

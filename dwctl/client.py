@@ -13,11 +13,13 @@ import grpc
 
 from dwctl.context import ClusterContext
 from dwctl.dial import Dial
+from dwctl.dry_run import withhold
+from dwctl.output import chosen_output
 from dwctl.papers import load_papers, read_authority, read_token
-from dwctl.probe import explain
+from dwctl.releases import mismatch, unknown_call
 from dwctl.trust import learn_authorities
 from dwd.base import limits, wire
-from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, SafetyRefused, Unavailable, VersionRefused
+from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, SafetyRefused, Unavailable
 from dwd.pb.admin.v1 import (
     access_pb2,
     access_pb2_grpc,
@@ -81,8 +83,11 @@ Answer = TypeVar("Answer")
 class AdminClient:
     """Calls on the first node that answers. Only connecting is retried elsewhere: a call that was sent is not."""
 
-    def __init__(self, channel: grpc.Channel, address: str, cluster: ClusterContext | None = None) -> None:
+    def __init__(
+        self, channel: grpc.Channel, address: str, cluster: ClusterContext | None = None, version: str = ""
+    ) -> None:
         self.address = address
+        self.version = version
         self.cluster = cluster
         self.pb = admin_pb2
         self.stub = admin_pb2_grpc.AdminStub(channel)
@@ -138,14 +143,22 @@ class AdminClient:
         try:
             return method(request, timeout=seconds)
         except grpc.RpcError as error:
-            raise translate(error, changing=False) from error
+            raise translate(error, changing=False, version=self.version) from error
 
-    def change(self, method: Callable[..., Answer], request: object, *, seconds: float = CALL_SECONDS) -> Answer:
-        """One unary call that changes something. Raises DwError; OutcomeUnknown when nobody said what became of it."""
+    def change(self, method: Callable[..., Answer], request: Any, *, seconds: float = CALL_SECONDS) -> Answer:
+        """One call that changes something. Raises DwError; OutcomeUnknown when nobody said what became of it; Withheld
+        in a dry run.
+        """
+        withhold(request)
         try:
             return method(request, timeout=seconds)
         except grpc.RpcError as error:
-            raise translate(error, changing=True) from error
+            raise translate(error, changing=True, version=self.version) from error
+        except KeyboardInterrupt:
+            chosen_output().interrupted(
+                "the change may or may not have been made", "look whether it was, then try again"
+            )
+            raise
 
     def stream(
         self, method: Callable[..., Iterator[Answer]], request: object, *, seconds: float = STREAM_SECONDS
@@ -154,7 +167,7 @@ class AdminClient:
         try:
             yield from method(request, timeout=seconds)
         except grpc.RpcError as error:
-            raise translate(error, changing=False) from error
+            raise translate(error, changing=False, version=self.version) from error
 
     def refresh_trust(self) -> None:
         """Ask the node whom it trusts now, and trust the same. Without an answer nothing changes."""
@@ -190,7 +203,9 @@ def connect(context: ClusterContext) -> Iterator[AdminClient]:
                 left_behind.append(node.address)
                 continue
             learn_authorities(context, node.authorities)
-            yield AdminClient(node.channel, node.address, context)
+            if warning := mismatch(node.version):
+                chosen_output().note(warning)
+            yield AdminClient(node.channel, node.address, context, node.version)
             return
     if left_behind:
         raise SafetyRefused(
@@ -204,6 +219,8 @@ def connect(context: ClusterContext) -> Iterator[AdminClient]:
             f"no node of this cluster takes tokens at {', '.join(addresses)}",
             hint="use the address in `[listen] tokens` of a running node, and authority.pem from its identity_dir",
         )
+    from dwctl.probe import explain
+
     raise explain(addresses, papers)
 
 
@@ -218,7 +235,7 @@ def channel_options() -> list[tuple[str, Any]]:
     ]
 
 
-def translate(error: grpc.RpcError, *, changing: bool) -> DwError:
+def translate(error: grpc.RpcError, *, changing: bool, version: str = "") -> DwError:
     """The DwError the server sent, or what the status alone says. A change that broke off may have taken effect."""
     metadata: Iterable[Any] = error.trailing_metadata() or ()
     for key, value in metadata:
@@ -237,9 +254,5 @@ def translate(error: grpc.RpcError, *, changing: bool) -> DwError:
     if broken_off:
         return Unavailable("dwctl.connection_lost", f"the node went away during the call: {details}", hint="try again")
     if status is grpc.StatusCode.UNIMPLEMENTED:
-        return VersionRefused(
-            "dwctl.earlier_daemon",
-            f"the node that answers runs an earlier dwd, which does not know this: {details}",
-            hint="put a node of this version first in the context, or upgrade that one: `dwctl cluster status`",
-        )
+        return unknown_call(version, details)
     return DwError("dwctl.rpc_failed", f"{status.name}: {details}", hint="the daemon's log says more")

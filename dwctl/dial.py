@@ -42,6 +42,8 @@ class Answering:
     authorities: bytes = b""
     stale: bool = False
     """It refuses most calls with meta.control_stale."""
+    version: str = ""
+    """Its release; empty where it does not tell."""
 
 
 class Dial:
@@ -93,6 +95,7 @@ class Dial:
                     epoch=told.epoch if code is grpc.StatusCode.OK else -1,
                     authorities=told.authorities,
                     stale=told.stale,
+                    version=told.version,
                 )
 
     def close(self) -> None:

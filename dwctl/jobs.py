@@ -2,8 +2,8 @@
 
 A job outlives whoever started it: an interrupt leaves it running, and a node that goes away is replaced by another one
 to ask. Exit codes: 0 done, 1 failed, 4 refused by a safety check or by whoever was asked, 6 not over yet, 8 the plan
-changed meanwhile, or the job was cancelled. A verb that was told not to wait (`--no-wait`) prints the id and exits 0:
-the job was started, which is all it was asked for.
+changed meanwhile, another operator came first, or the job was cancelled. A verb that was told not to wait (`--no-wait`)
+prints the id and exits 0: the job was started, which is all it was asked for.
 """
 
 from __future__ import annotations
@@ -15,8 +15,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.invocation import current
 from dwctl.job_display import Seen, Show, display
 from dwctl.output import Output, confirm
+from dwctl.plans import HASH_CHARS_SHOWN, PLAN_SECONDS, Agreed, agreed_to, ask_plan, changed, plan_lines, read_agreed
 from dwctl.session import as_document, output
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
 
@@ -29,7 +31,10 @@ WaitFlag = Annotated[bool, typer.Option("--wait/--no-wait", help="Follow the job
 ForceFlag = Annotated[bool, typer.Option("--force", help="Override what a safety check lets be overridden.")]
 More = Callable[[str], Mapping[str, object]]
 """Returns further fields for the JSON of a job that is done."""
-PLAN_SECONDS = 60.0
+WATCH_SECONDS = 15.0
+"""A watch is begun anew so often. That is how a node is noticed that has frozen with its connection open."""
+LOOK_SECONDS_MIN = 1.0
+"""Even `--timeout 0s` gives a node this long to say how the job is."""
 AGAIN_SECONDS = 1.0
 """Between tries to reach another node."""
 SILENT_SECONDS_MAX = 120.0
@@ -56,17 +61,17 @@ def run_job(
     Raises what planning and starting raise; DwError when the job failed, Conflict when it was cancelled, typer.Exit
     with the id printed without `wait`, OutcomeUnknown when nobody can be asked any more.
     """
-    sink, pb = output(as_json), client.jobs_pb
-    wanted = pb.PlanJobRequest(kind=kind, arguments=arguments, force=force)
-    plan = client.ask(client.jobs.PlanJob, wanted, seconds=PLAN_SECONDS)
-    if dry_run:
-        sink.value(as_document(plan), "\n".join(plan_lines(plan)))
+    sink = output(as_json)
+    request = client.jobs_pb.StartJobRequest(kind=kind, arguments=arguments, force=force)
+    plan = ask_plan(client, request)
+    agreed = _named_plan(client, plan)
+    if dry_run or current().dry_run:
+        _print_plan(plan, sink)
         return None
     for line in plan_lines(plan):
-        sink.note(line)
+        (sink if yes else sink.for_question()).note(line)
     confirm(f"{kind}: go on?", yes=yes, name=destroys)
-    agreed = "" if yes else plan.hash
-    job = start_job(client, kind, arguments, wait=wait, force=force, as_json=as_json, agreed=agreed)
+    job = _start(client, request, agreed or (None if yes else agreed_to(plan)), sink, wait=wait)
     ended = follow_job(client, job, as_json=as_json)
     return concluded(ended, sink, more)
 
@@ -82,32 +87,59 @@ def start_job(
     agreed: str = "",
 ) -> str:
     """The job's id, for whoever shows its own plan or none. `agreed`: the hash of a plan that was shown."""
-    sink, pb = output(as_json), client.jobs_pb
-    started = client.change(
-        client.jobs.StartJob,
-        pb.StartJobRequest(kind=kind, arguments=arguments, force=force, plan_hash=agreed),
-        seconds=PLAN_SECONDS,
-    )
-    if started.existed:
-        sink.note(f"{started.job} is at it already")
-    if not wait:
-        sink.value(as_document(started), started.job)
-        sink.note(f"it goes on by itself; see `dwctl job watch {started.job}`")
+    sink = output(as_json)
+    request = client.jobs_pb.StartJobRequest(kind=kind, arguments=arguments, force=force)
+    if current().dry_run:
+        _print_plan(ask_plan(client, request), sink)
         raise typer.Exit
+    named = _named_plan(client, ask_plan(client, request)) if current().plan else None
+    return _start(client, request, named or (Agreed(hash=agreed) if agreed else None), sink, wait=wait)
+
+
+def _named_plan(client: AdminClient, plan: jobs_pb2.JobPlanInfo) -> Agreed | None:
+    """Returns the plan if --plan names it, and None without that option. Raises Conflict if it names another."""
+    if not current().plan:
+        return None
+    named = read_agreed(current().plan)
+    if not plan.hash.startswith(named.hash):
+        raise changed(client, named, plan)
+    return agreed_to(plan)
+
+
+def _print_plan(plan: jobs_pb2.JobPlanInfo, sink: Output) -> None:
+    sink.value(as_document(plan), "\n".join(plan_lines(plan)))
+    sink.note(f"dry run: nothing was changed; the plan's hash is {plan.hash[:HASH_CHARS_SHOWN]}")
+
+
+def _start(
+    client: AdminClient, request: jobs_pb2.StartJobRequest, agreed: Agreed | None, sink: Output, *, wait: bool
+) -> str:
+    request.plan_hash = agreed.hash if agreed else ""
+    try:
+        started = client.change(client.jobs.StartJob, request, seconds=PLAN_SECONDS)
+    except Conflict as error:
+        if agreed is None or error.code != "job.plan_changed":
+            raise
+        raise changed(client, agreed, ask_plan(client, request)) from error
     job: str = started.job
+    if started.other_operator:
+        raise Conflict(
+            "job.started_by_other",
+            f"{started.other_operator} has started the same already, as {job}; no second job was started",
+            hint=f"see `dwctl job watch {job}`",
+            job=job,
+        )
+    if started.existed:
+        sink.note(f"{job} is at it already")
+    if not wait:
+        sink.value(as_document(started), job)
+        sink.note(f"it goes on by itself; see `dwctl job watch {job}`")
+        raise typer.Exit
     return job
 
 
-def plan_lines(plan: jobs_pb2.JobPlanInfo) -> Iterator[str]:
-    """What people agree to."""
-    yield from plan.lines
-    yield from plan.estimates
-    yield from (f"warning: {line}" for line in plan.warnings)
-    yield "steps: " + ", ".join(plan.steps)
-
-
 def follow_job(client: AdminClient, job: str, *, as_json: bool) -> jobs_pb2.JobInfo:
-    """The job once it is over, its way there shown. Raises NotFound, OutcomeUnknown; an interrupt leaves it running."""
+    """The job once it is over, its way there shown. Raises as `states` does; an interrupt leaves it running."""
     sink = output(as_json)
     last: jobs_pb2.JobInfo | None = None
     try:
@@ -115,10 +147,10 @@ def follow_job(client: AdminClient, job: str, *, as_json: bool) -> jobs_pb2.JobI
             for last in states(client, job, show):
                 show(Seen(job=last))
     except KeyboardInterrupt:
-        sink.note(f"\n{job} goes on; see `dwctl job watch {job}`, end it by `dwctl job cancel {job}`")
+        sink.interrupted(f"{job} goes on", f"see `dwctl job watch {job}`, end it by `dwctl job cancel {job}`", job=job)
         raise
     if last is None or not last.over:
-        raise OutcomeUnknown("job.not_over", f"{job} is not over yet", hint=f"see `dwctl job watch {job}`", job=job)
+        raise _not_over(job, f"{job} is not over yet")
     return last
 
 
@@ -140,31 +172,49 @@ def require_done(job: jobs_pb2.JobInfo) -> None:
 
 
 def states(client: AdminClient, job: str, show: Show) -> Iterator[jobs_pb2.JobInfo]:
-    """The job whenever it changed, until it is over; asked of another node when one goes away. Raises NotFound;
-    OutcomeUnknown when nobody answers for SILENT_SECONDS_MAX.
+    """Yields the job whenever it changed, until it is over. Another node is asked when one goes away.
+
+    Raises NotFound; OutcomeUnknown with the job's id after --timeout, and when nobody answers for SILENT_SECONDS_MAX.
     """
     from dwctl.client import connect
 
     last: jobs_pb2.JobInfo | None = None
-    heard = time.monotonic()
-    current = client
+    heard, deadline = time.monotonic(), current().deadline()
+    asked = client
     with ExitStack() as others:
-        while last is None or not last.over:
+        while True:
+            trouble, began = "", time.monotonic()
+            seconds = min(WATCH_SECONDS, max(LOOK_SECONDS_MIN, deadline - began))
             try:
-                for last in current.stream(current.jobs.WatchJob, current.jobs_pb.WatchJobRequest(job=job)):
+                for last in asked.stream(asked.jobs.WatchJob, asked.jobs_pb.WatchJobRequest(job=job), seconds=seconds):
                     heard = time.monotonic()
                     yield last
-            except (Unavailable, DeadlineExceeded) as error:
-                if last is None or client.cluster is None:
-                    raise
-                if time.monotonic() - heard > SILENT_SECONDS_MAX:
-                    raise OutcomeUnknown(
-                        "job.not_over", f"no node says how {job} is", hint=f"see `dwctl job watch {job}`", job=job
-                    ) from error
-                show(Seen(job=last, trouble=f"asking other nodes: {error.message}"))
-                time.sleep(AGAIN_SECONDS)
-                others.close()
-                try:
-                    current = others.enter_context(connect(client.cluster))
-                except Unavailable:
-                    current = client
+            except DwError as error:
+                trouble = _trouble(error, answered=heard > began)
+            if last is not None and last.over:
+                return
+            if time.monotonic() >= deadline and not trouble:
+                raise _not_over(job, f"{job} is not over yet, and goes on")
+            if not trouble:
+                continue
+            if client.cluster is None or time.monotonic() >= min(deadline, heard + SILENT_SECONDS_MAX):
+                raise _not_over(job, f"no node says how {job} is: {trouble}")
+            if last is not None:
+                show(Seen(job=last, trouble=f"asking other nodes: {trouble}"))
+            time.sleep(AGAIN_SECONDS)
+            others.close()
+            try:
+                asked = others.enter_context(connect(client.cluster))
+            except Unavailable:
+                asked = client
+
+
+def _trouble(error: DwError, *, answered: bool) -> str:
+    """Returns why a watch broke off, or nothing if only its time was over. Raises what no node would answer better."""
+    if not error.retryable and error.code != "dwctl.rpc_failed":
+        raise error
+    return "" if answered and isinstance(error, DeadlineExceeded) else error.message
+
+
+def _not_over(job: str, message: str) -> OutcomeUnknown:
+    return OutcomeUnknown("job.not_over", message, hint=f"see `dwctl job watch {job}`", job=job)

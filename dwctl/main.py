@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from importlib import import_module
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
+from dwctl.cmdline.running import run
 from dwctl.commands import completion
-from dwctl.output import Output, print_line
+from dwctl.output import Output, print_exact, print_line
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit, exit_code
 from dwd.base.version import VERSION
 
 INTERRUPTED = 130
-"""As shells say it: 128 and the number of SIGINT."""
+PIPE_CLOSED = 141
+"""As shells say them: 128 and the number of SIGINT or SIGPIPE."""
 GROUPS = {
     "cluster": ("dwctl.commands.cluster", "The cluster as a whole: status, verify, recover."),
     "node": ("dwctl.commands.node", "Nodes: list, show, let in, drain, replace, remove."),
@@ -52,9 +55,7 @@ GROUPS = {
 }
 """The module whose `app` is each group of verbs, and what the group is for, in the order of the help."""
 OVERVIEW = {"--help", "-h"}
-"""These first words only list the groups. None is loaded for that, and neither is rich."""
-UsageError: type[Any] = typer.BadParameter.__bases__[0]
-"""What wrong options raise; typer does not export it by name. Only with --json it gets here, else typer prints it."""
+"""These first words only list the groups. None is loaded for that."""
 VersionFlag = Annotated[
     bool,
     typer.Option(
@@ -80,11 +81,7 @@ def command_tree(first_word: str = "") -> typer.Typer:
         help="Operate a dwd storage cluster.",
         epilog="Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 refused by a safety check, 5 unavailable "
         "(nothing was changed), 6 outcome not known, 7 not allowed, 8 conflict.",
-        no_args_is_help=True,
         add_completion=False,
-        pretty_exceptions_enable=False,
-        rich_markup_mode=None if first_word in OVERVIEW else "rich",
-        context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120},
     )
     app.callback()(options)
     if first_word in GROUPS:
@@ -109,25 +106,31 @@ def command_tree(first_word: str = "") -> typer.Typer:
 def main() -> None:
     """Entry point: run the command, print errors with what to do next, exit with the code of their kind."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # read when grpc is imported; its core else prints to stderr
-    completion.answer_shell()
-    as_json = "--json" in sys.argv[1:]
+    words = sys.argv[1:]
     try:
-        app = command_tree(*sys.argv[1:2])
-        sys.exit(app(prog_name="dwctl", standalone_mode=not as_json))
-    except UsageError as error:
-        told = DwError(
-            "dwctl.usage", error.format_message(), hint="`dwctl --help` and the help of each command say what there is"
-        )
-        Output(as_json=as_json).error(told)
-        sys.exit(Exit.USAGE)
-    except DwError as error:
-        Output(as_json=as_json).error(error)
-        sys.exit(exit_code(error))
+        sys.exit(_complete(words) if completion.VARIABLE in os.environ else _run(words))
     except BrokenPipeError:
-        sys.stderr.close()
-        sys.exit(Exit.FAILED)
+        for stream in (sys.stdout, sys.stderr):  # what is left in them would fail again when Python ends
+            os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+        sys.exit(PIPE_CLOSED)
     except (KeyboardInterrupt, typer.Abort):
         sys.exit(INTERRUPTED)
+
+
+def _run(words: list[str]) -> int:
+    try:
+        return run(command_tree, words)
+    except DwError as error:  # the line was not understood, so its options are looked for as text
+        Output(as_json=bool(re.search(r" --(json|output[ =](json|yaml)) ", f" {' '.join(words)} "))).error(error)
+        return exit_code(error)
+
+
+def _complete(words: list[str]) -> int:
+    from dwctl.cmdline.completing import completions
+
+    for line in completions(command_tree, words):
+        print_exact(line)
+    return Exit.DONE
 
 
 if __name__ == "__main__":

@@ -1,14 +1,12 @@
-"""The one sink for what commands print: tables for people, JSON for scripts, plain columns when piped.
+"""The one sink for what commands print: tables for people, plain columns in pipes, JSON, YAML or CSV for scripts.
 
 Facts go to stdout, progress and errors to stderr, so that a pipe only ever carries the answer.
 """
 
 from __future__ import annotations
 
-import json
-import os
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TextIO
@@ -17,19 +15,37 @@ if TYPE_CHECKING:
     from rich.console import Console
     from rich.progress import Progress
 
-from dwctl.tables import Table, for_terminal, plain
-from dwd.base.errors import DwError, SafetyRefused
+from dwctl import forms
+from dwctl.invocation import Form, current
+from dwctl.tables import Table, laid_out, names, plain
+from dwctl.terminal import has_colours, styled, width_of
+from dwd.base.errors import DwError, FieldValue, SafetyRefused
 from dwd.base.exits import report
 
-FITTED_COLUMNS_MIN = 20
-"""On a terminal that is narrower, lines break anywhere."""
+DOCUMENTS = frozenset({Form.JSON, Form.YAML})
+"""In these forms an error is a document too: one line of JSON, which is YAML as well."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Output:
-    """How this invocation prints."""
+    """How this invocation prints. `as_json` means that a script reads, in whichever form the command line chose."""
 
     as_json: bool = False
+
+    @property
+    def form(self) -> Form:
+        if not self.as_json:
+            return Form.PEOPLE
+        return Form.JSON if current().form is Form.PEOPLE else current().form
+
+    @property
+    def on_terminal(self) -> bool:
+        """Whether the answer goes to a person at a terminal."""
+        return not self.as_json and sys.stdout.isatty()
+
+    def for_question(self) -> Output:
+        """Returns the sink for what a person must read before a question. It is shown whatever the format."""
+        return Output() if can_ask() else self
 
     def console(self) -> Console:
         from rich.console import Console
@@ -42,21 +58,51 @@ class Output:
         return Console(stderr=True, highlight=False)
 
     def value(self, document: Mapping[str, Any], human: str) -> None:
-        """One fact: the JSON document, or a line for people."""
-        print_line(json.dumps(document) if self.as_json else human)
+        """Prints one answer: `human` for people, the document for scripts."""
+        match self.form:
+            case Form.PEOPLE:
+                print_line(human)
+            case Form.JSON:
+                print_exact(forms.json_line(document))
+            case Form.YAML:
+                print_exact(forms.yaml_text(document))
+            case Form.CSV:
+                cells = dict(forms.flattened(document))
+                _print_csv(list(cells), [list(cells.values())])
+            case Form.QUIET:
+                if handles := forms.handles(document):
+                    print_exact(handles)
 
     def table(self, found: Table, document: Mapping[str, Any]) -> None:
-        """Rows for people (aligned, coloured on a terminal; tab-separated when piped), `document` for scripts."""
-        if self.as_json:
-            print_line(json.dumps(document))
+        """Prints rows: aligned on a terminal, tab-separated in a pipe, as CSV, or only their names. JSON and YAML show
+        `document`.
+        """
+        if self.form in DOCUMENTS:
+            self.value(document, "")
+        elif self.form is Form.CSV:
+            _print_csv([column.name for column in found.columns], found.rows)
+        elif self.form is Form.QUIET:
+            for name in names(found):
+                print_exact(name)
         elif not sys.stdout.isatty():
-            for line in plain(found):
-                print_line(line)
+            print_exact("\n".join(plain(found)))
         elif found.rows:
-            console = self.console()
-            console.print(for_terminal(found, console.width))
+            paint = styled if has_colours(sys.stdout) else lambda text, _style: text
+            lines = laid_out(found, width_of(sys.stdout))
+            print_exact("\n".join("".join(paint(*piece) for piece in line) for line in lines))
         else:
             print_line(f"no {found.title}")
+
+    def page(self, lines: Iterable[str], tables: Sequence[Table], document: Mapping[str, Any]) -> None:
+        """Prints sentences, then tables. CSV and --quiet show the first table alone."""
+        if self.as_json:
+            self.table(tables[0], document)
+            return
+        for line in lines:
+            print_line(line)
+        for made in tables:
+            print_line("")
+            self.table(made, document)
 
     def progress(self, *, unit: str = "bytes") -> Progress:
         """A progress display on stderr; silent where nobody looks."""
@@ -77,10 +123,9 @@ class Output:
         )
 
     def note(self, text: str) -> None:
-        """A remark for people, on stderr."""
-        if not self.as_json:
-            sys.stderr.write(fitted(text, sys.stderr) + "\n")
-            sys.stderr.flush()
+        """Prints a remark on stderr. CSV gets it too, because rows cannot say that there are more of them."""
+        if self.form in {Form.PEOPLE, Form.CSV}:
+            _tell(text + "\n")
 
     @contextmanager
     def steps(self) -> Iterator[Callable[[str], None]]:
@@ -95,26 +140,43 @@ class Output:
 
     def error(self, error: DwError) -> None:
         """What happened and what to do next, on stderr; as JSON too where scripts look."""
-        if self.as_json:
-            document = {
-                "error": {
-                    "code": error.code,
-                    "message": error.message,
-                    "hint": error.hint,
-                    "retryable": error.retryable,
-                    "fields": error.fields,
-                }
-            }
-            sys.stderr.write(json.dumps(document) + "\n")
-            return
-        sys.stderr.write(fitted(report(error), sys.stderr))
+        if self.form in DOCUMENTS:
+            told = {"code": error.code, "message": error.message, "hint": error.hint, "retryable": error.retryable}
+            sys.stderr.write(forms.json_line({"error": {**told, "fields": error.fields}}) + "\n")
+        else:
+            _tell(report(error))
+
+    def interrupted(self, message: str, hint: str = "", **fields: FieldValue) -> None:
+        """Says after Ctrl-C what goes on without dwctl, and how to see it."""
+        if self.form in DOCUMENTS:
+            self.error(DwError("dwctl.interrupted", message, hint=hint, **fields))
+        else:
+            _tell(f"\n{message}{'; ' if hint else ''}{hint}\n")
+
+
+def chosen_output() -> Output:
+    """Returns the sink that the command line chose, for code that no verb hands one."""
+    return Output(as_json=current().form is not Form.PEOPLE)
+
+
+def _print_csv(header: list[str], rows: Sequence[Sequence[str]]) -> None:
+    last = current().csv_header
+    text = forms.csv_lines(rows if header == last else [header, *rows])
+    last[:] = header
+    if text:
+        print_exact(text)
+
+
+def _tell(text: str) -> None:
+    sys.stderr.write(fitted(text, sys.stderr))
+    sys.stderr.flush()
 
 
 def fitted(text: str, stream: TextIO) -> str:
     """The text with long lines broken at words where a terminal would break them anywhere; as it is for pipes."""
     if not stream.isatty():
         return text
-    width = max(FITTED_COLUMNS_MIN, os.get_terminal_size(stream.fileno()).columns)
+    width = width_of(stream)
     return "".join(_fitted_line(line, width) for line in text.splitlines(keepends=True))
 
 
@@ -133,11 +195,17 @@ def _fitted_line(line: str, width: int) -> str:
         break_long_words=False,
         break_on_hyphens=False,
     )
-    return "\n".join(parts) + line[len(body) :]
+    return "\n".join(parts) + line[len(body.rstrip()) :]
 
 
 def print_line(text: str) -> None:
-    sys.stdout.write(fitted(text, sys.stdout) + "\n")
+    """Prints text for people."""
+    print_exact(fitted(text, sys.stdout))
+
+
+def print_exact(text: str) -> None:
+    """Prints text that a program may read, or that is laid out already. No line of it is broken."""
+    sys.stdout.write(text + "\n")
     sys.stdout.flush()
 
 
@@ -153,7 +221,7 @@ def confirm(question: str, *, yes: bool, name: str = "") -> None:
     gives its `name`: only that name, typed out, is then a yes. Raises SafetyRefused when the answer is no, and where
     nobody can be asked: a pipe that happens to say nothing must not mean yes.
     """
-    if yes:
+    if yes or current().dry_run:
         return
     if not can_ask():
         raise SafetyRefused(
@@ -161,9 +229,12 @@ def confirm(question: str, *, yes: bool, name: str = "") -> None:
             f'nothing was done: "{question}" is asked first, and there is no terminal to ask at',
             hint="say --yes; --dry-run shows what would be done",
         )
-    sys.stderr.write(fitted(f"{question}\nType {name} to go on:" if name else f"{question} [y/N]", sys.stderr) + " ")
-    sys.stderr.flush()
-    answer = sys.stdin.readline().strip()
+    try:
+        _tell(f"{question}\nType {name} to go on: " if name else f"{question} [y/N] ")
+        answer = sys.stdin.readline().strip()
+    except KeyboardInterrupt:
+        _tell("\nnothing was done\n")
+        raise
     if not (answer == name if name else answer.lower() in {"y", "yes"}):
         wanted = f"type {name}" if name else "answer y"
         raise SafetyRefused("dwctl.not_confirmed", "nothing was done", hint=f"{wanted}, or say --yes")

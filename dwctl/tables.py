@@ -4,17 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
+from dwctl.terminal import columns_of, folded
+
 if TYPE_CHECKING:
-    from rich.table import Table as RichTable
+    from rich.text import Text
 
 ID_CHARS = 8
 """Of an id, on a terminal: enough to tell nodes and devices apart. Pipes and JSON get ids whole."""
 PADDING = 3
 """Characters between two columns."""
-FOLDED_CHARS_MIN = 12
-"""A last column that folds still wants this much."""
+FOLDED_CHARS_MIN = 24
+"""Only text that is longer folds, so that no name, time or figure is broken."""
+NUMBERED = frozenset({"group", "shard", "epoch"})
+"""Columns whose numbers are names."""
 COLOURS = {
     "active": "green",
     "backing_off": "yellow",
@@ -66,71 +71,132 @@ class Column:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Table:
-    """`columns` given as plain strings always stay."""
+    """`columns` given as plain strings always stay. The cells of `rows` are exact: a key may hold a line break."""
 
     title: str
     columns: tuple[Column, ...]
     rows: tuple[tuple[str, ...], ...]
 
 
+Line = list[tuple[str, str]]
+"""Pieces of text, each with its style."""
+
+
 def table(title: str, columns: Iterable[str | Column], rows: Iterable[Sequence[str]]) -> Table:
-    """A table whose cells hold no line breaks or tabs: one row is one line wherever it is printed."""
     made = tuple(c if isinstance(c, Column) else Column(name=c) for c in columns)
-    return Table(title=title, columns=made, rows=tuple(tuple(" ".join(cell.split()) for cell in row) for row in rows))
+    return Table(title=title, columns=made, rows=tuple(tuple(row) for row in rows))
 
 
 def plain(found: Table) -> Iterator[str]:
-    """Tab-separated lines, all columns, names first."""
+    """Yields tab-separated lines with all columns, names first. One row is one line."""
     yield "\t".join(column.name for column in found.columns)
     for row in found.rows:
-        yield "\t".join(row)
+        yield "\t".join(map(_printable, row))
+
+
+def names(found: Table) -> list[str]:
+    """Returns what each row is about: the first column that always stays and is no quantity."""
+    staying = [i for i, column in enumerate(found.columns) if not column.rank]
+    named = (i for i in staying if not found.columns[i].is_number or found.columns[i].name in NUMBERED)
+    position = next(named, 0)
+    return [row[position] for row in found.rows]
 
 
 def shown(found: Table, width: int) -> tuple[int, ...]:
-    """The columns that fit `width` characters, by position."""
-    chosen = list(range(len(found.columns)))
-    while len(chosen) > 1 and _width(found, chosen) > width:
-        least = max(chosen, key=lambda i: (found.columns[i].rank, i))
-        if not found.columns[least].rank:
+    """Returns the positions of the columns that a terminal of this width shows."""
+    return _chosen(found.columns, _widths(found.columns, _cells(found)), width)
+
+
+def laid_out(found: Table, width: int) -> list[Line]:
+    """Returns lines of at most `width` columns.
+
+    Ranked columns are left out until the rest fits. Long text folds within its own column, and only there. Where even
+    that does not fit, each row becomes a block with one fact a line.
+    """
+    cells = _cells(found)
+    widths = _widths(found.columns, cells)
+    chosen = _chosen(found.columns, widths, width)
+    columns, sizes = [found.columns[i] for i in chosen], _squeezed([widths[i] for i in chosen], width)
+    if _total(sizes) > width:
+        return list(_blocks(found.columns, cells, width))
+    lines = list(_row(columns, sizes, [(column.name, "bold") for column in columns]))
+    lines.append([("─" * _total(sizes), "")])
+    for row in cells:
+        lines += _row(columns, sizes, [(row[i], _style(found.columns[i], row[i])) for i in chosen])
+    return lines
+
+
+def for_terminal(found: Table, width: int) -> Text:
+    """Returns the table as a part of a page that rich draws."""
+    from rich.text import Text
+
+    return Text("\n", no_wrap=True).join(Text.assemble(*line) for line in laid_out(found, width))
+
+
+def _printable(cell: str) -> str:
+    """Returns the cell on one line, and without characters that would steer a terminal."""
+    if cell.isprintable():
+        return cell
+    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in " ".join(cell.split()))
+
+
+def _cells(found: Table) -> list[list[str]]:
+    cut = [ID_CHARS if column.is_id else None for column in found.columns]
+    return [[_printable(cell)[:end] for cell, end in zip(row, cut, strict=True)] for row in found.rows]
+
+
+def _widths(columns: Sequence[Column], cells: Sequence[Sequence[str]]) -> list[int]:
+    return [max([len(column.name), *(columns_of(row[i]) for row in cells)]) for i, column in enumerate(columns)]
+
+
+def _total(sizes: Sequence[int]) -> int:
+    return sum(sizes) + PADDING * (len(sizes) - 1)
+
+
+def _chosen(columns: Sequence[Column], widths: Sequence[int], width: int) -> tuple[int, ...]:
+    """A last column that holds long text counts as folded: a reason in two lines is better than none."""
+    chosen = list(range(len(columns)))
+    while _total([*(widths[i] for i in chosen[:-1]), min(widths[chosen[-1]], FOLDED_CHARS_MIN)]) > width:
+        least = max(chosen, key=lambda i: (columns[i].rank, i))
+        if not columns[least].rank or len(chosen) == 1:
             break
         chosen.remove(least)
     return tuple(chosen)
 
 
-def for_terminal(found: Table, width: int) -> RichTable:
-    """What fits, aligned and coloured."""
-    from rich import box
-    from rich.table import Table as RichTable
-    from rich.text import Text
-
-    chosen = shown(found, width)
-    made = RichTable(box=box.SIMPLE_HEAD, header_style="bold", pad_edge=False, show_edge=False, padding=(0, 1))
-    for position in chosen:
-        column = found.columns[position]
-        made.add_column(column.name, overflow="fold", justify="right" if column.is_number else "left")
-    for row in found.rows:
-        cells = [
-            Text(
-                _cell(found.columns[i], row[i]),
-                style=COLOURS.get(row[i].split()[0] if row[i] else "", "") if found.columns[i].is_state else "",
-            )
-            for i in chosen
-        ]
-        made.add_row(*cells)
-    return made
+def _squeezed(widths: Sequence[int], width: int) -> list[int]:
+    """Narrows the last column, then the widest ones, but none below FOLDED_CHARS_MIN."""
+    sizes = list(widths)
+    for i in (-1, *sorted(range(len(sizes)), key=lambda i: -sizes[i])):
+        sizes[i] = min(sizes[i], max(FOLDED_CHARS_MIN, sizes[i] - (_total(sizes) - width)))
+    return sizes
 
 
-def _cell(column: Column, text: str) -> str:
-    return text[:ID_CHARS] if column.is_id else text
+def _style(column: Column, cell: str) -> str:
+    return COLOURS.get(cell.partition(" ")[0], "") if column.is_state else ""
 
 
-def _width(found: Table, chosen: Sequence[int]) -> int:
-    """Characters the chosen columns take; the last may fold if it must."""
-    total = 0
-    for place, i in enumerate(chosen):
-        column = found.columns[i]
-        widest = max([len(column.name), *(len(_cell(column, row[i])) for row in found.rows)])
-        if place == len(chosen) - 1:
-            widest = min(widest, max(FOLDED_CHARS_MIN, len(column.name)))
-        total += widest + PADDING
-    return total - PADDING
+def _row(columns: Sequence[Column], sizes: Sequence[int], cells: Line) -> Iterator[Line]:
+    parts = [folded(text, size) for (text, _), size in zip(cells, sizes, strict=True)]
+    for texts in zip_longest(*parts, fillvalue=""):
+        line: Line = []
+        gap = 0
+        for column, size, text, (_, style) in zip(columns, sizes, texts, cells, strict=True):
+            free = size - columns_of(text)
+            before, after = (free, 0) if column.is_number else (0, free)
+            gap += before
+            if text:
+                line += [(" " * gap, ""), (text, style)]
+                gap = 0
+            gap += after + PADDING
+        yield line
+
+
+def _blocks(columns: Sequence[Column], cells: Sequence[Sequence[str]], width: int) -> Iterator[Line]:
+    labels = min(max(len(column.name) for column in columns), width // 2)
+    pair, sizes = (Column(name="fact"), Column(name="value")), (labels, width - labels - PADDING)
+    for number, row in enumerate(cells):
+        if number:
+            yield []
+        for column, cell in zip(columns, row, strict=True):
+            yield from _row(pair, sizes, [(column.name, "bold"), (cell, _style(column, cell))])

@@ -58,7 +58,10 @@ def show(console: Console, answers: Iterator[Answer | DwError], draw: Callable[[
 
     last: Answer | None = None
     with Live(console=console, auto_refresh=False) as live:
+        size = console.size
         for found in answers:
+            if size != (size := console.size):
+                console.clear()  # the terminal has rewrapped the last page, so its lines can no longer be counted
             if not isinstance(found, DwError):
                 last = found
                 live.update(draw(last, console.height - 1), refresh=True)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
+from dwctl.output import print_line
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, cluster_status, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import natural, when
@@ -67,7 +68,7 @@ def show(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     sink.table(table("authorities", columns, rows), document)
     if as_json:
         return
-    typer.echo()
+    print_line("")
     sink.table(_certificates(found), document)
     for one in found.authorities:
         if one.state == "old":
@@ -134,4 +135,6 @@ def drop(
                 hint="get a new certificate first, of the authority that signs now: `dwctl operator renew`",
             )
         arguments = {"authority": name}
-        run_job(client, "authority.drop", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+        run_job(
+            client, "authority.drop", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json, destroys=name
+        )

@@ -186,7 +186,7 @@ add_quota(
 @app.command(epilog="Example: dwctl bucket delete photos --yes")
 def delete(name: NameArgument, context: ContextOption = None, yes: YesFlag = False, as_json: JsonFlag = False) -> None:
     """Delete an empty bucket."""
-    confirm(f"Delete bucket {name}?", yes=yes)
+    confirm(f"Delete bucket {name} with its policy and rules?", yes=yes, name=name)
     with admin(context) as client:
         client.change(client.stub.DeleteBucket, client.pb.DeleteBucketRequest(name=name))
     output(as_json).value({"deleted": name}, f"deleted bucket {name}")

@@ -10,9 +10,7 @@ import typer
 from dwctl import status_page
 from dwctl.commands import authority, recover
 from dwctl.jobs import concluded, follow_job, start_job
-from dwctl.output import print_line
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, cluster_status, output
-from dwctl.tables import plain
 from dwctl.watching import follow, show
 from dwd.base.exits import Exit
 
@@ -40,8 +38,9 @@ def status(
     as_json: JsonFlag = False,
 ) -> None:
     """Show health, nodes, groups with their leaders, devices, and what is not fully redundant."""
-    console = output(as_json).console()
-    if watch and console.is_terminal and not as_json:
+    sink = output(as_json)
+    if watch and sink.on_terminal:
+        console = sink.console()
 
         def page(found: admin_pb2.ClusterStatusReply, height: int) -> RenderableType:
             return status_page.for_people(found, width=console.width, height=height)
@@ -50,24 +49,13 @@ def status(
         return
     with admin(context) as client:
         found = cluster_status(client)
-    if as_json:
-        print_line(json.dumps(as_document(found)))
-    elif console.is_terminal:
-        console.print(status_page.for_people(found, width=console.width))
+    if sink.on_terminal:
+        sink.console().print(status_page.for_people(found, width=sink.console().width))
     else:
-        print_plain(found)
+        lines = (status_page.title(found), *status_page.head(found), *status_page.reasons(found))
+        sink.page(lines, status_page.tables(found), as_document(found))
     if check:
         raise typer.Exit(CHECK_EXITS.get(found.health, Exit.FAILED))
-
-
-def print_plain(found: admin_pb2.ClusterStatusReply) -> None:
-    """For pipes: lines, then tab-separated tables, an empty line before each."""
-    for line in (status_page.title(found), *status_page.head(found), *status_page.reasons(found)):
-        print_line(line)
-    for made in status_page.tables(found):
-        print_line("")
-        for line in plain(made):
-            print_line(line)
 
 
 @app.command(epilog="Example: dwctl cluster verify --pages")

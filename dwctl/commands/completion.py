@@ -1,17 +1,16 @@
-"""dwctl completion: what makes the tab key work in a shell."""
+"""dwctl completion: what makes the tab key work in a shell. `dwctl.cmdline.completing` answers these scripts."""
 
 from __future__ import annotations
 
-import os
 from enum import Enum
 from typing import Annotated
 
 import typer
 
-from dwctl.output import print_line
+from dwctl.output import print_exact
 
 VARIABLE = "_DWCTL_COMPLETE"
-"""The variable by which the script asks dwctl for what may follow."""
+"""The variable by which a script asks dwctl for what may follow."""
 
 
 class Shell(Enum):
@@ -20,21 +19,35 @@ class Shell(Enum):
     FISH = "fish"
 
 
-def answer_shell() -> None:
-    """Be ready to answer a shell that asks what may follow; costs nothing when none does."""
-    if VARIABLE in os.environ:
-        # typer imports it there without naming it as exported.
-        from typer.completion import completion_init  # type: ignore[attr-defined]
+SCRIPTS = {
+    Shell.BASH: r"""_dwctl() {
+    local words=("${COMP_WORDS[@]:1:COMP_CWORD}")
+    [[ ${words[COMP_CWORD-1]} == = ]] && words+=("")
+    mapfile -t COMPREPLY < <(_DWCTL_COMPLETE=1 "$1" "${words[@]}" 2>/dev/null | cut -f1)
+}
+complete -o default -F _dwctl dwctl""",
+    Shell.ZSH: r"""#compdef dwctl
+_dwctl() {
+    local -a offered
+    offered=(${(f)"$(_DWCTL_COMPLETE=1 ${words[1]} "${(@Q)words[2,CURRENT]}" 2>/dev/null)"})
+    offered=(${${offered//:/\\:}/$'\t'/:})
+    _describe dwctl offered || _files
+}
+compdef _dwctl dwctl""",
+    Shell.FISH: r"""function __dwctl_complete
+    set -l words (commandline -opc)
+    set -l typed (commandline -ct)
+    env _DWCTL_COMPLETE=1 $words "$typed" 2>/dev/null | string match -e \t
+    or __fish_complete_path "$typed"
+end
+complete --command dwctl --no-files --arguments '(__dwctl_complete)'""",
+}
 
-        completion_init()
 
-
-def completion(shell: Annotated[Shell, typer.Argument(help="Whose script: bash, zsh or fish.")]) -> None:
-    """Print the script that completes verbs and options.
+def completion(shell: Annotated[Shell, typer.Argument(help="Whose script.")]) -> None:
+    """Print the script that completes verbs, options, and names from the cluster.
 
     bash: eval "$(dwctl completion bash)" in ~/.bashrc. zsh: the same in ~/.zshrc, after compinit. fish: write it to
     ~/.config/fish/completions/dwctl.fish.
     """
-    from typer.completion import get_completion_script  # type: ignore[attr-defined]
-
-    print_line(get_completion_script(prog_name="dwctl", complete_var=VARIABLE, shell=shell.value))
+    print_exact(SCRIPTS[shell])

@@ -154,4 +154,5 @@ def retire(
             wait=wait,
             force=force,
             as_json=as_json,
+            destroys=device,
         )

@@ -139,7 +139,17 @@ def remove(
     """Take a drained region out of the federation, for good. One that is lost needs --force."""
     arguments = _given(region=name)
     with admin(context) as client:
-        run_job(client, "region.remove", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+        run_job(
+            client,
+            "region.remove",
+            arguments,
+            dry_run=dry_run,
+            yes=yes,
+            wait=wait,
+            force=force,
+            as_json=as_json,
+            destroys=name,
+        )
 
 
 def _given(**arguments: str) -> dict[str, str]:

@@ -15,6 +15,7 @@ from dwctl.tables import Table, for_terminal
 from dwctl.watching import follow, show
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument
 from dwd.base.exits import Exit
+from dwd.base.units import parse_duration
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -151,19 +152,20 @@ def sync(
     bucket: BucketArgument = "",
     region: RegionOption = "",
     wait: Annotated[bool, typer.Option("--wait", help="Return when all that was written before has arrived.")] = False,
-    timeout: Annotated[float, typer.Option(min=0, help="The seconds after which --wait gives up.")] = 3600,
+    timeout: Annotated[str, typer.Option(metavar="TIME", help="When --wait gives up, like 30s or 10m.")] = "1h",
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Compare with the other regions now, and send again what either side has lost. Exit 1 where that is not enough."""
     sink, began = output(as_json), time.monotonic()
+    seconds = parse_duration(f"{timeout}s" if timeout.isdecimal() else timeout)
     with admin(context) as client:
         first = found = _compare(client, bucket, region, mend=True)
         pause = max(WAIT_SECONDS_MIN, time.monotonic() - began)
         if missing := sum(one.missing for one in first.comparisons):
             sink.note(f"missing versions being sent again: {missing}")
         while wait and (awaited := _awaited(found, first.began_unix_ms)):
-            if time.monotonic() - began >= timeout:
+            if time.monotonic() - began >= seconds:
                 raise DeadlineExceeded(
                     "dwctl.not_in_sync", f"still waiting for {awaited}", hint="see `dwctl geo status`"
                 )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated
@@ -10,9 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl import heal_page
-from dwctl.output import print_line
 from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, fill_zeros, output
-from dwctl.tables import plain
 from dwctl.watching import follow, show
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.short_ids import chosen_id
@@ -37,26 +34,25 @@ def status(
     as_json: JsonFlag = False,
 ) -> None:
     """Show what is to be repaired or moved, how exposed it is, how fast it goes and what is parked."""
-    console = output(as_json).console()
-    on_terminal = console.is_terminal and not as_json
+    sink = output(as_json)
     most = 0
 
     def page(found: heal_pb2.HealStatusReply, height: int | None) -> RenderableType:
         nonlocal most
         most = max(most, found.todo_bytes) if watch else 0
         now_ms = int(time.time() * 1000)
-        return heal_page.for_people(found, now_ms=now_ms, width=console.width, height=height, most_bytes=most)
+        return heal_page.for_people(found, now_ms=now_ms, width=sink.console().width, height=height, most_bytes=most)
 
     if watch:
         answers = follow(lambda: admin(context), ask_status)
-        if on_terminal:
-            show(console, answers, page)
+        if sink.on_terminal:
+            show(sink.console(), answers, page)
         _print_each(answers, as_json=as_json)
         return
     with admin(context) as client:
         found = ask_status(client)
-    if on_terminal:
-        console.print(page(found, None))
+    if sink.on_terminal:
+        sink.console().print(page(found, None))
     else:
         _print_status(found, as_json=as_json)
 
@@ -80,17 +76,9 @@ def _print_each(answers: Iterator[heal_pb2.HealStatusReply | DwError], *, as_jso
 
 
 def _print_status(found: heal_pb2.HealStatusReply, *, as_json: bool) -> None:
-    if as_json:
-        print_line(json.dumps(as_document(found)))
-        return
-    now_ms = int(time.time() * 1000)
-    for line in (heal_page.title(found), *found.alarms, *heal_page.lines(found, now_ms)):
-        print_line(line)
+    lines = (heal_page.title(found), *found.alarms, *heal_page.lines(found, int(time.time() * 1000)))
     made = [heal_page.classes(found), heal_page.nodes(found), heal_page.devices(found)]
-    for each in (*made, heal_page.parked(found)) if found.parked else made:
-        print_line("")
-        for line in plain(each):
-            print_line(line)
+    output(as_json).page(lines, [*made, heal_page.parked(found)] if found.parked else made, as_document(found))
 
 
 @app.command("list", epilog="Example: dwctl heal list --state parked --bucket photos")

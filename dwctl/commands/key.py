@@ -47,7 +47,7 @@ def disable(key: IdArgument, yes: YesFlag = False, context: ContextOption = None
 @app.command(epilog="Example: dwctl key delete DWAKEXAMPLE --yes")
 def delete(key: IdArgument, context: ContextOption = None, yes: YesFlag = False, as_json: JsonFlag = False) -> None:
     """Delete the key for good."""
-    confirm(f"Delete access key {key} for good?", yes=yes)
+    confirm(f"Delete access key {key} for good?", yes=yes, name=key)
     with admin(context) as client:
         client.change(client.stub.DeleteAccessKey, client.pb.DeleteAccessKeyRequest(id=key))
     output(as_json).value({"deleted": key}, f"deleted key {key}")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sys
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -44,7 +43,7 @@ def show(
     sink = output(as_json)
     for line in layout_page.head(view):
         sink.note(line)
-    sink.table(layout_page.devices(view, tree=sys.stdout.isatty()), as_document(view))
+    sink.table(layout_page.devices(view, tree=sink.on_terminal), as_document(view))
     if not as_json and len(view.epochs) > 1:
         print_line("")
         sink.table(layout_page.epochs(view), {})
@@ -97,7 +96,7 @@ def revert(
     epoch: Annotated[
         int, typer.Argument(min=0, max=2**63 - 1, help="The layout to go back to; 0: the one before the newest.")
     ] = 0,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Stage and show it only.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show it, and stage nothing.")] = False,
     force: ForceFlag = False,
     yes: YesFlag = False,
     context: ContextOption = None,
@@ -106,8 +105,8 @@ def revert(
     """Go back to the placement of an older layout, under a new epoch. Refused when devices of it are gone."""
     sink = output(as_json)
     with admin(context) as client:
-        request = client.layout_pb.PlanLayoutRequest(revert=True, revert_epoch=epoch)
-        made = client.change(client.layouts.PlanLayout, request, seconds=PLAN_SECONDS)
+        request = client.layout_pb.PlanLayoutRequest(revert=True, revert_epoch=epoch, dry_run=dry_run)
+        made = (client.ask if dry_run else client.change)(client.layouts.PlanLayout, request, seconds=PLAN_SECONDS)
         if dry_run or not made.changes:
             _show(made, sink)
             return
@@ -149,9 +148,9 @@ def _staged(client: AdminClient, wanted: str) -> str:
     if len(wanted) < HASH_CHARACTERS_MIN:
         raise InvalidArgument("layout.bad_hash", f"at least {HASH_CHARACTERS_MIN} characters of the plan's hash")
     if not view.staged.hash.startswith(wanted.lower()):
-        raise Conflict(
-            "layout.changed", "what is staged is not what was shown", hint="look at it anew: `dwctl layout plan`"
-        )
+        now = f"plan {view.staged.hash} is staged" if view.staged.hash else "nothing is staged any more"
+        message = f"what is staged is not what was shown: {now}"
+        raise Conflict("layout.changed", message, hint="look at it anew: `dwctl layout plan`")
     return view.staged.hash
 
 

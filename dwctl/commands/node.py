@@ -170,6 +170,7 @@ def replace(
             wait=wait,
             force=force,
             as_json=as_json,
+            destroys=old,
         )
 
 
@@ -186,5 +187,13 @@ def remove(
     """Remove a node that is drained, or dead for good: its certificate is refused from then on."""
     with admin(context) as client:
         run_job(
-            client, "node.remove", {"node": node}, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json
+            client,
+            "node.remove",
+            {"node": node},
+            dry_run=dry_run,
+            yes=yes,
+            wait=wait,
+            force=force,
+            as_json=as_json,
+            destroys=node,
         )

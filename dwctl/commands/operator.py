@@ -136,7 +136,7 @@ def renew_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
 @app.command(epilog="Example: dwctl operator revoke ann --yes")
 def revoke(name: NameArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
     """Refuse an operator everything from now on, on every node, also what is under way. Never the last admin."""
-    confirm(f"Refuse operator {name} everything from now on?", yes=yes)
+    confirm(f"Refuse operator {name} everything from now on?", yes=yes, name=name)
     with admin(context) as client:
         found = client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
     output(as_json).value(as_document(found), f"operator {name} is revoked; what it is doing ends within seconds")

@@ -9,10 +9,11 @@ import typer
 
 from dwctl import raft_page
 from dwctl.commands.raft_status import ask_status
+from dwctl.invocation import current
 from dwctl.output import Output, confirm
 from dwctl.session import ContextOption, GroupArgument, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import table
-from dwd.base.errors import Conflict, DeadlineExceeded
+from dwd.base.errors import Conflict, DeadlineExceeded, OutcomeUnknown, Unavailable
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -154,7 +155,7 @@ def _change(
         request.dry_run = False
         done = client.change(client.raft.ChangeMembers, request)
         if wait:
-            _wait(client, done, sink)
+            _follow(client, done, sink)
     summary = f"group {group}: members are {'as pinned' if done.membership == 'pinned' else 'up to the cluster'}"
     sink.value(as_document(done), summary + ("" if wait else "; see `dwctl raft status`"))
     for remark in () if told else done.remarks:
@@ -174,12 +175,24 @@ def _show(client: AdminClient, plan: consensus_pb2.ChangeMembersReply, sink: Out
         sink.note(remark)
 
 
+def _follow(client: AdminClient, done: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
+    """The change is made by now, so neither an interrupt nor a lost node may read as if nothing had happened."""
+    see = f"see `dwctl raft status {done.group} --watch`"
+    try:
+        _wait(client, done, sink)
+    except KeyboardInterrupt:
+        sink.interrupted("the change of members goes on", see)
+        raise
+    except (Unavailable, DeadlineExceeded) as error:
+        raise OutcomeUnknown("raft.members_pending", f"the change goes on unseen: {error.message}", hint=see) from error
+
+
 def _wait(client: AdminClient, done: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
-    """Until the group's leader has brought the members there. Raises DeadlineExceeded; Conflict when somebody changed
+    """Until the group's leader has brought the members there. Raises OutcomeUnknown; Conflict when somebody changed
     them again.
     """
     wanted = {member.node: member.role for member in done.wanted}
-    deadline = time.monotonic() + WAIT_SECONDS
+    deadline = current().deadline(WAIT_SECONDS)
     taken_up = False
     with sink.steps() as step:
         while True:
@@ -197,7 +210,7 @@ def _wait(client: AdminClient, done: consensus_pb2.ChangeMembersReply, sink: Out
             if taken_up and found.leader and not found.joint and not found.doing and arrived:
                 return
             if time.monotonic() > deadline:
-                raise DeadlineExceeded(
+                raise OutcomeUnknown(
                     "raft.members_pending",
                     f"the members are not there yet: {found.doing or 'the group has no leader'}",
                     hint="the cluster goes on by itself; see `dwctl raft status --watch`",

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl.context import learn
-from dwctl.output import confirm, print_line
+from dwctl.output import Output, confirm, print_line
 from dwctl.raft_page import epoch_name
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
-from dwctl.tables import Column, Table, for_terminal, plain, table
+from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import Conflict, Unavailable
 
@@ -48,10 +47,7 @@ def plan(at: AtOption = None, context: ContextOption = None, as_json: JsonFlag =
     with admin(context, at=at or ()) as client:
         request = client.raft_pb.PlanRecoveryRequest(places=_places(client, at))
         found = client.ask(client.raft.PlanRecovery, request, seconds=PLAN_SECONDS)
-    if as_json:
-        print_line(json.dumps(as_document(found)))
-        return
-    show(found)
+    show(found, output(as_json))
     output(as_json).note(
         "nothing was changed. If the nodes that are gone never come back: "
         f"dwctl cluster recover apply --hash {found.hash}"
@@ -75,10 +71,7 @@ def apply(
         if dry_run:
             wish = client.raft_pb.PlanRecoveryRequest(places=_places(client, at))
             found = client.ask(client.raft.PlanRecovery, wish, seconds=PLAN_SECONDS)
-            if as_json:
-                print_line(json.dumps(as_document(found)))
-            else:
-                show(found)
+            show(found, sink)
             if found.hash != plan_hash:
                 raise Conflict(
                     "recover.stale",
@@ -86,7 +79,7 @@ def apply(
                     hint="what the survivors hold has changed since, or the hash is wrong: read the plan shown above",
                 )
             return
-        confirm("give up the voters that are gone, and fence their nodes for good?", yes=yes)
+        confirm("give up the voters that are gone, and fence their nodes for good?", yes=yes, name="recover")
         last = client.raft_pb.RecoveryProgress()
         request = client.raft_pb.ApplyRecoveryRequest(hash=plan_hash, places=_places(client, at))
         with sink.steps() as step:
@@ -143,30 +136,22 @@ def _places(client: AdminClient, at: list[str] | None) -> list[str]:
     return list(dict.fromkeys([*(at or ()), *known]))[:PLACES_MAX]
 
 
-def show(found: consensus_pb2.RecoveryPlan) -> None:
+def show(found: consensus_pb2.RecoveryPlan, sink: Output) -> None:
     """The plan for people: sentences first, a table of what each survivor holds, what may be lost, the hash."""
-    sink = output(False)
-    console = sink.console()
     groups, alive = len(found.groups), len(found.alive)
-    print_line(f"{groups} group{'s' if groups != 1 else ''} without a quorum, {alive} with one")
-    print_line(f"survivors: {_named(found.nodes)}")
-    print_line(f"gone, and fenced until wiped: {_named(found.gone)}")
-    made = _survivors(found)
-    print_line("")
-    if console.is_terminal:
-        console.print(for_terminal(made, console.width))
-    else:
-        for line in plain_lines(made):
-            print_line(line)
+    lines = (
+        f"{groups} group{'s' if groups != 1 else ''} without a quorum, {alive} with one",
+        f"survivors: {_named(found.nodes)}",
+        f"gone, and fenced until wiped: {_named(found.gone)}",
+    )
+    sink.page(lines, [_survivors(found)], as_document(found))
+    if sink.as_json:
+        return
     print_line("")
     for group in found.groups:
         print_line(f"group {group.group} ({group.kind}): {verdict(group)}")
     print_line("")
     print_line(f"plan {found.hash}")
-
-
-def plain_lines(made: Table) -> list[str]:
-    return list(plain(made))
 
 
 def verdict(group: consensus_pb2.LostGroup) -> str:

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands import failover
-from dwctl.jobs import PLAN_SECONDS, DryRunFlag, WaitFlag, concluded, follow_job, run_job
+from dwctl.jobs import DryRunFlag, WaitFlag, concluded, follow_job, run_job
 from dwctl.output import confirm
+from dwctl.plans import PLAN_SECONDS
 from dwctl.remote_keys import read_secret
 from dwctl.session import ContextOption, JsonFlag, RegionArgument, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table

@@ -95,7 +95,7 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
 @app.command(epilog="Example: dwctl remote remove minio --yes")
 def remove(name: NameArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
     """Forget another S3 server and its keys. Refused while a job uses it."""
-    confirm(f"Forget remote {name} and its keys?", yes=yes)
+    confirm(f"Forget remote {name} and its keys?", yes=yes, name=name)
     with admin(context) as client:
         _ = client.change(client.remotes.RemoveRemote, client.remotes_pb.RemoveRemoteRequest(name=name))
     output(as_json).value({"removed": name}, f"removed remote {name}")

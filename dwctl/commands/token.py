@@ -104,7 +104,7 @@ def show(token: IdArgument, context: ContextOption = None, as_json: JsonFlag = F
 @app.command(epilog="Example: dwctl token revoke dwt_abcdefghijklmnop --yes")
 def revoke(token: IdArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
     """Refuse a token from now on, on every node within five seconds."""
-    confirm(f"Refuse token {token} from now on?", yes=yes)
+    confirm(f"Refuse token {token} from now on?", yes=yes, name=token)
     with admin(context) as client:
         found = client.change(client.tokens.RevokeToken, client.tokens_pb.RevokeTokenRequest(id=token))
     output(as_json).value(as_document(found), f"token {token} is revoked")

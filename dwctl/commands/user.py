@@ -99,7 +99,7 @@ def disable(name: NameArgument, yes: YesFlag = False, context: ContextOption = N
 @app.command(epilog="Example: dwctl user delete ann --yes")
 def delete(name: NameArgument, context: ContextOption = None, yes: YesFlag = False, as_json: JsonFlag = False) -> None:
     """Delete a user who owns no bucket, and all the user's keys."""
-    confirm(f"Delete user {name} and all its keys?", yes=yes)
+    confirm(f"Delete user {name} and all its keys?", yes=yes, name=name)
     with admin(context) as client:
         client.change(client.stub.DeleteUser, client.pb.DeleteUserRequest(name=name))
     output(as_json).value({"deleted": name}, f"deleted user {name}")

@@ -10,6 +10,7 @@ import typer
 
 from dwctl import watching
 from dwctl.conditions import FORMS, Look, Seen, parse_condition
+from dwctl.output import Output
 from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwd.base.errors import DwError
 from dwd.base.units import parse_duration
@@ -23,7 +24,16 @@ def wait(
 ) -> None:
     """Wait until all conditions hold together. Exits 1 if they do not in time, and 5 if no node answers by then."""
     looks = {text: parse_condition(text) for text in conditions}
-    deadline, sink, told = time.monotonic() + parse_duration(timeout), output(as_json), ""
+    sink = output(as_json)
+    try:
+        _until(context, looks, time.monotonic() + parse_duration(timeout), sink)
+    except KeyboardInterrupt:
+        sink.interrupted("stopped waiting", "the cluster goes on as it was; the same command waits again")
+        raise
+
+
+def _until(context: str | None, looks: Mapping[str, Look], deadline: float, sink: Output) -> None:
+    told = ""
     for seen in _looking(context, looks):
         if isinstance(seen, DwError):
             error = seen

@@ -15,7 +15,7 @@ import typer
 
 from dwctl.commands.dr.restore import AtOption, BackupOption
 from dwctl.context import forget
-from dwctl.dev import cluster, federation, link_commands, processes
+from dwctl.dev import cluster, environment, federation, link_commands, processes
 from dwctl.dev.choosing import Chosen, DirOption, choose, folder_of
 from dwctl.dev.federation_plan import RELAY, Wish, clusters_of, region_names
 from dwctl.dev.layout import NODES_MAX, DevFolder, daemon_names, load_plan
@@ -109,7 +109,7 @@ def up(
         f"  endpoint    {s3['endpoint']}\n  access key  {s3['access_key']}\n  secret key  {s3['secret_key']}\n"
         f"  region      {s3['region']}\n  directory   {folder.root}\n"
         f"{restored_lines(document)}"
-        f"{members}next: dwctl {'region list' if members else 'cluster status'}; "
+        f"{members}next: dwctl {'region list' if members else 'cluster status'}; for S3 clients: dwctl dev env; "
         f"stop it with: dwctl dev down --dir {folder.root}",
     )
 
@@ -204,6 +204,9 @@ def status(directory: DirOption = None, context: ContextOption = None, as_json: 
     sink.table(table("nodes", columns, rows), {"nodes": [{**cluster.view_document(v), "name": n} for n, v in found]})
     if folder.federation.exists() and processes.live_pid(folder, RELAY) is None:
         sink.note(f"the relay between the regions does not run: dwctl dev up --dir {folder.root}")
+
+
+app.command(epilog=environment.EXAMPLES)(environment.env)
 
 
 @app.command(epilog="Example: dwctl dev down --dir data")

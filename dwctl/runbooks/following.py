@@ -12,11 +12,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from dwctl.context import ENVIRONMENT
+from dwctl.invocation import current
 from dwctl.jobs import AGAIN_SECONDS, SILENT_SECONDS_MAX
 from dwctl.output import Output
 from dwctl.runbooks import page
 from dwctl.session import admin
-from dwd.base.errors import Conflict, DwError, OutcomeUnknown
+from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -42,7 +43,7 @@ class Follower:
         self._job, self._context, self._sink, self._scripts, self._attend = job, context, sink, scripts, attend
         self._shown: dict[str, tuple[str, str]] = {}
         self._unreported: pb.RunbookWord | None = None
-        self._heard = time.monotonic()
+        self._heard, self._deadline = time.monotonic(), current().deadline()
 
     def follow(self) -> None:
         """Raises as `conclude` does, and OutcomeUnknown when no node answers. An interrupt leaves the run going."""
@@ -52,13 +53,15 @@ class Follower:
                 with admin(self._context) as client:
                     return conclude(self._watch(client), self._sink)
             except KeyboardInterrupt:
-                self._sink.note(f"\n{self._job} goes on; {see}, undo it by `dwctl job cancel {self._job}`")
+                hint = f"{see}, undo it by `dwctl job cancel {self._job}`"
+                self._sink.interrupted(f"{self._job} goes on", hint, job=self._job)
                 raise
             except DwError as error:
                 if not error.retryable:
                     raise
-                if time.monotonic() - self._heard > SILENT_SECONDS_MAX:
-                    raise OutcomeUnknown("job.not_over", f"no node says how {self._job} is", hint=see) from error
+                if time.monotonic() > min(self._deadline, self._heard + SILENT_SECONDS_MAX):
+                    message = f"{self._job} was not seen to end: {error.message}"
+                    raise OutcomeUnknown("job.not_over", message, hint=see, job=self._job) from error
             time.sleep(AGAIN_SECONDS)
 
     def _watch(self, client: AdminClient) -> pb.RunbookRun:
@@ -79,6 +82,8 @@ class Follower:
             self._heard = time.monotonic()
             if run.over:
                 return client.ask(client.runbooks.GetRunbookRun, asking(job=self._job))
+            if self._heard > self._deadline:
+                raise DeadlineExceeded("dwctl.timeout", "the time of --timeout is over")
             time.sleep(LOOK_SECONDS)
 
     def _show(self, run: pb.RunbookRun, step: pb.RunbookStep) -> None:

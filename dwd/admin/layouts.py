@@ -67,9 +67,9 @@ async def plan(context: AdminContext, what_if: WhatIf) -> Planned:
     return await _staged(context, before, after)
 
 
-async def revert(context: AdminContext, epoch: LayoutEpoch) -> Planned:
-    """The placement of an older layout (0: the one before the newest) under a new epoch, staged. Raises NotFound,
-    SafetyRefused when devices of it are gone.
+async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = False) -> Planned:
+    """The placement of an older layout (0: the one before the newest) under a new epoch, staged unless `dry_run`.
+    Raises NotFound, SafetyRefused when devices of it are gone.
     """
     topology = await _topology(context)
     before, rows = _newest_of(topology), topology.layouts[:-1]
@@ -89,7 +89,8 @@ async def revert(context: AdminContext, epoch: LayoutEpoch) -> Planned:
             "layouts follow the members by themselves: the cluster would leave that layout at once",
             hint="`dwctl layout auto off` first",
         )
-    return await _staged(context, before, replace(older, epoch=LayoutEpoch(before.epoch + 1)))
+    after = replace(older, epoch=LayoutEpoch(before.epoch + 1))
+    return await (_judged(context, before, after, what_if=True) if dry_run else _staged(context, before, after))
 
 
 async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned:

@@ -44,8 +44,11 @@ class Ran:
 
     @property
     def json(self) -> Any:
-        """What it printed for scripts; its error document when it failed."""
-        return json.loads(self.out if self.out.strip() else self.err.splitlines()[-1])
+        """What it printed for scripts, without the version that every document has; or its error document."""
+        found = json.loads(self.out if self.out.strip() else self.err.splitlines()[-1])
+        if isinstance(found, dict):
+            found.pop("schema_version", None)
+        return found
 
     def good(self) -> Ran:
         assert self.code == 0, f"exit {self.code}\n{self.out}\n{self.err}"

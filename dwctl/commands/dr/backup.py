@@ -148,7 +148,17 @@ def prune(
     """Remove the backups that no retention keeps. This is refused while one that stays is damaged."""
     arguments = {"repo": name, **({"forget": ",".join(forget)} if forget else {})}
     with admin(context) as client:
-        run_job(client, "backup.prune", arguments, dry_run=dry_run, force=force, yes=yes, wait=wait, as_json=as_json)
+        run_job(
+            client,
+            "backup.prune",
+            arguments,
+            dry_run=dry_run,
+            force=force,
+            yes=yes,
+            wait=wait,
+            as_json=as_json,
+            destroys=name,
+        )
 
 
 app.command("open", epilog="Example: dwctl backup open /mnt/backups --identity vault.key --extract out")(

@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dwctl.jobs import PLAN_SECONDS, DryRunFlag, ForceFlag, WaitFlag, follow_job, plan_lines, run_job, start_job
-from dwctl.output import confirm, print_line
+from dwctl.invocation import Form
+from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, follow_job, run_job, start_job
+from dwctl.output import confirm, print_exact
+from dwctl.plans import PLAN_SECONDS, plan_lines
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
@@ -243,7 +245,7 @@ def _agree(
     request = client.jobs_pb.PlanJobRequest(kind=KIND, arguments=arguments, force=force)
     plan = client.ask(client.jobs.PlanJob, request, seconds=PLAN_SECONDS)
     for line in plan_lines(plan):
-        output(as_json).note(line)
+        (output(as_json) if yes else output(as_json).for_question()).note(line)
     confirm(f"{arguments['scenario']}: {question}", yes=yes)
     return str(plan.hash)
 
@@ -251,7 +253,11 @@ def _agree(
 def _show(client: AdminClient, drill: str, files: Mapping[Path, str], *, as_json: bool) -> None:
     request = client.drills_pb.GetDrillReportRequest
     found = client.ask(client.drills.GetDrillReport, request(drill=drill))
-    print_line(found.content.decode().rstrip() if as_json else "\n".join(_lines(json.loads(found.content))))
+    sink, report = output(as_json), json.loads(found.content)
+    if sink.form is Form.JSON:
+        print_exact(found.content.decode().rstrip())  # it is signed as it stands
+    else:
+        sink.value(report, "" if as_json else "\n".join(_lines(report)))
     for path, form in files.items():
         try:
             path.write_bytes(client.ask(client.drills.GetDrillReport, request(drill=found.job, format=form)).content)

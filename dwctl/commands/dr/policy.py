@@ -104,7 +104,7 @@ def remove(
     name: PolicyArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False
 ) -> None:
     """Stop backing up under a policy. The backups that it has taken stay."""
-    confirm(f"Remove policy {name}? Its scope is no longer backed up.", yes=yes)
+    confirm(f"Remove policy {name}? Its scope is no longer backed up.", yes=yes, name=name)
     with admin(context) as client:
         client.change(client.backups.RemoveBackupPolicy, client.backups_pb.RemoveBackupPolicyRequest(name=name))
     output(as_json).value({"removed": name}, f"removed policy {name}; its backups stay")

@@ -131,7 +131,7 @@ def schedule(
 @app.command(epilog="Example: dwctl backup repo remove vault --yes")
 def remove(name: RepoArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
     """Forget a repository. Its files stay. This is refused while a policy or a job uses it."""
-    confirm(f"Forget repository {name} and its key? Only an identity opens it afterwards.", yes=yes)
+    confirm(f"Forget repository {name} and its key? Only an identity opens it afterwards.", yes=yes, name=name)
     with admin(context) as client:
         client.change(client.repositories.RemoveRepository, client.repositories_pb.RemoveRepositoryRequest(name=name))
     output(as_json).value({"removed": name}, f"removed repository {name}; its files were left as they are")

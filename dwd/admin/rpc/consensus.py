@@ -11,6 +11,7 @@ from dwd.admin.context import AdminContext
 from dwd.admin.rpc import group_actions, members, raft_status, recovery
 from dwd.admin.rpc.leaders import from_node
 from dwd.base.ids import GroupId
+from dwd.base.version import VERSION
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.pb.admin.v1 import consensus_pb2_grpc
 from dwd.raft.quorum_loss.plan import decode_order
@@ -63,7 +64,9 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServicer):
         topology = self._context.meta.view.topology_or_none()
         authorities = b"" if topology is None else bundle_of(topology.authorities())
         stale = not self._context.meta.freshness.is_fresh()
-        return pb.TellEpochReply(epoch=self._context.recovery.epoch, authorities=authorities, stale=stale)
+        return pb.TellEpochReply(
+            epoch=self._context.recovery.epoch, authorities=authorities, stale=stale, version=VERSION
+        )
 
     async def Inspect(self, request: pb.InspectRequest, context: Context) -> pb.InspectReply:
         return recovery.inspect(self._context)

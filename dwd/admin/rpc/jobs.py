@@ -22,6 +22,7 @@ from dwd.meta.core.control.job_rows import JobRow, JobWish
 from dwd.pb.admin.v1 import jobs_pb2 as pb
 from dwd.pb.admin.v1 import jobs_pb2_grpc
 from dwd.rpc.guard import peer_of
+from dwd.security.peers import PeerKind
 
 Context = grpc.aio.ServicerContext[Any, Any]
 _WISHES: Mapping[int, JobWish] = {
@@ -30,6 +31,8 @@ _WISHES: Mapping[int, JobWish] = {
     pb.JOB_ACTION_CANCEL: JobWish.CANCEL,
 }
 LIST_DEFAULT = 100
+OPERATORS = frozenset({PeerKind.OPERATOR.value, PeerKind.BEARER.value})
+"""How the names of people's callers begin. A job that the cluster started by itself is simply joined."""
 
 
 class JobsServicer(jobs_pb2_grpc.JobsServicer):
@@ -67,7 +70,12 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
             asked_by=str(peer_of(context)),
             deadline=self._context.deadline(),
         )
-        return pb.StartJobReply(job=job_name(job), existed=existed)
+        reply = pb.StartJobReply(job=job_name(job), existed=existed)
+        if existed:
+            first = (await self._context.jobs.get(job, deadline=self._context.deadline())).asked_by
+            if first != str(peer_of(context)) and first.partition("/")[0] in OPERATORS:
+                reply.other_operator = first
+        return reply
 
     async def ListJobs(self, request: pb.ListJobsRequest, context: Context) -> pb.ListJobsReply:
         page = await self._context.jobs.page(

@@ -38,7 +38,7 @@ class LayoutsServicer(layout_pb2_grpc.LayoutsServicer):
 
     async def PlanLayout(self, request: pb.PlanLayoutRequest, context: Context) -> pb.LayoutPlan:
         if request.revert:
-            planned = await layouts.revert(self._context, LayoutEpoch(request.revert_epoch))
+            planned = await layouts.revert(self._context, LayoutEpoch(request.revert_epoch), dry_run=request.dry_run)
         else:
             planned = await layouts.plan(self._context, _what_if(self._context, request))
         return _plan(self._context, planned)

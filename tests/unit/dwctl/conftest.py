@@ -200,13 +200,18 @@ class Ran:
 
     @property
     def document(self) -> Any:
-        return json.loads(self.out)
+        """What was printed for scripts, without the version that every document has."""
+        found = json.loads(self.out)
+        found.pop("schema_version", None)
+        return found
 
 
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
-    monkeypatch.delenv("DWCTL_CLUSTER", raising=False)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    for name in ("DWCTL_CLUSTER", "COLUMNS", "NO_COLOR"):
+        monkeypatch.delenv(name, raising=False)
     return tmp_path / "config"
 
 

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
-import typer
 
+from dwctl.cmdline import effects, tree
 from dwctl.main import command_tree
-from dwd.pb.admin.v1 import bucket_regions_pb2, conflicts_pb2, consensus_pb2, jobs_pb2, layout_pb2, runbooks_pb2
+from dwd.pb.admin.v1 import (
+    admin_pb2,
+    bucket_regions_pb2,
+    conflicts_pb2,
+    consensus_pb2,
+    jobs_pb2,
+    layout_pb2,
+    runbooks_pb2,
+)
 from tests.unit.dwctl.conftest import Node, Ran
-from tools.commands import leaves
 
 Dwctl = Callable[..., Ran]
 
@@ -20,7 +27,7 @@ READ = """
     access explain; access show;
     backup list; backup open; backup repo list; backup repo show; backup show;
     bucket list; bucket rules show; bucket rules test; bucket show; cluster authority show; cluster recover history;
-    cluster recover plan; cluster status; completion; config show; context list; context show; dev status;
+    cluster recover plan; cluster status; completion; config show; context list; context show; dev env; dev status;
     backup policy list; backup policy show; backup status;
     geo dead-letters list; geo lag; geo status; geo verify;
     device list; device show; heal list; heal status; job list; job show; job watch; keyring list; keyring status;
@@ -74,11 +81,6 @@ RISKY_OPTIONS = {
 """Verbs that ask only with these options."""
 
 
-def verbs() -> Iterator[tuple[str, Any]]:
-    for path, command in leaves("dwctl", typer.main.get_command(command_tree())):
-        yield path.removeprefix("dwctl "), command
-
-
 def named(listed: str) -> set[str]:
     return {" ".join(name.split()) for name in listed.split(";")}
 
@@ -87,7 +89,7 @@ def asks(command: Any) -> bool:
     return any("--yes" in parameter.opts for parameter in command.params)
 
 
-VERBS = dict(verbs())
+VERBS = dict(tree.verbs(tree.built(command_tree())))
 ASKING = [name for name, command in VERBS.items() if asks(command)]
 
 
@@ -139,13 +141,31 @@ def test_no_is_no_when_a_person_is_asked(
     dwctl: Dwctl, node: Node, monkeypatch: pytest.MonkeyPatch, person: None, answer: str
 ) -> None:
     monkeypatch.setattr("sys.stdin.readline", lambda: answer)
-    ran = dwctl("bucket", "delete", "photos")
+    ran = dwctl("user", "disable", "ann")
     assert (ran.code, node.changed) == (4, [])
-    assert "Delete bucket photos? [y/N]" in ran.err
+    assert "from now on? [y/N]" in ran.err
 
 
 @pytest.mark.usefixtures("person")
 def test_it_is_done_when_a_person_says_yes(dwctl: Dwctl, node: Node) -> None:
+    node.answers["SetUser"] = admin_pb2.User()
+    assert dwctl("user", "disable", "ann").code == 0
+    assert node.changed == ["SetUser"]
+
+
+@pytest.mark.parametrize(("answer", "code"), [("y\n", 4), ("Photos\n", 4), ("", 4), ("photos\n", 0)])
+def test_only_the_name_is_a_yes_when_something_is_destroyed(
+    dwctl: Dwctl, node: Node, monkeypatch: pytest.MonkeyPatch, person: None, answer: str, code: int
+) -> None:
     node.answers["DeleteBucket"] = object()
-    assert dwctl("bucket", "delete", "photos").code == 0
-    assert node.changed == ["DeleteBucket"]
+    monkeypatch.setattr("sys.stdin.readline", lambda: answer)
+    ran = dwctl("bucket", "delete", "photos")
+    assert (ran.code, node.changed) == (code, [] if code else ["DeleteBucket"])
+    assert "Type photos to go on: " in ran.err
+
+
+def test_a_verb_has_a_dry_run_unless_it_changes_nothing() -> None:
+    without = {name for name, command in VERBS.items() if not any("--dry-run" in one.opts for one in command.params)}
+    assert without <= named(READ), "it changes something: take it out of dwctl.cmdline.effects"
+    needless = {name for name in named(READ) & set(VERBS) if not effects.only_reads(name)}
+    assert needless == {"layout plan"}, "it changes nothing: name it in dwctl.cmdline.effects"

@@ -5,24 +5,19 @@ from __future__ import annotations
 import io
 import json
 import os
-import shlex
 import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-import typer
-from rich.text import Text
 
-from dwctl.main import GROUPS, command_tree
 from dwctl.output import fitted
 from dwd.base import errors
 from dwd.base.errors import DwError
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2
 from tests.unit.dwctl.conftest import Node, Ran
-from tools.commands import leaves
 
 Dwctl = Callable[..., Ran]
 
@@ -87,13 +82,6 @@ def test_help_says_what_each_thing_does(dwctl: Dwctl, command: str) -> None:
     ran = dwctl(*command.split(), "--help")
     assert ran.code == 0
     assert "Usage:" in ran.out
-
-
-def test_help_of_every_command_is_shown_whole_when_its_words_hold_brackets() -> None:
-    for path, command in leaves("dwctl", typer.main.get_command(command_tree())):
-        texts = [command.help, command.epilog, *(getattr(parameter, "help", "") for parameter in command.params)]
-        for text in filter(None, texts):
-            assert Text.from_markup(text).plain == text, f"{path}: the terminal reads a part of this as markup"
 
 
 def test_table_is_plain_columns_when_piped_and_whole_as_json(dwctl: Dwctl, node: Node) -> None:
@@ -245,25 +233,6 @@ def test_help_is_shown_without_what_talks_to_clusters() -> None:
     assert done.stdout.splitlines()[-1] == "[]"
 
 
-def test_each_group_has_the_same_verbs_when_it_is_loaded_alone() -> None:
-    def paths(first_word: str) -> list[str]:
-        return [path for path, _ in leaves("dwctl", typer.main.get_command(command_tree(first_word)))]
-
-    every = paths("")
-    for name in GROUPS:
-        assert paths(name) == [path for path in every if path.split()[1] == name]
-
-
-def test_every_verb_has_examples_that_its_own_parser_takes() -> None:
-    verbs = dict(leaves("dwctl", typer.main.get_command(command_tree())))
-    for path, command in verbs.items():
-        assert (command.epilog or "").startswith("Example: dwctl ") or path == "dwctl completion", path
-        for example in (command.epilog or "").removeprefix("Example: ").split("; "):
-            if not example.startswith(path):
-                continue
-            command.make_context(path, shlex.split(example.removeprefix(path)), resilient_parsing=False)
-
-
 def test_a_node_is_shown_with_its_devices_and_groups(dwctl: Dwctl, node: Node) -> None:
     members = [pb.MemberInfo(node="00a1000000000000", replica="1", role="voter")]
     node.answers["ClusterStatus"] = pb.ClusterStatusReply(
@@ -297,18 +266,6 @@ def test_a_user_and_a_nodes_settings_are_shown(dwctl: Dwctl, node: Node) -> None
     )
     assert dwctl("config", "show", "--changed").out.splitlines()[1:] == ["raft.tick_ms\t50\tset"]
     assert len(dwctl("config", "show").out.splitlines()) == 3
-
-
-@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_completion_is_a_script_that_asks_dwctl(dwctl: Dwctl, shell: str) -> None:
-    assert "_DWCTL_COMPLETE" in dwctl("completion", shell).out
-    assert dwctl("completion", "dos").code == 2
-
-
-def test_a_shell_is_told_which_verbs_may_follow() -> None:
-    env = os.environ | {"_DWCTL_COMPLETE": "complete_bash", "COMP_WORDS": "dwctl bucket s", "COMP_CWORD": "2"}
-    ran = subprocess.run([sys.executable, "-m", "dwctl.main"], env=env, capture_output=True, text=True, check=False)
-    assert ran.stdout.split() == ["show", "set", "set-profile"]
 
 
 class Terminal(io.StringIO):

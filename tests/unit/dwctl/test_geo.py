@@ -52,7 +52,7 @@ def geo(dwctl: Callable[..., Any], node: Any, monkeypatch: pytest.MonkeyPatch) -
             getattr(servicer, method)(request, None), loop
         ).result()
         printed: list[str] = []  # apart from standard output, where the regions log meanwhile
-        monkeypatch.setattr("dwctl.output.print_line", printed.append)
+        monkeypatch.setattr("dwctl.output.print_exact", printed.append)
         ran = await asyncio.to_thread(dwctl, "geo", *arguments)
         return replace(ran, out="\n".join(printed))
 

@@ -91,7 +91,7 @@ def test_wait_is_bounded_and_says_what_is_missing(dwctl: Dwctl, node: Node, monk
     node.answers["ChangeMembers"] = wanted(1, 2)
     Steps(node, group(1, membership="pinned", doing="n2 is to become a voter"))
     ran = dwctl("raft", "member", "promote", "1", "n2", "--yes")
-    assert (ran.code, "n2 is to become a voter" in ran.err) == (5, True)
+    assert (ran.code, "n2 is to become a voter" in ran.err) == (6, True)
 
 
 def test_members_are_left_to_the_cluster_again(dwctl: Dwctl, node: Node) -> None:

@@ -159,7 +159,7 @@ def test_columns_that_must_stay_stay_however_narrow_it_is() -> None:
     columns = (Column(name="name"), Column(name="extra", rank=1), Column(name="more", rank=2), "why")
     made = table("t", columns, [("a" * 30, "b" * 30, "c" * 30, "d" * 30)])
     assert shown(made, 200) == (0, 1, 2, 3)
-    assert shown(made, 80) == (0, 1, 3)
+    assert shown(made, 90) == (0, 1, 3)
     assert shown(made, 10) == (0, 3)
 
 

@@ -996,21 +996,25 @@ class TellEpochReply(_message.Message):
     EPOCH_FIELD_NUMBER: _builtins.int
     AUTHORITIES_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     authorities: _builtins.bytes
     """PEM, all that are trusted, the one that signs first; empty where that is not known"""
     stale: _builtins.bool
     """its copy of control is too old: it answers most calls with meta.control_stale"""
+    version: _builtins.str
+    """the release of the daemon, like 0.1.0"""
     def __init__(
         self,
         *,
         epoch: _builtins.int = ...,
         authorities: _builtins.bytes = ...,
         stale: _builtins.bool = ...,
+        version: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authorities", b"authorities", "epoch", b"epoch", "stale", b"stale"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authorities", b"authorities", "epoch", b"epoch", "stale", b"stale", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

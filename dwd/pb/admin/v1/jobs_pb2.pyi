@@ -211,18 +211,22 @@ class StartJobReply(_message.Message):
 
     JOB_FIELD_NUMBER: _builtins.int
     EXISTED_FIELD_NUMBER: _builtins.int
+    OTHER_OPERATOR_FIELD_NUMBER: _builtins.int
     job: _builtins.str
     existed: _builtins.bool
     """a live job of this kind with these arguments: it goes on"""
+    other_operator: _builtins.str
+    """who started that live job, if it was another operator than the caller"""
     def __init__(
         self,
         *,
         job: _builtins.str = ...,
         existed: _builtins.bool = ...,
+        other_operator: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["existed", b"existed", "job", b"job"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["existed", b"existed", "job", b"job", "other_operator", b"other_operator"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

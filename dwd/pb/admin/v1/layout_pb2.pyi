@@ -221,10 +221,13 @@ class PlanLayoutRequest(_message.Message):
     WEIGHTS_FIELD_NUMBER: _builtins.int
     REVERT_FIELD_NUMBER: _builtins.int
     REVERT_EPOCH_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
     revert: _builtins.bool
     """back to an older layout instead"""
     revert_epoch: _builtins.int
     """0: the one before the newest"""
+    dry_run: _builtins.bool
+    """with revert: judge it, and stage nothing"""
     @_builtins.property
     def add_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AddedNode]: ...
     @_builtins.property
@@ -244,10 +247,11 @@ class PlanLayoutRequest(_message.Message):
         weights: _abc.Iterable[Global___DeviceWeight] | None = ...,
         revert: _builtins.bool = ...,
         revert_epoch: _builtins.int = ...,
+        dry_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_nodes", b"add_nodes", "remove_devices", b"remove_devices", "remove_nodes", b"remove_nodes", "revert", b"revert", "revert_epoch", b"revert_epoch", "weights", b"weights"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_nodes", b"add_nodes", "dry_run", b"dry_run", "remove_devices", b"remove_devices", "remove_nodes", b"remove_nodes", "revert", b"revert", "revert_epoch", b"revert_epoch", "weights", b"weights"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,7 +25,7 @@ async def test_plain_bytes_come_back_across_an_air_gap(
 ) -> None:
     key, tapes, copy, out = (tmp_path / name for name in ("key", "tapes", "copy", "out"))
     printed: list[str] = []
-    monkeypatch.setattr("dwctl.output.print_line", printed.append)  # the node logs to the same stream
+    monkeypatch.setattr("dwctl.output.print_exact", printed.append)  # the node logs to the same stream
 
     async def backup(*words: object) -> Ran:
         printed.clear()

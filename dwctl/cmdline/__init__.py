@@ -1,0 +1,1 @@
+"""The command line around every verb: shared options, help, suggestions and completion."""

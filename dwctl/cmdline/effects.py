@@ -1,0 +1,68 @@
+"""Says what kind of effect each verb has, which decides on the shared options that it gets.
+
+A verb that is not named here is taken to change the cluster, through `AdminClient.change`.
+"""
+
+from __future__ import annotations
+
+READING_WORDS = frozenset(
+    {"check", "compare", "explain", "get", "history", "lint", "list", "log", "report", "show", "stat", "status"}
+)
+"""A verb that ends in one of these words changes nothing."""
+READING = frozenset(
+    {
+        "backup open",
+        "backup proof",
+        "bucket mirrors",
+        "bucket rules test",
+        "cluster recover plan",
+        "completion",
+        "dev env",
+        "geo lag",
+        "geo verify",
+        "job watch",
+        "object neighbours",
+        "region accounts",
+        "region health",
+        "validate test",
+        "wait",
+        "why",
+        "worker gateways",
+    }
+)
+"""The other verbs that change nothing. Some write what they read into a file that the operator names."""
+LOCAL = {
+    "backup export": "copy the repository into volumes",
+    "backup import": "verify the volumes, and copy them if --to is given",
+    "backup keygen": "write a new identity",
+    "context find": "write the nodes' present addresses into the context",
+    "context forget": "forget the context",
+    "context login": "write a context that holds the token, and make it the current one",
+    "context trust": "replace the authorities that the context trusts",
+    "context use": "make the cluster the current context",
+    "dev down": "stop every daemon of the development cluster",
+    "dev kill": "end the daemon with SIGKILL",
+    "dev link cut": "cut the links",
+    "dev link delay": "delay the link",
+    "dev link heal": "take every fault off the links",
+    "dev link one-way": "cut the link in one direction",
+    "dev link rate": "limit the rate of the link",
+    "dev pause": "freeze the daemon with SIGSTOP",
+    "dev resume": "wake the daemon with SIGCONT",
+    "dev run": "run a development cluster in the foreground",
+    "dev start": "start the daemon",
+    "dev stop": "stop the daemon",
+    "dev up": "start a development cluster, and make it the current context",
+    "operator add": "write a new key, and have the cluster admit the operator",
+    "operator renew": "replace the certificate of this context",
+    "runbook test": "run the runbook on a new development cluster",
+}
+"""What the verbs would do that change files or processes of this machine. A dry run does not begin them."""
+OWN_PLANS = ("raft member ", "runbook ")
+"""These verbs have a dry run and wait, but their plans are not those of jobs and have no hash."""
+FOLLOWING = frozenset({"cluster verify", "job watch", "runbook status"})
+"""These verbs follow a job without having --wait."""
+
+
+def only_reads(verb: str) -> bool:
+    return verb in READING or verb.rpartition(" ")[2] in READING_WORDS

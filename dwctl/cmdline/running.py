@@ -1,0 +1,73 @@
+"""Runs one command line: a verb, a page of help, or an error that suggests what was meant."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import typer
+
+from dwctl.cmdline import tree
+from dwctl.output import print_exact
+from dwctl.terminal import has_colours, width_of
+from dwd.base.errors import InvalidArgument
+from dwd.base.exits import Exit
+
+UsageError: type[Any] = typer.BadParameter.__bases__[0]
+"""What wrong options raise; typer does not export it by name."""
+HELP = ("--help", "-h")
+
+Load = Callable[[str], typer.Typer]
+"""Returns the commands that a line with this first word may need; all of them for the empty word."""
+
+
+def run(load: Load, words: Sequence[str]) -> int:
+    """Returns the exit code. Raises InvalidArgument for a line that is not understood."""
+    if words[:1] == ["help"]:
+        words = [*words[1:], HELP[0]]
+    found = tree.find(tree.built(load(words[0] if words else HELP[0]), words), words)
+    name, command, rest = " ".join(("dwctl", *found.path)), found.command, found.rest
+    if tree.below(command) and rest and not rest[0].startswith("-"):
+        raise _unknown(load, found)
+    if asks_for_help(command, rest) or not (rest or tree.is_verb(command)):
+        _print_help(name, command)
+        return Exit.DONE if rest else Exit.USAGE
+    try:
+        with command.make_context(name, list(rest)) as context:
+            command.invoke(context)
+    except typer.Exit as ended:
+        return ended.exit_code
+    except UsageError as error:
+        hint = f"see `{name} --help`" if tree.is_verb(command) else f"options follow the verb; see `{name} --help`"
+        raise InvalidArgument("dwctl.usage", error.format_message().rstrip("."), hint=hint) from error
+    return Exit.DONE
+
+
+def asks_for_help(command: Any, words: Sequence[str]) -> bool:
+    """Whether -h or --help stands there as an option, and not as the value of one."""
+    valued = {name for one in command.params if not getattr(one, "is_flag", True) for name in one.opts}
+    remaining = iter(words)
+    for word in remaining:
+        if word in {*HELP, "--"}:
+            return word in HELP
+        if word in valued:
+            next(remaining, None)
+    return False
+
+
+def _print_help(name: str, command: Any) -> None:
+    from dwctl.cmdline.help import help_text
+    from dwctl.cmdline.pages import page_of
+
+    print_exact(help_text(page_of(name, command), width_of(sys.stdout), colours=has_colours(sys.stdout)))
+
+
+def _unknown(load: Load, found: tree.Found) -> InvalidArgument:
+    from dwctl.cmdline.suggesting import suggestions
+
+    name = " ".join(("dwctl", *found.path))
+    commands = [words for words, _ in tree.commands(tree.built(load(found.path[0] if found.path else "")))]
+    meant = " or ".join(f"`dwctl {one}`" for one in suggestions(found.path, found.rest, commands))
+    hint = f"did you mean {meant}?" if meant else f"`{name} --help` shows what there is"
+    return InvalidArgument("dwctl.usage", f"{name} has no command {found.rest[0][:40]!r}", hint=hint)

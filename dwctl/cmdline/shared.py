@@ -1,0 +1,122 @@
+"""Gives verbs the options that they share, by what they declare themselves.
+
+| a verb that | gets |
+| has `--json` | `--output`, `--quiet` |
+| changes something, and has no dry run of its own | `--dry-run` |
+| has `--wait` | `--timeout` |
+| plans a job | `--plan` |
+
+The verb never sees these values: they are the `Invocation` while it runs.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from enum import StrEnum
+from functools import cache
+from typing import Annotated, Any
+
+import typer
+
+from dwctl.cmdline import effects
+from dwctl.dry_run import Withheld
+from dwctl.invocation import Form, Invocation, invoked
+from dwctl.output import Output
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.exits import exit_code
+from dwd.base.units import parse_duration
+
+PREFIX = "shared_"
+
+
+class Format(StrEnum):
+    JSON = "json"
+    YAML = "yaml"
+    CSV = "csv"
+
+
+def _declared(
+    shared_dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Say what would be done, and change nothing.")
+    ] = False,
+    shared_plan: Annotated[
+        str, typer.Option("--plan", metavar="HASH|FILE", help="Start only this plan of --dry-run; else exit 8.")
+    ] = "",
+    shared_timeout: Annotated[
+        str, typer.Option("--timeout", metavar="TIME", help="Stop waiting after so long, like 10m, and exit 6.")
+    ] = "",
+    shared_output: Annotated[Format | None, typer.Option("--output", help="Print in this format.")] = None,
+    shared_quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only names, ids and errors.")] = False,
+) -> None:
+    """Declares the shared options the way that typer reads them."""
+
+
+@cache
+def _options() -> dict[str, Any]:
+    app = typer.Typer(add_completion=False)
+    app.command()(_declared)
+    return {option.opts[0]: option for option in typer.main.get_command(app).params}
+
+
+def equip(verb: str, command: Any) -> None:
+    """Adds the shared options to a verb like "bucket create", and has it run under them."""
+    own = {name for parameter in command.params for name in parameter.opts}
+    command.params += [_options()[name] for name in _wanted(verb, own) if name not in own]
+    callback = command.callback
+
+    def run(**given: Any) -> None:
+        shared = {name.removeprefix(PREFIX): given.pop(name) for name in list(given) if name.startswith(PREFIX)}
+        invocation = _invocation(shared, as_json=given.get("as_json", False))
+        sink = Output(as_json=invocation.form is not Form.PEOPLE)
+        if "as_json" in given:
+            given["as_json"] = sink.as_json
+        with invoked(invocation):
+            try:
+                if invocation.dry_run and verb in effects.LOCAL:
+                    _withhold_local(verb, given)
+                callback(**given)
+            except Withheld as withheld:
+                sink.value(withheld.document(), "\n".join(withheld.lines()))
+                sink.note("dry run: nothing was changed, and it was not checked whether this would succeed")
+            except DwError as error:
+                sink.error(error)
+                raise typer.Exit(exit_code(error)) from error
+
+    command.callback = run
+
+
+def _wanted(verb: str, own: set[str]) -> Iterator[str]:
+    if not effects.only_reads(verb):
+        yield "--dry-run"
+    if {"--dry-run", "--wait"} <= own and not verb.startswith(effects.OWN_PLANS):
+        yield "--plan"
+    if "--wait" in own or verb in effects.FOLLOWING:
+        yield "--timeout"
+    if "--json" in own:
+        yield from ("--output", "--quiet")
+
+
+def _invocation(shared: dict[str, Any], *, as_json: bool) -> Invocation:
+    asked = {Form.JSON: as_json, Form.QUIET: shared.get("quiet")}
+    chosen = {form for form, given in asked.items() if given}
+    if shared.get("output"):
+        chosen.add(Form(shared["output"]))
+    if len(chosen) > 1:
+        message = f"{' and '.join(sorted(chosen))} do not go together"
+        raise InvalidArgument("dwctl.usage", message, hint="say only one of --json, --output and --quiet")
+    return Invocation(
+        form=chosen.pop() if chosen else Form.PEOPLE,
+        dry_run=shared.get("dry_run", False),
+        plan=shared.get("plan", ""),
+        timeout_seconds=parse_duration(shared["timeout"]) if shared.get("timeout") else math.inf,
+    )
+
+
+def _withhold_local(verb: str, given: dict[str, Any]) -> None:
+    told = {
+        name: " ".join(map(str, value)) if isinstance(value, list | tuple) else str(value)
+        for name, value in given.items()
+        if value and name != "as_json"
+    }
+    raise Withheld(effects.LOCAL[verb], told)

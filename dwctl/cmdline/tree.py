@@ -1,0 +1,72 @@
+"""Walks the commands that typer makes. Their classes are private to typer, so they are `Any` here."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from copy import copy
+from dataclasses import dataclass
+from typing import Any
+
+import typer
+
+from dwctl.cmdline.shared import equip
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Found:
+    """The command that the first words of a line name, and the words after them."""
+
+    path: tuple[str, ...]
+    command: Any
+    rest: tuple[str, ...]
+
+
+def built(app: typer.Typer, words: Sequence[str] = ()) -> Any:
+    """Returns the root command with equipped verbs. If `words` name a verb, the others are left out to save time."""
+    root = typer.main.get_command(_only(app, words))
+    for verb, command in verbs(root):
+        equip(verb, command)
+    return root
+
+
+def below(command: Any) -> dict[str, Any]:
+    return {name: inner for name, inner in getattr(command, "commands", {}).items() if not inner.hidden}
+
+
+def is_verb(command: Any) -> bool:
+    """Whether the command does something. A noun may, when no verb follows it."""
+    return not hasattr(command, "commands") or bool(command.invoke_without_command)
+
+
+def commands(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    """Yields every noun and verb below a command with its words, in the order of the help."""
+    for name, inner in below(command).items():
+        words = f"{path} {name}".lstrip()
+        yield words, inner
+        yield from commands(inner, words)
+
+
+def verbs(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    return ((words, inner) for words, inner in commands(command, path) if is_verb(inner))
+
+
+def find(root: Any, words: Sequence[str]) -> Found:
+    command, depth = root, 0
+    while depth < len(words) and words[depth] in getattr(command, "commands", {}):
+        command, depth = command.commands[words[depth]], depth + 1
+    return Found(path=tuple(words[:depth]), command=command, rest=tuple(words[depth:]))
+
+
+def _only(app: typer.Typer, words: Sequence[str]) -> typer.Typer:
+    if not words:
+        return app
+    made = copy(app)
+    made.registered_commands = [one for one in app.registered_commands if _name(one) == words[0]]
+    made.registered_groups = [copy(one) for one in app.registered_groups if one.name == words[0]]
+    for group in made.registered_groups:
+        group.typer_instance = group.typer_instance and _only(group.typer_instance, words[1:])
+    return made if made.registered_commands or made.registered_groups else app
+
+
+def _name(command: Any) -> str:
+    return str(command.name or typer.main.get_command_name(command.callback.__name__))

@@ -1,0 +1,153 @@
+"""Finds the values that complete an argument: the cluster's nodes, buckets, jobs and so on.
+
+A child process asks the cluster and writes the answer into a cache. The shell waits for it for LIMIT_SECONDS at most,
+and then gets what the cache holds. The child goes on, so that a slow cluster's values are there at the next tab.
+
+Hazard: the child is forked, which is safe only because grpc has not been imported yet.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import select
+import signal
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from dwctl.context import ClusterContext, contexts, find_cluster
+from dwctl.files import write_whole
+from dwd.base.errors import DwError
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+
+LIMIT_SECONDS = 0.3
+CHILD_SECONDS_MAX = 10
+VALUES_MAX = 5_000
+
+Values = Iterable[tuple[str, str]]
+"""Words with their descriptions."""
+
+
+def _nodes(client: AdminClient) -> Values:
+    found = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
+    return ((node.name, node.state) for node in found.nodes)
+
+
+def _groups(client: AdminClient) -> Values:
+    found = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
+    return ((str(group.group), group.kind) for group in found.groups)
+
+
+def _devices(client: AdminClient) -> Values:
+    found = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
+    return ((device.id, device.path) for device in found.devices)
+
+
+def _buckets(client: AdminClient) -> Values:
+    return ((one.name, "bucket") for one in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets)
+
+
+def _users(client: AdminClient) -> Values:
+    return ((one.name, "user") for one in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users)
+
+
+def _jobs(client: AdminClient) -> Values:
+    found = client.ask(client.jobs.ListJobs, client.jobs_pb.ListJobsRequest(over=True, limit=50))
+    return ((job.job, f"{job.kind}, {job.state}") for job in found.jobs)
+
+
+def _operators(client: AdminClient) -> Values:
+    found = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
+    return ((one.name, one.role) for one in found.operators)
+
+
+def _regions(client: AdminClient) -> Values:
+    found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
+    return ((one.name, "region") for one in found.regions)
+
+
+ASKING: dict[str, Callable[[AdminClient], Values]] = {
+    "bucket": _buckets,
+    "device": _devices,
+    "group": _groups,
+    "job": _jobs,
+    "node": _nodes,
+    "operator": _operators,
+    "region": _regions,
+    "shard": lambda client: (one for one in _groups(client) if one[0] != "0"),
+    "user": _users,
+}
+"""How each kind of value is asked for. A parameter that is named like a kind takes that kind."""
+_OTHER_NAMES = {"groups": "group", "owner": "user", "all-of": "node", "remove-node": "node", "remove-device": "device"}
+_BY_VERB = {
+    ("context use", "cluster"): ("context",),
+    ("failover back", "name"): ("region",),
+    ("failover region", "--to"): ("region",),
+    ("failover region", "name"): ("region",),
+    ("geo bucket", "name"): ("bucket",),
+    ("node replace", "new"): ("node",),
+    ("node replace", "old"): ("node",),
+    ("raft transfer", "--to"): ("node",),
+    ("why", "thing"): ("node", "job", "bucket"),
+}
+_MAKING = frozenset({"add", "create", "init", "invite"})
+"""The name that these verbs take is a new one."""
+
+
+def kinds_of(verb: str, parameter: str) -> tuple[str, ...]:
+    """Returns the kinds of values that an argument ("name") or an option ("--node") of a verb takes."""
+    if (verb, parameter) in _BY_VERB:
+        return _BY_VERB[verb, parameter]
+    noun, *_, last = ["", *verb.split()][-2:]
+    name = parameter.removeprefix("--")
+    kind = noun if parameter == "name" and last not in _MAKING else _OTHER_NAMES.get(name, name)
+    return (kind,) if kind in ASKING or kind == "context" else ()
+
+
+def look_up(kinds: Sequence[str], context: str | None) -> dict[str, str]:
+    """Returns values with descriptions within LIMIT_SECONDS. It never fails: a prompt is no place for errors."""
+    try:
+        if "context" in kinds:
+            return {name: path for name, (path, _) in contexts().items()}
+        cluster = find_cluster(context)
+        cache = _cache(cluster, kinds)
+        _refresh(cluster, kinds, cache)
+        return dict(json.loads(cache.read_text()))
+    except (DwError, OSError, ValueError):
+        return {}
+
+
+def _cache(cluster: ClusterContext, kinds: Sequence[str]) -> Path:
+    folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "dwctl"
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    return folder / f"{hashlib.sha256(bytes(cluster.path.resolve())).hexdigest()[:16]}-{'-'.join(kinds)}.json"
+
+
+def _refresh(cluster: ClusterContext, kinds: Sequence[str], cache: Path) -> None:
+    """Waits until the child has ended, which closes its end of the pipe, or until the limit."""
+    ended, alive = os.pipe()
+    if os.fork():
+        os.close(alive)
+        select.select([ended], [], [], LIMIT_SECONDS)
+        os.close(ended)
+        return
+    with suppress(BaseException):
+        signal.alarm(CHILD_SECONDS_MAX)
+        os.setsid()
+        nowhere = os.open(os.devnull, os.O_RDWR)
+        for descriptor in (0, 1, 2):  # the shell reads until nobody has its pipe open
+            os.dup2(nowhere, descriptor)
+        write_whole(cache, json.dumps(_ask(cluster, kinds)), mode=0o600)
+    os._exit(0)
+
+
+def _ask(cluster: ClusterContext, kinds: Sequence[str]) -> list[tuple[str, str]]:
+    from dwctl.client import connect
+
+    with connect(cluster) as client:
+        return [value for kind in kinds for value in ASKING[kind](client)][:VALUES_MAX]

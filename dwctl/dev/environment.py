@@ -1,0 +1,91 @@
+"""dwctl dev env: the endpoint and the key of a development cluster, in the form that each S3 client reads."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated, assert_never
+
+import typer
+
+from dwctl.context import ENVIRONMENT, find_cluster
+from dwctl.dev.choosing import DirOption, folder_of
+from dwctl.output import print_exact
+from dwctl.session import ContextOption, JsonFlag, output
+from dwd.base.errors import InvalidArgument
+
+EXAMPLES = (
+    'Example: eval "$(dwctl dev env)"; dwctl dev env --for awscli >> ~/.aws/config; '
+    "dwctl dev env --for s3cmd > dwd.s3cfg"
+)
+PROFILE = "dwd"
+"""The name of the profile of awscli, and of the remote of rclone."""
+STALE = ("AWS_PROFILE", "AWS_SESSION_TOKEN", "AWS_ENDPOINT_URL_S3")
+"""Variables of another account that would go before ours, or spoil the signature."""
+
+
+class Reader(StrEnum):
+    SHELL = "shell"
+    FISH = "fish"
+    AWSCLI = "awscli"
+    RCLONE = "rclone"
+    S3CMD = "s3cmd"
+
+
+def env(
+    reader: Annotated[Reader, typer.Option("--for", help="Who is to read it.")] = Reader.SHELL,
+    directory: DirOption = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Print what a shell or an S3 client needs to use the development cluster. It holds the secret key."""
+    path = find_cluster(str(directory) if directory else context).path.resolve()
+    facts = {**_s3(folder_of(None, str(path)).cluster, path), "context": str(path)}
+    if as_json:
+        output(as_json).value(facts, "")
+    else:
+        print_exact("\n".join(_lines(reader, facts)))
+
+
+def _s3(outermost: Path, chosen: Path) -> dict[str, str]:
+    """A region's key stands in the file of its federation. Raises InvalidArgument."""
+    try:
+        document = json.loads(outermost.read_text())
+        s3 = (document["regions"][chosen.parent.name] if "regions" in document else document)["s3"]
+        return {name: s3[name] for name in ("endpoint", "region", "access_key", "secret_key")}
+    except (OSError, ValueError, LookupError, TypeError) as error:
+        raise InvalidArgument(
+            "dev.no_key",
+            f"{chosen} is not of a development cluster, so it names no S3 key",
+            hint="`dwctl dev up` makes such a cluster; `dwctl key create USER` makes a key for any other",
+        ) from error
+
+
+def _lines(reader: Reader, facts: dict[str, str]) -> list[str]:
+    endpoint, region, key, secret = (facts[name] for name in ("endpoint", "region", "access_key", "secret_key"))
+    credentials = {"aws_access_key_id": key, "aws_secret_access_key": secret}
+    variables = {name.upper(): value for name, value in credentials.items()}
+    variables |= {"AWS_ENDPOINT_URL": endpoint, "AWS_REGION": region, "AWS_DEFAULT_REGION": region}
+    quoted = [(name, shlex.quote(value)) for name, value in {**variables, ENVIRONMENT: facts["context"]}.items()]
+    match reader:
+        case Reader.SHELL:
+            return [f"unset {' '.join(STALE)}", *(f"export {name}={value}" for name, value in quoted)]
+        case Reader.FISH:
+            return [*(f"set -e {name}" for name in STALE), *(f"set -gx {name} {value}" for name, value in quoted)]
+        case Reader.AWSCLI:
+            return _section(f"profile {PROFILE}", endpoint_url=endpoint, region=region, **credentials)
+        case Reader.RCLONE:
+            secrets = {"access_key_id": key, "secret_access_key": secret}
+            return _section(PROFILE, type="s3", provider="Other", endpoint=endpoint, region=region, **secrets)
+        case Reader.S3CMD:
+            scheme, _, host = endpoint.partition("://")
+            place = {"host_base": host, "host_bucket": host, "use_https": str(scheme == "https")}
+            return _section("default", **place, bucket_location=region, access_key=key, secret_key=secret)
+        case _:
+            assert_never(reader)
+
+
+def _section(title: str, **settings: str) -> list[str]:
+    return [f"[{title}]", *(f"{name} = {value}" for name, value in settings.items())]

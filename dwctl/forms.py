@@ -1,0 +1,52 @@
+"""Renders answers for scripts: JSON, YAML, CSV, and the bare names that --quiet prints."""
+
+from __future__ import annotations
+
+import io
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+SCHEMA_VERSION = 1
+"""It rises when a field of any document is removed or changes its meaning. New fields do not raise it."""
+HANDLES = ("id", "job", "token", "secret")
+"""The fields that --quiet prints of a single answer: a script needs them next, and some are shown only once."""
+
+
+def versioned(document: Mapping[str, Any]) -> dict[str, Any]:
+    return {"schema_version": SCHEMA_VERSION, **document}
+
+
+def json_line(document: Mapping[str, Any]) -> str:
+    return json.dumps(versioned(document))
+
+
+def yaml_text(document: Mapping[str, Any]) -> str:
+    """Returns what the JSON holds, with the marker that begins a document: a verb may print many."""
+    import yaml
+
+    return yaml.safe_dump(json.loads(json_line(document)), sort_keys=False, explicit_start=True).rstrip("\n")
+
+
+def csv_lines(rows: Iterable[Sequence[str]]) -> str:
+    """Returns the rows, quoted as in RFC 4180. Lines end as is usual on Unix."""
+    import csv
+
+    lines = []
+    for row in rows:
+        csv.writer(line := io.StringIO()).writerow(row)  # a writer quotes only the line ends that it uses itself
+        lines.append(line.getvalue().removesuffix("\r\n"))
+    return "\n".join(lines)
+
+
+def flattened(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
+    """Yields a column and a cell for each value. Inner objects give names like `usage.bytes`; lists stay JSON."""
+    for name, value in document.items():
+        if isinstance(value, Mapping) and value:
+            yield from flattened(value, f"{prefix}{name}.")
+        else:
+            yield prefix + name, value if isinstance(value, str) else "" if value is None else json.dumps(value)
+
+
+def handles(document: Mapping[str, Any]) -> str:
+    return "\t".join(value for name in HANDLES if isinstance(value := document.get(name), str) and value)

@@ -1,0 +1,88 @@
+"""The plans of jobs: how they read, and what changed when one is no longer the plan that was agreed to."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from dwd.base.errors import Conflict, DwError, InvalidArgument
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import jobs_pb2
+
+PLAN_SECONDS = 60.0
+HASH_CHARS_SHOWN = 16
+JOBS_NAMED_MAX = 5
+_HASH = re.compile(r"[0-9a-f]{8,64}")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Agreed:
+    """A plan that somebody agreed to. `lines` is None where only its hash, or the beginning of that, is known."""
+
+    hash: str
+    lines: Sequence[str] | None = None
+
+
+def ask_plan(client: AdminClient, start: jobs_pb2.StartJobRequest) -> jobs_pb2.JobPlanInfo:
+    request = client.jobs_pb.PlanJobRequest(kind=start.kind, arguments=start.arguments, force=start.force)
+    plan: jobs_pb2.JobPlanInfo = client.ask(client.jobs.PlanJob, request, seconds=PLAN_SECONDS)
+    return plan
+
+
+def plan_lines(plan: jobs_pb2.JobPlanInfo) -> Iterator[str]:
+    """Yields what people agree to."""
+    yield from plan.lines
+    yield from plan.estimates
+    yield from (f"warning: {line}" for line in plan.warnings)
+    yield "steps: " + ", ".join(plan.steps)
+
+
+def agreed_to(plan: jobs_pb2.JobPlanInfo) -> Agreed:
+    return Agreed(hash=plan.hash, lines=_binding(plan.lines, plan.warnings, plan.steps))
+
+
+def read_agreed(given: str) -> Agreed:
+    """Reads the value of --plan: a hash, or a file that `--dry-run --json` printed. Raises InvalidArgument."""
+    if _HASH.fullmatch(given):
+        return Agreed(hash=given)
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        plan = json.loads(Path(given).read_text())
+        if _HASH.fullmatch(plan["hash"]):
+            return Agreed(hash=plan["hash"], lines=_binding(plan["lines"], plan["warnings"], plan["steps"]))
+    raise InvalidArgument(
+        "dwctl.not_a_plan",
+        f"{given[:80]!r} is neither the hash of a plan nor a file that holds one",
+        hint="--dry-run prints the hash, and `--dry-run --json > FILE` writes the file",
+    )
+
+
+def changed(client: AdminClient, agreed: Agreed, now: jobs_pb2.JobPlanInfo) -> Conflict:
+    """Returns the error that says how the plan differs, and which jobs run that may be the cause."""
+    lines = _binding(now.lines, now.warnings, now.steps)
+    if agreed.lines is None:
+        told = [f"now: {line}" for line in lines]
+    else:
+        told = [f"- {line}" for line in agreed.lines if line not in lines]
+        told += [f"+ {line}" for line in lines if line not in agreed.lines]
+        told = told or ["it reads the same, but its arguments or details differ"]
+    with suppress(DwError):
+        live = client.ask(client.jobs.ListJobs, client.jobs_pb.ListJobsRequest(limit=JOBS_NAMED_MAX)).jobs
+        told += [f"running: {job.job} {job.kind}, started by {job.asked_by}" for job in live]
+    return Conflict(
+        "job.plan_changed",
+        "\n  ".join(["the plan has changed since it was shown, so nothing was started:", *told]),
+        hint="look at it anew with --dry-run, then start it",
+        hash=now.hash,
+    )
+
+
+def _binding(lines: Sequence[str], warnings: Sequence[str], steps: Sequence[str]) -> list[str]:
+    """Leaves out the estimates, which change by themselves and are not in the hash."""
+    return [*lines, *(f"warning: {line}" for line in warnings), "steps: " + ", ".join(steps)]

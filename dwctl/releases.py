@@ -1,0 +1,37 @@
+"""What dwctl says when the node that answers is of another release. Both go on: calls only ever gain fields."""
+
+from __future__ import annotations
+
+import re
+
+from dwd.base.errors import VersionRefused
+from dwd.base.version import VERSION
+
+
+def mismatch(theirs: str) -> str:
+    """Returns a warning if the node's release differs by more than a patch, else nothing."""
+    if not _numbers(theirs) or _numbers(theirs)[:2] == _numbers(VERSION)[:2]:
+        return ""
+    if _numbers(theirs) > _numbers(VERSION):
+        return f"warning: dwctl {VERSION} is older than the node (dwd {theirs}) and may not show all; upgrade dwctl"
+    return f"warning: dwctl {VERSION} is newer than the node (dwd {theirs}), which may refuse or ignore what is new"
+
+
+def unknown_call(theirs: str, details: str) -> VersionRefused:
+    """Returns the error for a method that the node does not have."""
+    if _numbers(theirs) > _numbers(VERSION):
+        return VersionRefused(
+            "dwctl.later_daemon",
+            f"dwctl {VERSION} is older than the node that answers (dwd {theirs}), which no longer has this: {details}",
+            hint=f"install dwctl {theirs}",
+        )
+    release = f" ({theirs}; dwctl is {VERSION})" if theirs not in {"", VERSION} else ""
+    return VersionRefused(
+        "dwctl.earlier_daemon",
+        f"the node that answers runs an earlier dwd{release}, which does not know this: {details}",
+        hint="put a node of this version first in the context, or upgrade that one: `dwctl cluster status`",
+    )
+
+
+def _numbers(release: str) -> tuple[int, ...]:
+    return tuple(int(number) for number in re.findall(r"\d+", release)[:3])
