@@ -16,6 +16,7 @@ from dwd.meta.core.control.state import Part
 from dwd.meta.core.versions import KNOWN, OLDEST, Versions
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.machine import SqliteMachine
+from dwd.meta.store.meter import Meter
 from dwd.meta.store.reader import THREADS, Readers
 from dwd.raft.ports import StateMachine
 from dwd.runtime.files import Files
@@ -50,6 +51,7 @@ class Databases:
         self._files = files
         self._vfs = vfs
         self._versions = versions
+        self.meter = Meter()
         self._lock = threading.Lock()
         self._machines: dict[GroupId, SqliteMachine] = {}
         self._readers: dict[GroupId, tuple[SqliteMachine, Readers]] = {}
@@ -68,6 +70,7 @@ class Databases:
             on_changed=self._changed,
             on_rest=partial(self._rested, group),
             versions=self._versions,
+            meter=self.meter,
         )
         with self._lock:
             self._machines[group] = machine
@@ -107,7 +110,7 @@ class Databases:
             return known[1]
         if known is not None:
             known[1].close()
-        readers = Readers(group, lambda: machine.live, self._threads, vfs=self._vfs)
+        readers = Readers(group, lambda: machine.live, self._threads, vfs=self._vfs, meter=self.meter)
         self._readers[group] = (machine, readers)
         self._loop = asyncio.get_running_loop()
         while len(self._readers) > READERS_MAX:

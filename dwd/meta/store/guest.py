@@ -17,6 +17,7 @@ from dwd.meta.core.versions import OLDEST
 from dwd.meta.store.databases import READERS_MAX, OnChanged, folder_of
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.machine import Live
+from dwd.meta.store.meter import Meter
 from dwd.meta.store.reader import THREADS, Readers
 from dwd.runtime.files import Files
 from dwd.runtime.threads import started_pool
@@ -28,6 +29,7 @@ class GuestDatabases:
     def __init__(self, root: Path, files: Files) -> None:
         self._root, self._files = root, files
         self._threads = started_pool(THREADS, "meta-read")
+        self.meter = Meter()
         self._numbers: dict[GroupId, int] = {}
         self._readers: dict[GroupId, Readers] = {}
         self._watchers: list[OnChanged] = []
@@ -72,7 +74,7 @@ class GuestDatabases:
         if len(self._readers) >= READERS_MAX:
             self._close(next(iter(self._readers)))
         live = Live(path=path, number=self._numbers[group], guest=True)
-        made = self._readers[group] = Readers(group, lambda: live, self._threads, vfs="")
+        made = self._readers[group] = Readers(group, lambda: live, self._threads, vfs="", meter=self.meter)
         return made
 
     def _close(self, group: GroupId) -> None:

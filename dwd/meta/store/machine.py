@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
+from time import thread_time
 
 import apsw
 
@@ -28,6 +29,7 @@ from dwd.meta.store import database
 from dwd.meta.store.copying import copy_database
 from dwd.meta.store.database import SqliteTx, translated
 from dwd.meta.store.generations import Generations
+from dwd.meta.store.meter import Meter
 from dwd.meta.store.row_hash import DEFINITION
 from dwd.meta.store.state_hash import StateKeeper
 from dwd.raft.core.configuration_codec import decode_configuration
@@ -79,6 +81,7 @@ class SqliteMachine:
         on_changed: Changed | None = None,
         on_rest: Callable[[], None] | None = None,
         versions: Versions = KNOWN,
+        meter: Meter | None = None,
     ) -> None:
         """Opens, or creates at the oldest version. `vfs` names a registered SQLite VFS, empty for the system's.
         Raises Corrupt, VersionRefused, StorageFailed.
@@ -90,6 +93,9 @@ class SqliteMachine:
         self._on_changed = on_changed
         self._on_rest = on_rest
         self._versions = versions
+        self._meter = meter if group != CONTROL_GROUP else None
+        self._batch: list[object] = []
+        """The commands of the batch that is being applied, for the meter."""
         self._generations = Generations(directory, files)
         self._damaged: Corrupt | None = None
         self._quarantined: str | None = None
@@ -119,6 +125,8 @@ class SqliteMachine:
 
     def apply(self, entries: Sequence[Entry]) -> Sequence[object]:
         self._require_sound()
+        began = thread_time()
+        self._batch.clear()
         try:
             with translated("applying"):
                 self._connection.execute("BEGIN IMMEDIATE")
@@ -133,6 +141,9 @@ class SqliteMachine:
             raise
         self._position = position
         self._version = self._open.engine.version
+        if self._meter is not None:
+            self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
+        self._batch.clear()
         self._tell()
         return outcomes
 
@@ -302,6 +313,7 @@ class SqliteMachine:
             envelope = decode_envelope(entry.payload)
         except Corrupt as error:
             raise InvariantViolation("a committed command cannot be read", index=entry.index) from error
+        self._batch.append(envelope.command)
         return self._open.engine.apply(envelope, At(index=entry.index, stamp=entry.stamp))
 
     def _record(self, definition: int) -> None:

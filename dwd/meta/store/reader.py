@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from time import thread_time
 from typing import Any, TypeVar
 
 import apsw
@@ -22,6 +23,7 @@ from dwd.meta.core.tx import Reader
 from dwd.meta.store import database
 from dwd.meta.store.database import SqliteTx, translated
 from dwd.meta.store.machine import Live
+from dwd.meta.store.meter import Meter
 from dwd.raft.core.types import ZERO_INDEX
 
 A = TypeVar("A")
@@ -88,7 +90,10 @@ class GroupReader:
 class Readers:
     """All ways to read one group: a connection for the loop, and idle ones for the threads."""
 
-    def __init__(self, group: GroupId, live: Callable[[], Live], threads: ThreadPoolExecutor, *, vfs: str) -> None:
+    def __init__(
+        self, group: GroupId, live: Callable[[], Live], threads: ThreadPoolExecutor, *, vfs: str, meter: Meter
+    ) -> None:
+        self._meter = meter
         self._group = group
         self._live = live
         self._vfs = vfs
@@ -103,9 +108,9 @@ class Readers:
 
     async def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
         if not isinstance(query, shard_answer.LONG):
-            return self._short.answer(query, index_min=index_min)
+            return self._metered(self._short, query, index_min)
         reader = self._idle.pop() if self._idle else GroupReader(self._group, self._live, vfs=self._vfs)
-        work = asyncio.get_running_loop().run_in_executor(self._threads, _answer_with, reader, query, index_min)
+        work = asyncio.get_running_loop().run_in_executor(self._threads, self._metered, reader, query, index_min)
         work.add_done_callback(lambda done: self._put_back(reader, done))
         return await asyncio.shield(work)  # a caller that gives up must not free the reader while it reads
 
@@ -115,6 +120,12 @@ class Readers:
         while self._idle:
             self._idle.pop().close()
 
+    def _metered(self, reader: GroupReader, query: Query[A], index_min: LogIndex) -> A:
+        began = thread_time()
+        found = reader.answer(query, index_min=index_min)
+        self._meter.answered(self._group, query, thread_time() - began)
+        return found
+
     def _put_back(self, reader: GroupReader, done: asyncio.Future[Any]) -> None:
         if not done.cancelled():
             done.exception()  # whoever asked may be gone; then nobody else looks at it
@@ -122,10 +133,6 @@ class Readers:
             reader.close()
         else:
             self._idle.append(reader)
-
-
-def _answer_with(reader: GroupReader, query: Query[Any], index_min: LogIndex) -> Any:
-    return reader.answer(query, index_min=index_min)
 
 
 def _answer(group: GroupId, reader: Reader, query: Query[Any]) -> Any:

@@ -17,6 +17,7 @@ from dwd.connections.http import Sender
 from dwd.gateway.core.access_lines import Touched
 from dwd.gateway.exchange import Reply
 from dwd.gateway.telemetry import AccessRecord
+from dwd.meta.core.tally import Traffic
 from dwd.observability.increments import Increments
 from dwd.rpc.bulk.tickets import BulkMode
 from dwd.security.credentials import Credential
@@ -71,6 +72,8 @@ class Findings(_Message):
     reports: list[Report]
     leftovers: list[tuple[DeviceId, BlockId, int]]
     log_lines: list[tuple[str, bytes]]
+    traffic: dict[GroupId, Traffic]
+    """The reads of shards that the worker answered itself."""
     more: bool
     """Not everything found room in this message."""
     active: int

@@ -16,7 +16,7 @@ import pytest
 
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Busy, OutcomeUnknown, Unavailable
-from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, LayoutEpoch, NodeId
+from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId
 from dwd.base.replication import Consistency, RpoGuard
 from dwd.blocks.reports import Report, Reports
 from dwd.blocks.writing import Leftovers
@@ -26,7 +26,9 @@ from dwd.dr.restore.core.wish import KIND as RESTORE
 from dwd.gateway.core.head import parse_head
 from dwd.gateway.core.routing import Operation
 from dwd.meta.core.control.state import Part
+from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.store.guest import GuestDatabases
+from dwd.meta.store.meter import Meter
 from dwd.node.gateway_workers.board import Board, BoardReader
 from dwd.node.gateway_workers.calls import Called, Handlers, Line, Verb, answer_calls, log_defect
 from dwd.node.gateway_workers.inside.metadata import DaemonPeer, Onlooker
@@ -191,7 +193,10 @@ async def test_request_is_left_to_the_daemon_when_it_may_need_another_region(
                 assert not plain(), question
 
 
-def test_reports_and_leftovers_of_a_worker_reach_those_of_the_daemon() -> None:
+def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> None:
+    worker, daemon = Meter(), Meter()
+    worker.answered(GroupId(1), HeadObject(bucket="b", key="ü"), 0.5)
+    traffic = worker.take()
     block = BlockId(b"\xff" * 16)
     stored = StoredBlock(block=block, profile="rs-4-2", length=9, crc32c=1, layout_epoch=LayoutEpoch(1))
     report = Report(block=stored, owner=Owner(bucket="b", key="ü"), indexes=frozenset({1, 4}), cause="missing")
@@ -200,12 +205,15 @@ def test_reports_and_leftovers_of_a_worker_reach_those_of_the_daemon() -> None:
         reports=[report],
         leftovers=[(DeviceId(2**63 - 1), block, 3)],
         log_lines=[],
+        traffic=traffic,
         more=False,
         active=0,
         leaving=False,
     )
-    node: Any = SimpleNamespace(reports=Reports(), leftovers=Leftovers(), host=None, client=None, databases=None)
+    databases = SimpleNamespace(meter=daemon)
+    node: Any = SimpleNamespace(reports=Reports(), leftovers=Leftovers(), host=None, client=None, databases=databases)
     Desk(node, node, node, node, node).take(Findings.model_validate_json(found.encode()))
+    assert daemon.take() == traffic != {}
     assert node.reports.take(9) == [report]
     assert node.leftovers.take(9) == [(2**63 - 1, FragmentKey(block, 3))]
 

@@ -42,7 +42,8 @@ from dwd.runtime.workers import WorkerRunner
 
 FINDINGS_MAX = 200
 LOG_BYTES_MAX = MIB
-"""These two bound one answer to a pulse."""
+KEY_CHARACTERS_MAX = 200_000
+"""These three bound one answer to a pulse."""
 NO_NODE = NodeId(0)
 """A worker holds no device and no replica, so nothing is local to it."""
 
@@ -123,12 +124,16 @@ class Gateway:
             self._accepting = True
             _ = self._server.start_on([socket.socket(fileno=number) for number in self._orders.sockets])
         store, lines = self._store, self._server.logs.hand_over(LOG_BYTES_MAX)
+        meter = self._databases.meter
+        traffic = meter.take(KEY_CHARACTERS_MAX)
+        full = meter.has_more() or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX
         return Findings(
             metrics=self._tally.take(),
             reports=store.reports.take(FINDINGS_MAX),
             leftovers=[(device, key.block, key.index) for device, key in store.leftovers.take(FINDINGS_MAX)],
             log_lines=lines,
-            more=bool(store.reports or store.leftovers) or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX,
+            traffic=traffic,
+            more=bool(store.reports or store.leftovers) or full,
             active=self._server.active,
             leaving=self._leaving,
         ).encode()

@@ -62,6 +62,7 @@ class Desk:
             self._store.leftovers.add(device, FragmentKey(block, index))
         for bucket, line in found.log_lines:
             self._server.logs.keep_line(bucket, line)
+        self._databases.meter.absorb(found.traffic)
 
     async def _read_round(self, call: Called) -> bytes:
         group = self._group(call)

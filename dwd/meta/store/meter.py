@@ -1,0 +1,77 @@
+"""Counts what clients ask of the shards in this process, where it is answered and where it is applied.
+
+Scans of background work are not counted. Commands without a key add bytes and processor time, but no operation.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any, get_args
+
+from dwd.base.ids import GroupId
+from dwd.meta.core.shard.commands import KeyedCommand
+from dwd.meta.core.shard.queries import KeyedQuery, ListObjects, ListVersions
+from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.tally import LOTS, Tally, Traffic
+
+_KEYED = frozenset((*get_args(KeyedQuery), *get_args(KeyedCommand)))
+_LISTINGS = frozenset((ListObjects, ListVersions, ListUploads))
+_STRIDE = 0x9E3779B9
+"""LOTS divided by the golden ratio. Its multiples spread evenly, and no periodic load falls in step with them."""
+
+
+class Meter:
+    """One a process. Any thread may call it."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._traffic: defaultdict[GroupId, Traffic] = defaultdict(Traffic)
+        self._lot = 0
+
+    def answered(self, group: GroupId, query: object, seconds: float) -> None:
+        """Counts a query that took so much processor time."""
+        kind = type(query)
+        if kind in _KEYED or kind in _LISTINGS:
+            with self._lock:
+                reads = self._traffic[group].reads
+                reads.seconds += seconds
+                if kind in _KEYED:
+                    self._note(reads, query)
+                else:
+                    reads.operations += 1
+
+    def applied(self, group: GroupId, commands: Sequence[object], log_bytes: int, seconds: float) -> None:
+        """Counts a batch of commands that took so much processor time."""
+        with self._lock:
+            writes = self._traffic[group].writes
+            writes.bytes += log_bytes
+            writes.seconds += seconds
+            for command in commands:
+                if type(command) in _KEYED:
+                    self._note(writes, command)
+
+    def absorb(self, counted: Mapping[GroupId, Traffic]) -> None:
+        """Adds what the meter of another process has counted."""
+        with self._lock:
+            for group, traffic in counted.items():
+                self._traffic[group].absorb(traffic)
+
+    def take(self, characters_max: float = math.inf) -> dict[GroupId, Traffic]:
+        """Hands over what was counted. It stops after the shard whose keys take it past `characters_max`."""
+        taken: dict[GroupId, Traffic] = {}
+        with self._lock:
+            while self._traffic and characters_max > 0:
+                group = next(iter(self._traffic))
+                taken[group] = self._traffic.pop(group)
+                characters_max -= taken[group].reads.characters() + taken[group].writes.characters()
+        return taken
+
+    def has_more(self) -> bool:
+        return bool(self._traffic)
+
+    def _note(self, tally: Tally, keyed: Any) -> None:
+        self._lot = (self._lot + _STRIDE) % LOTS
+        tally.note(f"{keyed.bucket}\0{keyed.key}", self._lot)
