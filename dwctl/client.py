@@ -29,6 +29,8 @@ from dwd.pb.admin.v1 import (
     backups_pb2_grpc,
     bucket_regions_pb2,
     bucket_regions_pb2_grpc,
+    bulk_pb2,
+    bulk_pb2_grpc,
     conflicts_pb2,
     conflicts_pb2_grpc,
     consensus_pb2,
@@ -83,7 +85,7 @@ Answer = TypeVar("Answer")
 class AdminClient:
     """Calls on the first node that answers. Only connecting is retried elsewhere: a call that was sent is not."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 - two lines for each service
         self, channel: grpc.Channel, address: str, cluster: ClusterContext | None = None, version: str = ""
     ) -> None:
         self.address = address
@@ -95,6 +97,8 @@ class AdminClient:
         self.raft = consensus_pb2_grpc.ConsensusStub(channel)
         self.geo_pb = geo_pb2
         self.geo = geo_pb2_grpc.GeoStub(channel)
+        self.bulk_pb = bulk_pb2
+        self.bulk = bulk_pb2_grpc.BulkStub(channel)
         self.conflicts_pb = conflicts_pb2
         self.conflicts = conflicts_pb2_grpc.ConflictsStub(channel)
         self.heal_pb = heal_pb2

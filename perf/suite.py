@@ -24,6 +24,7 @@ QUICK = {
     "snapshot": "--mib 128 --seconds 3",
     "listing": "--keys 200_000",
     "buckets": "--rounds 2 --keys 100_000 --seconds 3",
+    "bulk": "--objects 30_000",
     "policies": "",
     "groups": "--groups 50 100",
     "regions": "--quick",

@@ -10,7 +10,7 @@ from dwctl.commands import bucket_rules, transfer
 from dwctl.commands.profile import CriticalityOption, TierOption, explanation_lines
 from dwctl.compression import CompressionOption, compression_name, parse_compression
 from dwctl.holding import ask_holding, holding_document, holding_lines
-from dwctl.jobs import DryRunFlag, WaitFlag, run_job
+from dwctl.jobs import DryRunFlag, PaceOption, WaitFlag, run_job
 from dwctl.output import confirm
 from dwctl.quotas import add_quota, ask_bucket_quota, quota_words
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
@@ -181,6 +181,22 @@ add_quota(
     about="Show how much a bucket may hold, or say so. Writes past it are refused with QuotaExceeded.",
     example="dwctl bucket quota photos --bytes 500GiB --objects 1000000",
 )
+
+
+@app.command(epilog="Example: dwctl bucket empty photos --dry-run")
+def empty(
+    name: NameArgument,
+    pace: PaceOption = 1,
+    dry_run: DryRunFlag = False,
+    wait: WaitFlag = True,
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Delete all objects, versions and open uploads of a bucket for good, by a job. Locked versions stay."""
+    arguments = {"bucket": name, "pace": str(pace)}
+    with admin(context) as client:
+        run_job(client, "bucket.empty", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json, destroys=name)
 
 
 @app.command(epilog="Example: dwctl bucket delete photos --yes")

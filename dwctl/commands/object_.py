@@ -1,4 +1,4 @@
-"""dwctl object: put, get, list, stat, delete, without an S3 client."""
+"""dwctl object: put, get, list, stat, delete, cp, without an S3 client."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands import object_copy
+from dwctl.jobs import DryRunFlag, PaceOption, WaitFlag, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
-from dwd.base.errors import Corrupt, NotFound
+from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.limits import CHUNK_BYTES
 from dwd.base.units import format_bytes
 
@@ -202,15 +204,50 @@ def neighbours(
     sink.note(f"block {found.block}, {found.profile}: {alive}")
 
 
-@app.command(epilog="Example: dwctl object delete photos 2026/cat.jpg --yes")
+@app.command(epilog="Example: dwctl object delete photos cat.jpg; dwctl object delete photos --prefix 2019/ --dry-run")
 def delete(
     bucket: BucketArgument,
-    key: KeyArgument,
+    key: Annotated[str, typer.Argument(help="The object's key, unless --prefix is given.")] = "",
+    prefix: Annotated[
+        str | None, typer.Option(help="Delete every object whose key starts with this, by a job.")
+    ] = None,
+    all_versions: Annotated[
+        bool, typer.Option("--all-versions", help="With --prefix: also earlier versions, markers and open uploads.")
+    ] = False,
+    pace: PaceOption = 1,
+    dry_run: DryRunFlag = False,
+    wait: WaitFlag = True,
     yes: YesFlag = False,
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Delete an object; exit 3 if there was none."""
+    """Delete an object (exit 3 if there was none), or all below a prefix. Where versions are kept, they stay."""
+    if bool(key) == (prefix is not None) or (key and all_versions):
+        raise InvalidArgument(
+            "dwctl.key_or_prefix",
+            "say either a key, or --prefix with or without --all-versions",
+            hint=f"`dwctl bucket empty {bucket}` deletes everything",
+        )
+    if prefix is not None:
+        arguments = {"bucket": bucket, "prefix": prefix, "pace": str(pace)}
+        arguments["versions"] = "all" if all_versions else "current"
+        with admin(context) as client:
+            run_job(
+                client,
+                "object.delete",
+                arguments,
+                dry_run=dry_run,
+                yes=yes,
+                wait=wait,
+                as_json=as_json,
+                destroys=bucket,
+            )
+        return
+    if dry_run:
+        with admin(context) as client:
+            found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
+        output(as_json).value(as_document(found), f"would delete {bucket}/{key}: {format_bytes(found.size)}")
+        return
     confirm(f"Delete {bucket}/{key}?", yes=yes)
     with admin(context) as client:
         reply = client.change(client.stub.DeleteObject, client.pb.DeleteObjectRequest(bucket=bucket, key=key))
@@ -221,3 +258,6 @@ def delete(
             hint=f"dwctl object list {bucket} shows the keys",
         )
     output(as_json).value({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{key}")
+
+
+app.command(epilog=object_copy.EXAMPLE)(object_copy.cp)

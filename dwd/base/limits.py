@@ -28,6 +28,9 @@ MESSAGE_BYTES_MAX = 8 * MIB
 """One gRPC message, either way."""
 CHUNK_BYTES = 1 * MIB
 """What streams (bodies, snapshots, fragments) move at a time."""
+BULK_OBJECTS_MAX = 256
+BULK_BYTES_MAX = 4 * MIB
+"""What one call of the Bulk service carries of small objects."""
 
 if not INLINE_BYTES_DEFAULT <= INLINE_BYTES_MAX < COMMAND_BYTES_MAX:
     raise InvariantViolation("inline objects must fit a command")

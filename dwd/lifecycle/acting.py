@@ -9,15 +9,15 @@ from dataclasses import dataclass, replace
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import GroupId
-from dwd.base.limits import BLOCK_BYTES
 from dwd.lifecycle.core.passes import digest_of
 from dwd.lifecycle.looking import DueUpload, DueVersion, Page
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.aging_commands import EXPIRED_MAX, Expired, ExpireVersions
+from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions
+from dwd.meta.core.shard.batches import batches
 from dwd.meta.core.shard.class_commands import MOVED_MAX, Moved, MoveVersions
-from dwd.meta.core.shard.commands import INLINE_BLOCKS_MAX, AbortUpload
+from dwd.meta.core.shard.commands import AbortUpload
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_judge import Kind
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
@@ -53,7 +53,7 @@ class Actor:
         await self._abort(page.uploads)
 
     async def _expire(self, due: Sequence[DueVersion]) -> None:
-        for some in _weighed(due):
+        for some in batches(due, lambda one: one.version.object.size):
             command = ExpireVersions(
                 bucket=self.bucket.name,
                 bucket_epoch=self.bucket.epoch,
@@ -101,21 +101,6 @@ def _moved(one: DueVersion, storage_class: str) -> Moved:
     row = one.version.object
     headers = encode_headers(replace(decode_headers(row.headers), storage_class=storage_class, restored_until_ms=0))
     return Moved(key=row.key, version=row.version, seen=row.changed, headers=headers)
-
-
-def _weighed(due: Sequence[DueVersion]) -> Iterator[list[DueVersion]]:
-    """In portions whose blocks one command can give up: some ten milliseconds of the shard's thread."""
-    some: list[DueVersion] = []
-    weight = 0
-    for one in due:
-        blocks = min(INLINE_BLOCKS_MAX, one.version.object.size // BLOCK_BYTES) + 1
-        if some and weight + blocks > EXPIRED_MAX:
-            yield some
-            some, weight = [], 0
-        some.append(one)
-        weight += blocks
-    if some:
-        yield some
 
 
 def _sized(moved: Sequence[Moved]) -> Iterator[list[Moved]]:

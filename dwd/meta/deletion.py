@@ -101,7 +101,7 @@ def _not_empty(name: str, objects: int) -> Conflict:
     return Conflict(
         "objects.bucket_not_empty",
         f"bucket {name} is not empty: it holds {objects} objects",
-        hint="delete its objects first",
+        hint=f"delete its objects first: `dwctl bucket empty {name}`",
         objects=objects,
     )
 

@@ -14,6 +14,7 @@ from dwd.blocks.reports import Reports
 from dwd.blocks.store import ErasureBlockStore
 from dwd.dr.parts import DrParts
 from dwd.dr.runbooks.run_job import RunbookKind
+from dwd.emptying.job import emptying_kinds
 from dwd.failover.kinds import failover_kinds
 from dwd.fleet.device_drain import DeviceDrainKind, DeviceUndrainKind
 from dwd.fleet.device_facts import DeviceFleet
@@ -39,6 +40,7 @@ from dwd.node.essentials import Essentials
 from dwd.node.keyring_job import RotateKind
 from dwd.placement.topology import Topology
 from dwd.runtime.tasks import Tasks
+from dwd.transfer.copy_job import CopyKind
 from dwd.transfer.import_job import ImportKind
 from dwd.transfer.mirror_job import MirrorKind
 from dwd.transfer.places import Places
@@ -88,6 +90,8 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         *restore_kinds(parts.dr),
         RunbookKind(parts.dr, parts.regions.webhooks),
         *upkeep_kinds(parts.dr),
+        CopyKind(parts.places),
+        *emptying_kinds(parts.meta, parts.clock),
         ImportKind(parts.places),
         MirrorKind(parts.places),
         *failover_kinds(parts.regions.failover),

@@ -9,6 +9,7 @@ import grpc
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.bucket_access import BucketAccessServicer
 from dwd.admin.rpc.bucket_regions import BucketRegionsServicer
+from dwd.admin.rpc.bulk import BulkServicer
 from dwd.admin.rpc.conflicts import ConflictsServicer
 from dwd.admin.rpc.consensus import ConsensusServicer
 from dwd.admin.rpc.devices import DevicesServicer
@@ -43,6 +44,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
     return (
         AdminServicer(context),
         BucketAccessServicer(context),
+        BulkServicer(context),
         ConflictsServicer(context),
         ConsensusServicer(context),
         DevicesServicer(context),

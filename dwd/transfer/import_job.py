@@ -63,13 +63,7 @@ class ImportKind:
     async def verify(self, job: RunningJob) -> None:
         """Look again until nothing differs. Raises Conflict when something could not be copied."""
         between, _ = self._read(job.arguments)
-        sweep = await self._sweep(job, between)
-        tally = await sweep.run()
-        while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
-            sweep.tally = tally.next_sweep()
-            await job.report(done=0, cursor=encode(sweep.tally))
-            tally = await sweep.run()
-        self._conclude(job, between, tally)
+        await prove(job, await self._sweep(job, between), between.here)
 
     async def cancelled(self, job: RunningJob) -> None:
         """What was copied stays; parts of objects that were not go."""
@@ -98,20 +92,31 @@ class ImportKind:
             decode(job.cursor),
             prefix=between.prefix,
             replaces_newer=replaces_newer,
-            rate=self._places.rate(between),
+            rate=self._places.rate(between.rate),
         )
 
-    def _conclude(self, job: RunningJob, between: Between, tally: Tally) -> None:
-        """Raises Conflict when something is missing."""
-        named = "; ".join(f"{one.key!r}: {one.why}" for one in tally.troubles)
-        failed = tally.trouble_count - tally.kept
-        if failed:
-            raise Conflict(
-                "transfer.incomplete",
-                f"{failed:,} of {tally.objects:,} objects were not copied: {named}",
-                hint="all others are there; start it again once the cause is mended",
-            )
-        same = f"{tally.objects - tally.kept:,} objects, {format_bytes(tally.bytes)}, are the same in {between.here}"
-        left = f"; {tally.kept:,} are newer there and were left: {named}" if tally.kept else ""
-        live = f"; {tally.changed:,} of them changed during the last look" if tally.changed else ""
-        job.conclude(same + live + left)
+
+async def prove(job: RunningJob, sweep: Sweep, target: str) -> None:
+    """Sweeps until nothing differs, and concludes the job. Raises Conflict when something could not be copied."""
+    tally = await sweep.run()
+    while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
+        sweep.tally = tally.next_sweep()
+        await job.report(done=0, cursor=encode(sweep.tally))
+        tally = await sweep.run()
+    _conclude(job, target, tally)
+
+
+def _conclude(job: RunningJob, target: str, tally: Tally) -> None:
+    """Raises Conflict when something is missing."""
+    named = "; ".join(f"{one.key!r}: {one.why}" for one in tally.troubles)
+    failed = tally.trouble_count - tally.kept
+    if failed:
+        raise Conflict(
+            "transfer.incomplete",
+            f"{failed:,} of {tally.objects:,} objects were not copied: {named}",
+            hint="all others are there; start it again once the cause is mended",
+        )
+    same = f"{tally.objects - tally.kept:,} objects, {format_bytes(tally.bytes)}, are the same in {target}"
+    left = f"; {tally.kept:,} are newer there and were left: {named}" if tally.kept else ""
+    live = f"; {tally.changed:,} of them changed during the last look" if tally.changed else ""
+    job.conclude(same + live + left)

@@ -160,7 +160,7 @@ class MirrorKind:
             following.tally,
             prefix=prefix,
             replaces_newer=True,
-            rate=self._places.rate(wish.between),
+            rate=self._places.rate(wish.between.rate),
             cursor=lambda tally: encode_following(replace(present, tally=tally)),
         )
         tally = await sweep.run()

@@ -11,6 +11,7 @@ from dwd.base.units import MIB, parse_bytes
 from dwd.objects.ports import Objects
 from dwd.runtime.pacing import TokenBucket
 from dwd.s3client.ports import RemoteBucket
+from dwd.transfer.below import Below
 from dwd.transfer.own_bucket import TRANSFER, OwnBucket
 from dwd.transfer.remotes import Remotes
 
@@ -64,11 +65,16 @@ class Places:
 
     async def here(self, between: Between) -> RemoteBucket:
         """Raises NotFound for a bucket that there is not."""
-        deadline = self.clock.monotonic() + CALL_SECONDS
-        _ = await self._objects.bucket(TRANSFER, between.here, deadline=deadline)
-        return OwnBucket(self._objects, self.clock, between.here)
+        return await self.own(between.here)
 
-    def rate(self, between: Between) -> TokenBucket | None:
-        if not between.rate:
+    async def own(self, bucket: str, root: str = "") -> RemoteBucket:
+        """Returns the keys of a bucket of this cluster that lie below `root`. Raises NotFound."""
+        deadline = self.clock.monotonic() + CALL_SECONDS
+        _ = await self._objects.bucket(TRANSFER, bucket, deadline=deadline)
+        whole = OwnBucket(self._objects, self.clock, bucket)
+        return Below(whole, root) if root else whole
+
+    def rate(self, bytes_per_second: int) -> TokenBucket | None:
+        if not bytes_per_second:
             return None
-        return TokenBucket(self.clock, rate=between.rate, burst=max(between.rate, MIB))
+        return TokenBucket(self.clock, rate=bytes_per_second, burst=max(bytes_per_second, MIB))

@@ -58,6 +58,7 @@ class Sweep:
         replaces_newer: bool,
         rate: TokenBucket | None = None,
         cursor: Callable[[Tally], bytes] = encode,
+        at_once: int = OBJECTS_AT_ONCE,
     ) -> None:
         self.tally = tally
         self._job = job
@@ -67,6 +68,7 @@ class Sweep:
         self._replaces_newer = replaces_newer
         self._rate = rate
         self._cursor = cursor
+        self._at_once = at_once
         self._uploads = {one.key: one for one in tally.uploads}
         self._told: tuple[Begun, ...] = tally.uploads
         self._copier = Copier(source, target, passing=self._passing, uploads=self._uploads)
@@ -101,7 +103,7 @@ class Sweep:
             else:
                 troubles.append(trouble)
 
-        await abreast(due, one, at_once=OBJECTS_AT_ONCE)
+        await abreast(due, one, at_once=self._at_once)
         self._told = tuple(self._uploads.values())
         self.tally = replace(
             self.tally.with_troubles(troubles).with_uploads(self._told),

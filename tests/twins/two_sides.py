@@ -104,7 +104,7 @@ class TwoSides:
     async def here(self, _between: Between) -> RemoteBucket:
         return self.near
 
-    def rate(self, _between: Between) -> TokenBucket | None:
+    def rate(self, _bytes_per_second: int) -> TokenBucket | None:
         return self.bucket_rate
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
 
 from dwd.admin.context import OPERATOR, TRANSFER_SECONDS, AdminContext
 from dwd.base.errors import InvalidArgument
@@ -20,10 +21,10 @@ from dwd.runtime.files import Buffer
 
 
 class StreamedBody:
-    """The chunks of a PutObject stream as an upload's body."""
+    """The chunks of a stream as an upload's body."""
 
-    def __init__(self, requests: AsyncIterator[pb.PutObjectRequest], size: int | None) -> None:
-        self._requests = requests
+    def __init__(self, chunks: AsyncIterator[bytes], size: int | None) -> None:
+        self._chunks = chunks
         self._size = size
 
     @property
@@ -33,11 +34,9 @@ class StreamedBody:
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         """Raises InvalidArgument when the stream does not bring the bytes it announced."""
         received = 0
-        async for request in self._requests:
-            if request.WhichOneof("part") != "chunk":
-                raise InvalidArgument("admin.put_malformed", "after the head an upload holds chunks only")
-            received += len(request.chunk)
-            yield request.chunk
+        async for chunk in self._chunks:
+            received += len(chunk)
+            yield chunk
         if self._size is not None and received != self._size:
             raise InvalidArgument(
                 "admin.put_cut_off",
@@ -59,12 +58,19 @@ async def put(context: AdminContext, requests: AsyncIterator[pb.PutObjectRequest
         OPERATOR,
         head.bucket,
         head.key,
-        StreamedBody(requests, head.size if head.HasField("size") else None),
+        StreamedBody(_chunks_of(requests), head.size if head.HasField("size") else None),
         headers=ObjectHeaders(content_type=head.content_type or "application/octet-stream", user={**head.metadata}),
         precondition=Precondition(if_none_match=("*",)) if head.only_if_absent else Precondition(),
         deadline=context.deadline(TRANSFER_SECONDS),
     )
     return object_message(info)
+
+
+async def _chunks_of(requests: AsyncIterator[pb.PutObjectRequest]) -> AsyncIterator[bytes]:
+    async for request in requests:
+        if request.WhichOneof("part") != "chunk":
+            raise InvalidArgument("admin.put_malformed", "after the head an upload holds chunks only")
+        yield request.chunk
 
 
 async def get(context: AdminContext, request: pb.GetObjectRequest) -> AsyncIterator[pb.GetObjectReply]:
@@ -77,10 +83,18 @@ async def get(context: AdminContext, request: pb.GetObjectRequest) -> AsyncItera
 async def streamed(reader: ObjectReader) -> AsyncIterator[pb.GetObjectReply]:
     """Yields the head, then the bytes in chunks of at most CHUNK_BYTES."""
     yield pb.GetObjectReply(head=object_message(reader.info))
-    async for piece in reader.chunks():
-        view = memoryview(piece)
-        for start in range(0, len(view), CHUNK_BYTES):
-            yield pb.GetObjectReply(chunk=bytes(view[start : start + CHUNK_BYTES]))
+    async with aclosing(in_chunks(reader.chunks())) as chunks:
+        async for chunk in chunks:
+            yield pb.GetObjectReply(chunk=chunk)
+
+
+async def in_chunks(pieces: AsyncGenerator[Buffer, None]) -> AsyncGenerator[bytes, None]:
+    """Yields the same bytes in chunks of at most CHUNK_BYTES, and closes `pieces`."""
+    async with aclosing(pieces):
+        async for piece in pieces:
+            view = memoryview(piece)
+            for start in range(0, len(view), CHUNK_BYTES):
+                yield bytes(view[start : start + CHUNK_BYTES])
 
 
 async def list_objects(context: AdminContext, request: pb.ListObjectsRequest) -> pb.ListObjectsReply:

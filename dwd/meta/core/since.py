@@ -25,6 +25,7 @@ from dwd.meta.core.control.remote_commands import RemoteCommand
 from dwd.meta.core.control.shared.commands import FederationCommand
 from dwd.meta.core.shard import classes, cursors, extents, versions
 from dwd.meta.core.shard.aging_commands import AgingCommand
+from dwd.meta.core.shard.batch_commands import DELETE_VERSIONS_VERSION, DeleteVersions
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.class_commands import ClassCommand
@@ -60,6 +61,7 @@ SINCE: Mapping[type[object], int] = {
     SetRecord: records.VERSION,
     RecordEvent: events.VERSION,
     MoveMembers: bundles.VERSION,
+    DeleteVersions: DELETE_VERSIONS_VERSION,
     SharePart: extents.VERSION,
     DeleteSeen: DELETE_SEEN_VERSION,
     RestoreVersion: classes.DEPOTS_VERSION,

@@ -20,6 +20,7 @@ from dwd.pb.admin.v1 import (
     admin_pb2,
     backups_pb2,
     bucket_regions_pb2,
+    bulk_pb2,
     conflicts_pb2,
     consensus_pb2,
     devices_pb2,
@@ -54,6 +55,7 @@ class Node:
     pb = admin_pb2
     raft_pb = consensus_pb2
     conflicts_pb = conflicts_pb2
+    bulk_pb = bulk_pb2
     layout_pb = layout_pb2
     profiles_pb = profiles_pb2
     backups_pb = backups_pb2
@@ -83,6 +85,10 @@ class Node:
 
     @property
     def geo(self) -> Node:
+        return self
+
+    @property
+    def bulk(self) -> Node:
         return self
 
     @property

@@ -65,6 +65,8 @@ ADD_OR_TUNE = """
 SAMPLES = {
     ("bucket import", "source"): "s3://there",
     ("bucket mirror", "source"): "s3://there",
+    ("object cp", "source"): "dwd://here",
+    ("object cp", "target"): "dwd://there",
     ("geo conflict resolve", "keep"): "loser",
     ("lifecycle set-day", "seconds"): "60",
     ("region believe", "fingerprint"): "0" * 32,
@@ -76,6 +78,8 @@ RISKY_OPTIONS = {
     "geo conflict resolve": ("--all",),
     "geo conflict strategy": ("--keep-days", "1"),
     "geo dead-letters retry": ("--force",),
+    "object cp": ("-r",),
+    "object delete": ("--prefix", "old/"),
     "region seed": ("--serve-now",),
 }
 """Verbs that ask only with these options."""

@@ -7,10 +7,11 @@ from dataclasses import dataclass
 from dwd.base.ids import LogIndex, Stamp
 from dwd.base.versions import Versioning
 from dwd.meta.core.query import Query
+from dwd.meta.core.shard.batch_commands import BATCH_MAX
 from dwd.meta.core.shard.rows import ObjectRow
 
 NOW = Stamp(0)
-EXPIRED_MAX = 250
+EXPIRED_MAX = BATCH_MAX
 """Versions that one command takes."""
 
 

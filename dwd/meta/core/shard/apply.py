@@ -22,6 +22,7 @@ from dwd.meta.core.shard import (
     version_changes,
 )
 from dwd.meta.core.shard.aging_commands import ExpireVersions, SetCursor
+from dwd.meta.core.shard.batch_commands import DeleteVersions
 from dwd.meta.core.shard.bundles.apply import move_members
 from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.class_commands import MoveVersions, SettleBlocks
@@ -92,6 +93,8 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
             return _keep_house(shard, command, at)
         case ExpireVersions():
             return expire.expire_versions(shard, command, at)
+        case DeleteVersions():
+            return version_changes.delete_versions(shard, command, at)
         case MoveVersions() | SettleBlocks():
             return moves.apply(shard, command, at)
         case RestoreVersion():

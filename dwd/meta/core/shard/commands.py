@@ -12,6 +12,7 @@ from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock, Versioning
 from dwd.meta.core.shard.aging_commands import AgingCommand
+from dwd.meta.core.shard.batch_commands import DeleteVersions
 from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.class_commands import ClassCommand
 from dwd.meta.core.shard.extent_commands import SharePart
@@ -376,6 +377,7 @@ ShardCommand = (
     | HoldFence
     | SweepFences
     | AgingCommand
+    | DeleteVersions
     | ClassCommand
     | SharedCommand
     | StrongCommand

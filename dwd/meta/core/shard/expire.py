@@ -16,7 +16,6 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 
 _NEWER = "SELECT 1 FROM versions WHERE bucket = ? AND key = ? AND stamp > ? LIMIT 1 OFFSET ?"
-_OLDER = "SELECT 1 FROM versions WHERE bucket = ? AND key = ? AND stamp < ? LIMIT 1"
 
 
 def expire_versions(shard: Shard, command: ExpireVersions, at: At) -> Receipt:
@@ -39,8 +38,7 @@ def _expire(shard: Shard, command: ExpireVersions, one: Expired, at: At) -> bool
     if found.stored and _has_newer(shard, bucket, key, found, 1):
         return False  # another version has taken its place: it is to age as what it is now
     if found.marker:
-        alone = shard.tx.row(_OLDER, (bucket, key, found.stamp)) is None
-        return alone and _delete(shard, bucket, key, found, at)
+        return not versions.has_older(shard.tx, bucket, key, found) and _delete(shard, bucket, key, found, at)
     if command.versioning is Versioning.OFF:
         objects.remove(shard, bucket, key, found.content, at, expired=True)
     else:

@@ -1,4 +1,4 @@
-"""DeleteVersion, LockVersion, DescribeObject.
+"""DeleteVersion, DeleteVersions, LockVersion, DescribeObject.
 
 Source: AWS, "Locking objects with Object Lock": compliance can only be prolonged; governance gives way to who may pass
 it.
@@ -10,9 +10,10 @@ from typing import assert_never
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import stamp_ms
-from dwd.base.versions import CURRENT, Lock, LockMode
+from dwd.base.versions import CURRENT, LATEST, Lock, LockMode, Versioning, is_displaced
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import versions
+from dwd.meta.core.shard.batch_commands import BATCH_MAX, DeleteVersions, NamedVersion
 from dwd.meta.core.shard.shared import tracking
 from dwd.meta.core.shard.state import Shard, check_facts
 from dwd.meta.core.shard.version_commands import DeleteVersion, DescribeObject, LockVersion, VersionCommand
@@ -33,19 +34,47 @@ def apply(shard: Shard, command: VersionCommand, at: At) -> Receipt:
             assert_never(command)
 
 
+def delete_versions(shard: Shard, command: DeleteVersions, at: At) -> Receipt:
+    """Raises the DwError the command earned, before its first write."""
+    if len(command.versions) > BATCH_MAX:
+        raise InvalidArgument("meta.limit", f"at most {BATCH_MAX} versions are deleted at a time")
+    for one in command.versions:
+        shard.admit(command.bucket, one.key.encode(), command.bucket_epoch)
+        if is_displaced(one.version) or (one.version == CURRENT) == (command.marking is Versioning.OFF):
+            raise InvalidArgument(
+                "meta.version_name", "a version is deleted by its name, and marked as the current one"
+            )
+    gone = sum(_delete_listed(shard, command, one, at) for one in command.versions)
+    return Receipt(index=at.index, stamp=at.stamp, count=gone)
+
+
+def _delete_listed(shard: Shard, command: DeleteVersions, one: NamedVersion, at: At) -> bool:
+    """Returns False if the version stays, or was gone before."""
+    bucket, key = command.bucket, one.key.encode()
+    found = versions.find(shard.tx, bucket, key, one.version)
+    if found is None or found.stamp > command.until:
+        return False
+    if command.marking is not Versioning.OFF:
+        versions.write_marker(shard, bucket, key, found.content, at, versioning=command.marking)
+        return True
+    latest = found.marker and found == versions.find(shard.tx, bucket, key, LATEST)
+    if latest and versions.has_older(shard.tx, bucket, key, found):
+        return False  # a deleted object would come back
+    try:
+        _require_unlocked(shard, bucket, one.key, found, at, bypass=False)
+    except PermissionDenied:
+        return False
+    versions.delete(shard, bucket, key, found, at)
+    return True
+
+
 def _delete_version(shard: Shard, command: DeleteVersion, at: At) -> Receipt:
     key = command.key.encode()
     found = versions.find(shard.tx, command.bucket, key, command.version)
     if found is None:
         shard.vigils.touch(command.bucket, key, command.version)  # a restore may still be about to bring it
         return Receipt(index=at.index, stamp=at.stamp, count=command.version)
-    if found.lock.protects(stamp_ms(at.stamp), bypass=command.bypass):
-        raise PermissionDenied(
-            "objects.locked",
-            "the version is locked",
-            hint="it can be deleted once its retention and legal hold are over",
-        )
-    _require_compliance_kept(shard, command, found, 0, at)
+    _require_unlocked(shard, command.bucket, command.key, found, at, bypass=command.bypass)
     versions.delete(shard, command.bucket, key, found, at)
     return Receipt(index=at.index, stamp=at.stamp, existed=True, count=found.name, more=found.marker)
 
@@ -60,7 +89,7 @@ def _lock_version(shard: Shard, command: LockVersion, at: At) -> Receipt:
         raise InvalidArgument("meta.lock", "a lock has a mode and an end")
     if _is_weaker(wanted, found.lock, at) and not (found.lock.mode is LockMode.GOVERNANCE and command.bypass):
         raise PermissionDenied("objects.locked", "the version's lock can only be prolonged")
-    _require_compliance_kept(shard, command, found, wanted.until_unix_ms, at)
+    _require_compliance_kept(shard, command.bucket, command.key, found, wanted.until_unix_ms, at)
     hold = found.lock.hold if command.hold is None else command.hold
     versions.lock(
         shard,
@@ -86,13 +115,23 @@ def _describe_object(shard: Shard, command: DescribeObject, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=True, count=name)
 
 
+def _require_unlocked(shard: Shard, bucket: str, key: str, found: versions.Version, at: At, *, bypass: bool) -> None:
+    if found.lock.protects(stamp_ms(at.stamp), bypass=bypass):
+        raise PermissionDenied(
+            "objects.locked",
+            "the version is locked",
+            hint="it can be deleted once its retention and legal hold are over",
+        )
+    _require_compliance_kept(shard, bucket, key, found, 0, at)
+
+
 def _require_compliance_kept(
-    shard: Shard, command: DeleteVersion | LockVersion, found: versions.Version, until_unix_ms: int, at: At
+    shard: Shard, bucket: str, key: str, found: versions.Version, until_unix_ms: int, at: At
 ) -> None:
     """Refuses to end a governance lock before the compliance that another region set at the same time."""
     if found.lock.mode is not LockMode.GOVERNANCE:
         return
-    now, end = stamp_ms(at.stamp), tracking.compliance_until(shard, command.bucket, command.key, found.name)
+    now, end = stamp_ms(at.stamp), tracking.compliance_until(shard, bucket, key, found.name)
     if end > now and end >= until_unix_ms:
         raise PermissionDenied(
             "objects.locked",

@@ -203,6 +203,11 @@ def is_current(reader: Reader, bucket: str, key: bytes, version: int) -> bool:
     return not are_kept(reader) or reader.row(f"SELECT 1 {_OF_KEY} LIMIT 1", (bucket, key)) is None
 
 
+def has_older(reader: Reader, bucket: str, key: bytes, found: Version) -> bool:
+    """Returns whether the key has a version from before this one."""
+    return reader.row(f"SELECT 1 {_OF_KEY} AND stamp < ? LIMIT 1", (bucket, key, found.stamp)) is not None
+
+
 def delete(shard: Shard, bucket: str, key: bytes, found: Version, at: At) -> None:
     """Delete a version for good; the newest that is left becomes the latest."""
     if not found.stored:

@@ -2807,6 +2807,60 @@ class ExpireVersions(_message.Message):
 Global___ExpireVersions: _TypeAlias = ExpireVersions  # noqa: Y015
 
 @_typing.final
+class NamedVersion(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    version: _builtins.int
+    def __init__(
+        self,
+        *,
+        key: _builtins.str = ...,
+        version: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NamedVersion: _TypeAlias = NamedVersion  # noqa: Y015
+
+@_typing.final
+class DeleteVersions(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    BUCKET_EPOCH_FIELD_NUMBER: _builtins.int
+    UNTIL_FIELD_NUMBER: _builtins.int
+    MARKING_FIELD_NUMBER: _builtins.int
+    VERSIONS_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    bucket_epoch: _builtins.int
+    until: _builtins.int
+    marking: _control_pb2.Versioning.ValueType
+    @_builtins.property
+    def versions(self) -> _containers.RepeatedCompositeFieldContainer[Global___NamedVersion]: ...
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        bucket_epoch: _builtins.int = ...,
+        until: _builtins.int = ...,
+        marking: _control_pb2.Versioning.ValueType = ...,
+        versions: _abc.Iterable[Global___NamedVersion] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "marking", b"marking", "until", b"until", "versions", b"versions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteVersions: _TypeAlias = DeleteVersions  # noqa: Y015
+
+@_typing.final
 class SetCursor(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -9,6 +9,7 @@ from dwd.base.pacts import changing, not_offered
 from dwd.base.versions import draft_dot
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.aging_commands import ExpireVersions
+from dwd.meta.core.shard.batch_commands import DeleteVersions
 from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen, ShardCommand
 from dwd.meta.core.shard.put import Draftable
 from dwd.meta.core.shard.shared.commands import STEP_ROWS
@@ -18,7 +19,7 @@ from dwd.meta.core.shard.strong import commands, drafts, pacts, votes
 from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.meta.core.tx import At
 
-_Unvoted = DeleteSeen | VersionCommand | ExpireVersions | CloseConflict
+_Unvoted = DeleteSeen | VersionCommand | ExpireVersions | DeleteVersions | CloseConflict
 _KEYS = {"votes": "key", "news": "region, key"}
 """The tables that are swept, each with the rest of its primary key."""
 

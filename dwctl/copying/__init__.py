@@ -1,0 +1,1 @@
+"""Copies between a directory of this machine and a bucket, for `dwctl object cp`."""

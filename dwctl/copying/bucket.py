@@ -1,0 +1,78 @@
+"""What a copy asks of its bucket in either direction: listings, and whether a file is the same as an object."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, BinaryIO
+
+from dwctl.copying.etags import file_etag
+from dwctl.copying.nodes import Nodes
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import admin_pb2
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Listed:
+    key: str
+    size: int
+    etag: str
+    modified_unix_ms: int
+
+
+class Bucket:
+    """The objects below a prefix."""
+
+    def __init__(self, nodes: Nodes, name: str, prefix: str) -> None:
+        self.nodes, self.name, self.prefix = nodes, name, prefix
+        self._page: dict[str, Listed] = {}
+        self._after = ""
+        self._more = True
+
+    def objects(self) -> Iterator[Listed]:
+        after, more = "", True
+        while more:
+            page = self._list(after)
+            yield from map(_listed, page.objects)
+            after, more = page.next_after, page.truncated
+
+    def find(self, key: str) -> Listed | None:
+        """Looks a key up in the listing, which it reads along. One thread asks, for keys in rising order."""
+        while self._more and key > self._after:  # code points sort as their UTF-8 does
+            page = self._list(max(self._after, key[:-1]))
+            self._page = {one.key: _listed(one) for one in page.objects}
+            self._after, self._more = page.next_after, page.truncated
+        return self._page.get(key)
+
+    def parts_of(self, listed: Listed) -> tuple[int, ...] | None:
+        """Returns the sizes of the object's parts, or None where its etag cannot be computed from its bytes."""
+        if "-" not in listed.etag:
+            return ()
+        found = self.nodes.insist(
+            lambda client: client.ask(
+                client.bulk.GetPartSizes,
+                client.bulk_pb.GetPartSizesRequest(bucket=self.name, key=listed.key, etag=listed.etag),
+            )
+        )
+        return tuple(found.sizes) or None
+
+    def is_same(self, file: BinaryIO, listed: Listed) -> bool:
+        """Reads the whole file if the sizes agree. Times are never trusted."""
+        if os.fstat(file.fileno()).st_size != listed.size:
+            return False
+        parts = self.parts_of(listed)
+        return parts is not None and file_etag(file, listed.size, parts, lambda _: self.nodes.go_on()) == listed.etag
+
+    def _list(self, after: str) -> admin_pb2.ListObjectsReply:
+        found: admin_pb2.ListObjectsReply = self.nodes.insist(
+            lambda client: client.ask(
+                client.stub.ListObjects, client.pb.ListObjectsRequest(bucket=self.name, prefix=self.prefix, after=after)
+            )
+        )
+        return found
+
+
+def _listed(one: admin_pb2.Object) -> Listed:
+    return Listed(key=one.key, size=one.size, etag=one.etag, modified_unix_ms=one.modified_unix_ms)

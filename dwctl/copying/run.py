@@ -1,0 +1,132 @@
+"""Runs a copy: small files go in batches and large ones alone, several of them side by side.
+
+Nothing is kept between two runs but what was copied. A second run compares, and so goes on where the first one ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Protocol
+
+from dwctl.copying.bucket import Listed
+from dwctl.copying.nodes import Nodes, Stopped
+from dwctl.copying.tally import Meter, Tally
+from dwd.base import wire
+from dwd.base.errors import DwError
+from dwd.base.limits import BULK_BYTES_MAX, BULK_OBJECTS_MAX, BUNDLED_BYTES_MAX
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1.bulk_pb2 import BulkResult
+
+SMALL_BYTES_MAX = BUNDLED_BYTES_MAX
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Item:
+    """A file and its object. `size` is that of the source, and `listed` is None where there is no object."""
+
+    path: str
+    key: str
+    size: int
+    listed: Listed | None
+
+
+class Direction(Protocol):
+    """Into the bucket, or out of it. The methods count what becomes of each item in their tally."""
+
+    def sizes(self) -> Iterable[int]:
+        """Walks over the source, for the progress bar."""
+        ...
+
+    def items(self) -> Iterable[Item]: ...
+
+    def copy_small(self, items: Sequence[Item]) -> None: ...
+
+    def copy_large(self, item: Item, meter: Meter) -> None: ...
+
+
+def run(
+    direction: Direction, nodes: Nodes, tally: Tally, *, parallel: int, counted: Callable[[int], None] | None
+) -> None:
+    """Copies everything. `counted` is told the source's size once that is known. Raises what concerns all files."""
+    running: set[Future[None]] = set()
+    pool = ThreadPoolExecutor(parallel + (counted is not None), thread_name_prefix="dwctl-cp")
+    try:
+        if counted is not None:
+            pool.submit(_count, direction, nodes, counted)
+        for task in _tasks(direction, tally):
+            running = _wait_below(running, parallel)
+            running.add(pool.submit(task))
+        _wait_below(running, 1)
+    finally:
+        nodes.stop()
+        pool.shutdown(cancel_futures=True)
+
+
+def settle(
+    due: list[Item], results: Iterable[BulkResult], tally: Tally, take: Callable[[Item, BulkResult], None]
+) -> None:
+    """Gives `take` each result of a batch that is no error. Leaves in `due` what may work later, and raises why."""
+    passing: dict[Item, DwError] = {}
+    for item, result in zip(due, results, strict=True):
+        try:
+            with tally.of_one(item.path):
+                if result.error:
+                    raise wire.decode(result.error)
+                take(item, result)
+        except DwError as error:
+            if not error.retryable:
+                raise
+            passing[item] = error
+    due[:] = passing
+    if due:
+        raise passing[due[0]]
+
+
+def _wait_below(running: set[Future[None]], count: int) -> set[Future[None]]:
+    while len(running) >= count:
+        done, running = wait(running, return_when=FIRST_COMPLETED)
+        for future in done:
+            future.result()
+    return running
+
+
+def _tasks(direction: Direction, tally: Tally) -> Iterator[Callable[[], None]]:
+    batch: list[Item] = []
+    size = 0
+    for item in direction.items():
+        if item.size > SMALL_BYTES_MAX:
+            yield partial(_large, direction, tally, item)
+            continue
+        if len(batch) == BULK_OBJECTS_MAX or size + item.size > BULK_BYTES_MAX:
+            yield partial(_small, direction, tally, batch)
+            batch, size = [], 0
+        batch.append(item)
+        size += item.size
+    if batch:
+        yield partial(_small, direction, tally, batch)
+
+
+def _small(direction: Direction, tally: Tally, batch: Sequence[Item]) -> None:
+    direction.copy_small(batch)
+    tally.passed(sum(item.size for item in batch))
+
+
+def _large(direction: Direction, tally: Tally, item: Item) -> None:
+    meter = Meter(tally)
+    with tally.of_one(item.path):
+        direction.copy_large(item, meter)
+    meter.reach(item.size)
+
+
+def _count(direction: Direction, nodes: Nodes, counted: Callable[[int], None]) -> None:
+    with suppress(Stopped, DwError):  # the copy itself meets the same error, and tells it
+        total = 0
+        for size in direction.sizes():
+            nodes.go_on()
+            total += size
+        counted(total)

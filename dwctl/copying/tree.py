@@ -1,0 +1,118 @@
+"""A directory of this machine, which no name can lead out of.
+
+Invariant: every name below the root is opened relative to its parent's descriptor, and never through a symbolic link.
+So neither a key like `../x` nor a link that appears during the copy reaches a file elsewhere.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import os
+import re
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import BinaryIO
+
+from dwd.base.errors import InvalidArgument
+
+_PARTIAL = re.compile(r"\.dwctl-[0-9a-f]{16}\.part")
+_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """A file, by its path below the root. It has `trouble` if it could not be looked at."""
+
+    path: str
+    size: int = 0
+    regular: bool = True
+    trouble: str = ""
+
+
+class Tree:
+    """Its methods raise OSError, and InvalidArgument for a path that is not safe."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+
+    def walk(self, below: str = "") -> Iterator[Entry]:
+        """Yields all but directories and partial files, in the order in which a bucket lists their paths."""
+        try:
+            with self.directory(below.removesuffix("/")) as parent, os.scandir(parent) as entries:
+                found = [_entry(below, entry) for entry in entries if not _PARTIAL.fullmatch(entry.name)]
+        except OSError as error:
+            yield Entry(path=below or ".", trouble=reason(error))
+            return
+        for one in sorted(found, key=lambda one: os.fsencode(one.path)):
+            if one.path.endswith("/"):
+                yield from self.walk(one.path)
+            else:
+                yield one
+
+    @contextmanager
+    def directory(self, path: str, *, make: bool = False) -> Iterator[int]:
+        """Opens a directory below the root, or for an empty path the root."""
+        names = names_of(path) if path else []
+        current = os.open(self._root, _DIRECTORY)
+        try:
+            for name in names:
+                if make:
+                    with suppress(FileExistsError):
+                        os.mkdir(name, dir_fd=current)
+                parent, current = current, os.open(name, _DIRECTORY | os.O_NOFOLLOW, dir_fd=current)
+                os.close(parent)
+            yield current
+        finally:
+            os.close(current)
+
+    def read(self, path: str) -> BinaryIO:
+        """Opens a regular file."""
+        *parents, name = names_of(path)
+        with self.directory("/".join(parents)) as parent:
+            return open_regular(parent, name, os.O_RDONLY)
+
+
+def names_of(path: str) -> list[str]:
+    """Splits a path. Raises InvalidArgument unless it names one place below the root, which no other path names."""
+    names = path.split("/")
+    if "\0" in path or any(name in {"", ".", ".."} for name in names):
+        raise InvalidArgument("dwctl.unsafe_key", "a path cannot hold `..`, `.` or an empty name")
+    return names
+
+
+def partial_name(name: str) -> str:
+    """Returns the name under which a file is written until it is whole. Raises InvalidArgument for such a name."""
+    if _PARTIAL.fullmatch(name):
+        raise InvalidArgument("dwctl.unsafe_key", "that name is kept for partial files")
+    return f".dwctl-{hashlib.sha256(os.fsencode(name)).hexdigest()[:16]}.part"
+
+
+def open_regular(parent: int, name: str, flags: int) -> BinaryIO:
+    """Opens a file of a directory. It follows no link, and does not wait for the other end of a pipe."""
+    descriptor = os.open(name, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o666, dir_fd=parent)
+    if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+        os.close(descriptor)
+        raise OSError(errno.EINVAL, "something other than a regular file is in its place")
+    return os.fdopen(descriptor, "rb") if flags == os.O_RDONLY else os.fdopen(descriptor, "r+b")
+
+
+def reason(error: OSError) -> str:
+    """Returns what went wrong, in words for operators."""
+    if error.errno in {errno.ELOOP, errno.ENOTDIR}:
+        return "a symbolic link or a file is in its way"
+    return error.strerror or str(error)
+
+
+def _entry(below: str, entry: os.DirEntry[str]) -> Entry:
+    path = below + entry.name
+    try:
+        facts = entry.stat(follow_symlinks=False)
+    except OSError as error:
+        return Entry(path=path, trouble=reason(error))
+    if stat.S_ISDIR(facts.st_mode):
+        return Entry(path=path + "/")
+    return Entry(path=path, size=facts.st_size, regular=stat.S_ISREG(facts.st_mode))

@@ -1,0 +1,218 @@
+"""Copies files into a bucket.
+
+Invariants: an object appears whole or not at all, and its etag is held to what was read here. A file that changes
+while it is read is not stored.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import mimetypes
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, BinaryIO, Protocol, TypeVar
+
+from dwctl.copying.bucket import Bucket
+from dwctl.copying.etags import chunks_of, md5_of, range_etag
+from dwctl.copying.nodes import Stopped
+from dwctl.copying.run import Item, settle
+from dwctl.copying.tally import Meter, Tally
+from dwctl.copying.tree import Entry, Tree
+from dwd.base.errors import Conflict, Corrupt, DwError
+from dwd.base.limits import KEY_BYTES_MAX
+from dwd.base.units import MIB
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import bulk_pb2
+
+M = TypeVar("M")
+
+PART_BYTES = 64 * MIB
+"""Larger files go in parts. So much at most is sent again after an interruption, unless that takes too many parts."""
+PARTS_MAX = 10_000
+PART_SECONDS = 3_600.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Upload:
+    """Implements `Direction`. With `only`, it copies that file, and the bucket's prefix is its whole key."""
+
+    tree: Tree
+    bucket: Bucket
+    tally: Tally
+    dry_run: bool
+    only: Entry | None = None
+
+    def sizes(self) -> Iterable[int]:
+        return (entry.size for entry in self._entries() if entry.regular)
+
+    def items(self) -> Iterator[Item]:
+        for entry in self._entries():
+            key = self.bucket.prefix + ("" if self.only else entry.path)
+            if trouble := entry.trouble or _no_key(key):
+                self.tally.count_failed(entry.path, trouble)
+            elif entry.regular:
+                yield Item(path=entry.path, key=key, size=entry.size, listed=self.bucket.find(key))
+            else:
+                self.tally.count_skipped()
+
+    def copy_small(self, items: Sequence[Item]) -> None:
+        read: dict[Item, bytes] = {}
+        for item in items:
+            with self.tally.of_one(item.path), self.tree.read(item.path) as file:
+                source = Source(file, item)
+                if self._is_due(file, item):
+                    data = b"".join(chunks_of(file, 0, item.size))
+                    source.require_unchanged()
+                    read[item] = data
+        if read:
+            self.bucket.nodes.insist(partial(self._put_batch, list(read), read))
+
+    def copy_large(self, item: Item, meter: Meter) -> None:
+        with self.tree.read(item.path) as file:
+            source = Source(file, item)
+            if self._is_due(file, item):
+                put = self._put_whole if item.size <= PART_BYTES else self._put_parts
+                put(source, meter)
+                self.tally.count_copied(item.size)
+
+    def _entries(self) -> Iterable[Entry]:
+        return (self.only,) if self.only else self.tree.walk()
+
+    def _is_due(self, file: BinaryIO, item: Item) -> bool:
+        if item.listed is not None and self.bucket.is_same(file, item.listed):
+            self.tally.count_same()
+            return False
+        if self.dry_run:
+            self.tally.count_copied(item.size)
+        return not self.dry_run
+
+    def _put_batch(self, due: list[Item], read: Mapping[Item, bytes], client: AdminClient) -> None:
+        def take(item: Item, result: bulk_pb2.BulkResult) -> None:
+            _require_same(result.etag, md5_of(read[item]))
+            self.tally.count_copied(item.size)
+
+        request = client.bulk_pb.PutObjectsRequest(bucket=self.bucket.name)
+        for item in due:
+            request.objects.add(key=item.key, content_type=_content_type(item), data=read[item])
+        settle(due, client.change(client.bulk.PutObjects, request).results, self.tally, take)
+
+    def _put_whole(self, source: Source, meter: Meter) -> None:
+        def put(client: AdminClient) -> str:
+            item, request = source.item, client.pb.PutObjectRequest
+            head = request.Head(bucket=self.bucket.name, key=item.key, size=item.size, content_type=_content_type(item))
+            sending = Sending(source, 0, item.size, partial(self._heard, meter))
+            return sending.send(client, client.stub.PutObject, request(head=head), lambda chunk: request(chunk=chunk))
+
+        self.bucket.nodes.insist(put)
+
+    def _put_parts(self, source: Source, meter: Meter) -> None:
+        item, nodes, name = source.item, self.bucket.nodes, self.bucket.name
+        opened: bulk_pb2.OpenUploadReply = nodes.insist(
+            lambda client: client.change(
+                client.bulk.OpenUpload,
+                client.bulk_pb.OpenUploadRequest(bucket=name, key=item.key, content_type=_content_type(item)),
+            )
+        )
+        there, etags = {part.number: part.etag for part in opened.parts}, dict[int, str]()
+        part_bytes = max(PART_BYTES, -(-item.size // (PARTS_MAX * MIB)) * MIB)
+
+        def put(number: int, start: int, size: int, client: AdminClient) -> str:
+            request = client.bulk_pb.PutPartRequest
+            head = request(bucket=name, key=item.key, upload=opened.upload, number=number, size=size)
+            sending = Sending(source, start, size, partial(self._heard, meter))
+            return sending.send(client, client.bulk.PutPart, head, lambda chunk: request(chunk=chunk))
+
+        def complete(client: AdminClient) -> None:
+            request = client.bulk_pb.CompleteUploadRequest(bucket=name, key=item.key, upload=opened.upload)
+            for number, etag in etags.items():
+                request.parts.add(number=number, etag=etag)
+            client.change(client.bulk.CompleteUpload, request)
+
+        for number, start in enumerate(range(0, item.size, part_bytes), 1):
+            size = min(part_bytes, item.size - start)
+            kept = number in there and there[number] == range_etag(source.file, start, size, lambda _: nodes.go_on())
+            etags[number] = there[number] if kept else nodes.insist(partial(put, number, start, size))
+            meter.reach(start + size)
+        source.require_unchanged()
+        nodes.insist(complete)
+
+    def _heard(self, meter: Meter, position: int) -> None:
+        self.bucket.nodes.go_on()
+        meter.reach(position)
+
+
+class Source:
+    """An open file, and what it was like when it was opened."""
+
+    def __init__(self, file: BinaryIO, item: Item) -> None:
+        self.file, self.item = file, item
+        self._modified = os.fstat(file.fileno()).st_mtime_ns
+
+    def require_unchanged(self) -> None:
+        now = os.fstat(self.file.fileno())
+        if (now.st_size, now.st_mtime_ns) != (self.item.size, self._modified):
+            raise Conflict("dwctl.file_changed", "the file changed while it was copied")
+
+
+class Stored(Protocol):
+    """A node's answer to a stream."""
+
+    @property
+    def etag(self) -> str: ...
+
+
+class Sending:
+    """One try at streaming a range of a file. `heard` is told each position that was reached."""
+
+    def __init__(self, source: Source, start: int, size: int, heard: Callable[[int], None]) -> None:
+        self._source, self._start, self._size, self._heard = source, start, size, heard
+        self._digest = hashlib.md5(usedforsecurity=False)
+        self._failure: Exception | None = None
+
+    def send(self, client: AdminClient, method: Callable[..., Stored], head: M, wrap: Callable[[bytes], M]) -> str:
+        """Returns the etag. Raises what reading the file raised, before what the node made of that."""
+        try:
+            reply = client.change(method, self._messages(head, wrap), seconds=PART_SECONDS)
+        except DwError:
+            if self._failure is not None:
+                raise self._failure from None
+            raise
+        _require_same(reply.etag, self._digest.hexdigest())
+        return self._digest.hexdigest()
+
+    def _messages(self, head: M, wrap: Callable[[bytes], M]) -> Iterator[M]:
+        """Ends early when reading fails, since gRPC would swallow the error. The node then stores nothing."""
+        yield head
+        position = self._start
+        try:
+            for chunk in chunks_of(self._source.file, self._start, self._size):
+                self._source.require_unchanged()
+                self._digest.update(chunk)
+                position += len(chunk)
+                self._heard(position)
+                yield wrap(chunk)
+            self._source.require_unchanged()
+        except (OSError, ValueError, DwError, Stopped) as error:
+            self._failure = error
+
+
+def _require_same(etag: str, sent: str) -> None:
+    if etag != sent:
+        raise Corrupt("dwctl.transfer_damaged", "the cluster stored other bytes than were sent")
+
+
+def _no_key(key: str) -> str:
+    """Returns why a name cannot be a key, or nothing."""
+    try:
+        return f"a key has at most {KEY_BYTES_MAX:,} bytes" if len(key.encode()) > KEY_BYTES_MAX else ""
+    except UnicodeEncodeError:
+        return "its name is not UTF-8"
+
+
+def _content_type(item: Item) -> str:
+    kind, encoding = mimetypes.guess_type("/" + item.path)
+    return kind if kind and not encoding else ""

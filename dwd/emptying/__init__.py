@@ -1,0 +1,1 @@
+"""Emptying a bucket, or a prefix of it, as a job."""

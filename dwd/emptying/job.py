@@ -1,0 +1,129 @@
+"""The jobs `bucket.empty` and `object.delete`: they delete what a bucket, or a prefix of it, held when they began.
+
+Locked versions do not stop the rest. They fail the job at its end, by name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, SafetyRefused
+from dwd.base.units import format_bytes
+from dwd.base.versions import Versioning
+from dwd.emptying.core.progress import Progress
+from dwd.emptying.core.wish import DELETE, EMPTY, read_wish
+from dwd.emptying.listing import Glance, Listing
+from dwd.emptying.walk import Walk
+from dwd.jobs.kinds import JobKind, JobPlan, RunningJob
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.usage import usage
+from dwd.objects.consistency import elsewhere
+
+
+def emptying_kinds(meta: MetaClient, clock: Clock) -> tuple[JobKind, ...]:
+    return EmptyingKind(EMPTY, meta, clock), EmptyingKind(DELETE, meta, clock)
+
+
+class EmptyingKind:
+    """Implements `JobKind`."""
+
+    def __init__(self, name: str, meta: MetaClient, clock: Clock) -> None:
+        self.name = name
+        self._meta, self._clock = meta, clock
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+        listing = self._listing(arguments)
+        bucket = await listing.bucket()
+        self._require_possible(bucket)
+        found = await self._estimate(listing, bucket)
+        amount = f"{'' if found.whole else 'more than '}{found.count:,} {_unit(listing, bucket)}"
+        return JobPlan(
+            steps=("delete",),
+            lines=tuple(_lines(listing, bucket)),
+            warnings=("the bucket's other regions delete them too",) if self._meta.view.federation() else (),
+            estimates=(
+                f"{amount}, {format_bytes(found.size)}",
+                *((f"at least {found.locked:,} of them are locked, and stay",) if found.locked else ()),
+            ),
+            total=found.count if found.whole else 0,
+            unit=_unit(listing, bucket),
+            details=str(bucket.created).encode(),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        """Raises Conflict emptying.locked if versions have to stay."""
+        listing = self._listing(job.arguments)
+        ended = await Walk(job, listing, created=int(job.plan.details)).run()
+        if ended.refused:
+            raise _locked(ended, job.plan.unit)
+
+    async def verify(self, job: RunningJob) -> None:
+        """Tells what is there now. The step's last pass has shown that all of it is newer than the job."""
+        listing = self._listing(job.arguments)
+        row = (await self._meta.read(GetJob(job=job.id), deadline=listing.soon())).job
+        bucket = await listing.bucket()
+        left = await listing.glance(bucket)
+        verb = "deleted" if listing.marking(bucket) is Versioning.OFF else "put delete markers on"
+        newer = (
+            f"; {'' if left.whole else 'over '}{left.count:,} were written meanwhile, and stay" if left.count else ""
+        )
+        job.conclude(f"{verb} {row.done if row else 0:,} {job.plan.unit} in {listing.wish.place}{newer}")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """What was deleted stays deleted."""
+
+    def _listing(self, arguments: Mapping[str, str]) -> Listing:
+        return Listing(meta=self._meta, clock=self._clock, wish=read_wish(self.name, arguments))
+
+    def _require_possible(self, bucket: BucketRow) -> None:
+        view = self._meta.view
+        federation = view.federation()
+        if federation is None:
+            return
+        if not (settings := view.replication(bucket.name)).holds_all(federation.own):
+            raise elsewhere(federation, settings, bucket.name)
+        if view.pact(bucket.name):
+            raise SafetyRefused(
+                "emptying.strong_bucket",
+                f"bucket {bucket.name} is `strong`: its regions vote on every key, so keys cannot go in batches",
+                hint=f"first say `dwctl geo bucket {bucket.name} --consistency local`",
+            )
+
+    async def _estimate(self, listing: Listing, bucket: BucketRow) -> Glance:
+        found = await listing.glance(bucket)
+        if found.whole or listing.wish.prefix:
+            return found
+        held = [one async for one in usage(self._meta, [bucket.name], deadline=listing.soon())]
+        count, size = sum(one.objects for one in held), sum(one.bytes for one in held)
+        return Glance(count=count, size=size, locked=found.locked, whole=True)
+
+
+def _unit(listing: Listing, bucket: BucketRow) -> str:
+    return "versions" if listing.wish.all_versions and bucket.versioning is not Versioning.OFF else "objects"
+
+
+def _lines(listing: Listing, bucket: BucketRow) -> Iterator[str]:
+    wish = listing.wish
+    if listing.marking(bucket) is Versioning.OFF:
+        versions = "" if bucket.versioning is Versioning.OFF else ", with all its versions and delete markers"
+        yield f"delete for good every object in {wish.place}{versions}"
+    else:
+        yield f"put a delete marker on every object in {wish.place}; earlier versions stay"
+        if bucket.versioning is Versioning.SUSPENDED:
+            yield 'versioning is suspended, so the versions called "null" are lost'
+    if wish.all_versions:
+        yield "abort the open uploads there"
+    yield "what is written after the job has begun stays"
+
+
+def _locked(ended: Progress, unit: str) -> Conflict:
+    named = f": {'; '.join(ended.locks)}" if ended.locks else ""
+    return Conflict(
+        "emptying.locked",
+        f"deleted {ended.deleted:,} {unit}, but {ended.refused:,} stay: they are locked, or are delete markers "
+        f"that hide locked versions{named}",
+        hint="start it again once the locks have ended, or lift legal holds and governance with an S3 client",
+    )

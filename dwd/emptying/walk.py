@@ -1,0 +1,140 @@
+"""Walks over a bucket's keys and deletes what it finds, until a whole pass finds nothing that can go.
+
+Invariants:
+* Nothing goes that was written after the job began. The shard checks that itself, so a late command is harmless.
+* A key's versions go oldest first, so that readers never see an earlier version come back meanwhile.
+* The owner of a key is looked up for each command. A shard that has lost the key refuses, and the page comes again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import groupby
+
+from dwd.base.errors import Conflict, NotFound, Unavailable
+from dwd.base.json_form import from_json, to_json
+from dwd.base.versions import CURRENT, Versioning
+from dwd.emptying.core.progress import Phase, Progress
+from dwd.emptying.listing import Listing
+from dwd.jobs.kinds import RunningJob
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.batch_commands import DeleteVersions, NamedVersion
+from dwd.meta.core.shard.batches import batches
+from dwd.meta.core.shard.commands import AbortUpload, HoldFence
+from dwd.meta.core.shard.rows import ObjectRow, UploadRow
+from dwd.objects.context import upgrade_under_way
+from dwd.runtime.abreast import abreast
+from dwd.runtime.pacing import Pacer
+
+ABORTS_AT_ONCE = 16
+
+
+class Walk:
+    """One runner's walk, from the job's cursor on. `created` tells the bucket from a later one of the same name."""
+
+    def __init__(self, job: RunningJob, listing: Listing, *, created: int) -> None:
+        self._job, self._listing, self._created = job, listing, created
+        self._meta, self._clock, self._wish = listing.meta, listing.clock, listing.wish
+        self._pacer = Pacer(self._wish.pace)
+
+    async def run(self) -> Progress:
+        """Returns what the last pass found. Raises NotFound or Conflict once the bucket is gone."""
+        at = from_json(Progress, self._job.cursor) if self._job.cursor else await self._begin()
+        while True:
+            began, bucket = self._clock.monotonic(), await self._bucket()
+            if at.phase is Phase.COUNT:
+                at = await self._count(bucket, at)
+            elif at.phase is Phase.UPLOADS:
+                at = await self._abort_uploads(at)
+            else:
+                at, more = await self._delete_page(bucket, at)
+                if not (more or at.again):
+                    return at
+                at = at if more else at.next_pass()
+            await self._job.report(done=at.deleted, cursor=to_json(at))
+            await self._job.wait(self._pacer.pause_after(self._clock.monotonic() - began))
+
+    async def _begin(self) -> Progress:
+        """Takes the time from the shards: they stamp the versions, and their clocks may differ from this one."""
+        stamps = [(await self._job.shard(group, HoldFence())).stamp for group in self._meta.holders(self._wish.bucket)]
+        if not stamps:
+            raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
+        at = Progress(until=max(stamps), phase=Phase.UPLOADS if self._job.plan.total else Phase.COUNT)
+        await self._job.report(cursor=to_json(at), flush=True)
+        return at
+
+    async def _bucket(self) -> BucketRow:
+        row = await self._listing.bucket()
+        if row.created != self._created:
+            raise Conflict(
+                "emptying.another_bucket",
+                f"bucket {row.name} was deleted and made anew since the job was started",
+                hint="start the job again if the new bucket is meant",
+            )
+        return row
+
+    async def _count(self, bucket: BucketRow, at: Progress) -> Progress:
+        page = await self._listing.page(bucket, at.key, at.version)
+        at = replace(at, key=page.key, version=page.version, counted=at.counted + len(page.rows))
+        await self._job.report(total=at.counted)
+        return at if page.more else at.begin(Phase.UPLOADS)
+
+    async def _abort_uploads(self, at: Progress) -> Progress:
+        if not self._wish.all_versions:
+            return at.begin(Phase.VERSIONS)
+
+        async def abort(row: UploadRow) -> None:
+            command = AbortUpload(bucket=row.bucket, key=row.key, upload=row.upload)
+            with suppress(NotFound):
+                await self._job.shard(self._meta.view.group_of(row.bucket, row.key), command)
+
+        page = await self._listing.uploads(at.key, at.upload)
+        await abreast((row for row in page.uploads if row.initiated <= at.until), abort, at_once=ABORTS_AT_ONCE)
+        if not page.truncated:
+            return at.begin(Phase.VERSIONS)
+        return replace(at, key=page.uploads[-1].key, upload=page.uploads[-1].upload)
+
+    async def _delete_page(self, bucket: BucketRow, at: Progress) -> tuple[Progress, bool]:
+        """Returns the progress behind the next page, and whether the pass has more pages."""
+        page = await self._listing.page(bucket, at.key, at.version)
+        due = [row for row in reversed(page.rows) if row.modified <= at.until]
+        if page.more and not at.passes:
+            # The last key may have older versions on the next page. Its latest one waits for the next pass.
+            kept = [row for row in due if not (row.latest and row.key == page.key)]
+            at, due = replace(at, again=at.again or len(kept) < len(due)), kept
+        gone = await self._delete(bucket, at, due)
+        now_ms = self._clock.unix_ms()
+        at = replace(
+            at.with_locks([row for row in reversed(due) if row.lock.protects(now_ms)]),
+            key=page.key,
+            version=page.version,
+            deleted=at.deleted + gone,
+            # What the first pass could not delete may have been deleted by a client: the next one tells.
+            again=at.again or gone > 0 or bool(due and not at.passes),
+            refused=at.refused + len(due) - gone,
+        )
+        return at, page.more
+
+    async def _delete(self, bucket: BucketRow, at: Progress, due: Sequence[ObjectRow]) -> int:
+        """Returns how many versions went."""
+        marking, gone = self._listing.marking(bucket), 0
+        for group, rows in groupby(due, lambda row: self._meta.view.group_of(row.bucket, row.key)):
+            for some in batches(rows, lambda row: row.size):
+                named = tuple(
+                    NamedVersion(key=row.key, version=row.version if marking is Versioning.OFF else CURRENT)
+                    for row in some
+                )
+                command = DeleteVersions(
+                    bucket=bucket.name, bucket_epoch=bucket.epoch, until=at.until, marking=marking, versions=named
+                )
+                try:
+                    gone += (await self._job.shard(group, command)).count
+                except Conflict as error:
+                    if error.code == "meta.version_needed":
+                        raise upgrade_under_way() from error
+                    if error.code == "meta.bucket_stale":
+                        raise Unavailable(error.code, error.message) from error
+                    raise
+        return gone

@@ -1,0 +1,124 @@
+"""The job `bucket.copy`: objects go from one place in this cluster to another, as an import brings them.
+
+A place is a bucket and a prefix. The copy of `FROM_PREFIX + rest` has the key `TO_PREFIX + rest`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.units import format_bytes, parse_bytes
+from dwd.jobs.kinds import JobPlan, RunningJob
+from dwd.objects.core.names import BUCKET_NAME, NEW_KEY
+from dwd.transfer.core.tally import decode
+from dwd.transfer.counting import count_all, count_some
+from dwd.transfer.import_job import COPY, COUNT, prove
+from dwd.transfer.places import Places
+from dwd.transfer.sweep import Sweep
+
+ARGUMENTS = frozenset({"from", "to", "rate"})
+OBJECTS_AT_ONCE = 32
+"""More than an import takes: no other server has to bear them, and small objects share their commits."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Place:
+    bucket: str
+    prefix: str
+
+    def __str__(self) -> str:
+        return f"{self.bucket}/{self.prefix}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopyWish:
+    source: Place
+    target: Place
+    rate: int
+    """Bytes a second, or 0 for no limit."""
+
+
+class CopyKind:
+    """Implements `JobKind`."""
+
+    name = "bucket.copy"
+
+    def __init__(self, places: Places) -> None:
+        self._places = places
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+        wish = read_copy(arguments)
+        _ = await self._places.own(wish.target.bucket)
+        found = await count_some(await self._places.own(wish.source.bucket, wish.source.prefix), "")
+        return JobPlan(
+            steps=(COPY,) if found.whole else (COUNT, COPY),
+            lines=(
+                f"copy the current objects of {wish.source} to {wish.target}",
+                "objects there that differ are replaced, and all others stay",
+                *((f"at most {format_bytes(wish.rate)} a second",) if wish.rate else ()),
+            ),
+            estimates=(str(found),),
+            total=found.bytes if found.whole else 0,
+            unit="bytes",
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        wish = read_copy(job.arguments)
+        if job.step_name == COUNT:
+            await count_all(job, await self._places.own(wish.source.bucket, wish.source.prefix), "")
+        else:
+            _ = await (await self._sweep(job, wish)).run()
+
+    async def verify(self, job: RunningJob) -> None:
+        """Raises Conflict when something could not be copied."""
+        wish = read_copy(job.arguments)
+        await prove(job, await self._sweep(job, wish), str(wish.target))
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """What was copied stays. The parts of unfinished objects go."""
+        if job.step_name == COUNT:
+            return
+        try:
+            sweep = await self._sweep(job, read_copy(job.arguments))
+        except NotFound:
+            return
+        await sweep.give_up()
+
+    async def _sweep(self, job: RunningJob, wish: CopyWish) -> Sweep:
+        return Sweep(
+            job,
+            await self._places.own(wish.source.bucket, wish.source.prefix),
+            await self._places.own(wish.target.bucket, wish.target.prefix),
+            decode(job.cursor),
+            replaces_newer=True,
+            rate=self._places.rate(wish.rate),
+            at_once=OBJECTS_AT_ONCE,
+        )
+
+
+def read_copy(arguments: Mapping[str, str]) -> CopyWish:
+    """Raises InvalidArgument."""
+    if not {"from", "to"} <= set(arguments) <= ARGUMENTS:
+        raise InvalidArgument(
+            "transfer.arguments",
+            "bucket.copy takes from, to and rate",
+            hint="write it like from=photos/2026/ to=archive/",
+        )
+    source, target = _place(arguments["from"]), _place(arguments["to"])
+    if str(source).startswith(str(target)) or str(target).startswith(str(source)):
+        raise InvalidArgument(
+            "transfer.overlap",
+            f"one of {source} and {target} lies inside the other, so copies would replace or join their sources",
+            hint="copy to another bucket, or to a prefix beside this one",
+        )
+    return CopyWish(source=source, target=target, rate=parse_bytes(arguments["rate"]) if "rate" in arguments else 0)
+
+
+def _place(text: str) -> Place:
+    bucket, _, prefix = text.partition("/")
+    BUCKET_NAME.check(bucket)
+    if prefix:
+        NEW_KEY.check(prefix)
+    return Place(bucket=bucket, prefix=prefix)

@@ -1,0 +1,73 @@
+"""Copies between two places of one cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import cast
+from weakref import WeakKeyDictionary
+
+import pytest
+
+from dwd.base.clock import Clock
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.units import MIB
+from dwd.jobs.kinds import JobKind
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.transfer.copy_job import CopyKind
+from dwd.transfer.own_bucket import OwnBucket
+from dwd.transfer.places import Places
+from dwd.transfer.remotes import Remotes
+from tests.job_harness.harness import Scenario, survive
+from tests.twins.gateway import ALICE
+from tests.twins.job_cluster import JobCluster, JobNode
+from tests.twins.manual_clock import ManualClock
+from tests.twins.memory_objects import MemoryObjects
+from tests.twins.solo_job import carry_out
+from tests.twins.two_sides import fill, held, put_in_parts
+from tests.unit.transfer.test_harm import at_once
+
+SOURCE = {"in/": b"", "in/a": b"1", "in/d/b": b"2", "inner": b"3"}
+TARGET = {"out/a": b"9", "out/other": b"8"}
+COPIED = {"out/a": b"1", "out/d/b": b"2", "out/other": b"8"}
+ARGUMENTS = {"from": "src/in/", "to": "dst/out/"}
+
+
+class Here:
+    def __init__(self, clock: Clock) -> None:
+        objects = MemoryObjects(clock)
+        self.kind = CopyKind(Places(objects=objects, remotes=cast("Remotes", None), clock=clock))
+        self.source, self.target = OwnBucket(objects, clock, "src"), OwnBucket(objects, clock, "dst")
+        for bucket, contents in ((self.source, SOURCE), (self.target, TARGET)):
+            at_once(objects.create_bucket(ALICE, bucket.name, deadline=clock.monotonic() + 10))
+            at_once(fill(bucket, contents))
+
+
+async def test_keys_get_the_other_prefix_and_parts_keep_their_etag() -> None:
+    here = Here(ManualClock())
+    etag = await put_in_parts(here.source, "in/big", [bytes(5 * MIB), b"end"])
+    job = await carry_out(here.kind, ARGUMENTS)
+    assert await held(here.target) == {**COPIED, "out/big": bytes(5 * MIB) + b"end"}
+    copy = await here.target.find("out/big")
+    assert copy is not None
+    assert (copy.etag, job.result.startswith("3 objects")) == (etag, True)
+
+
+async def test_places_are_refused_when_they_overlap_or_do_not_exist() -> None:
+    kind = Here(ManualClock()).kind
+    for target in ("src", "src/in/", "src/in/d/", "dst/../x"):
+        with pytest.raises(InvalidArgument):
+            await kind.plan({"from": "src/in/", "to": target}, force=False)
+    with pytest.raises(NotFound):
+        await kind.plan({"from": "src", "to": "nowhere"}, force=False)
+
+
+def test_copy_is_whole_when_its_runner_dies_or_sleeps_at_any_moment() -> None:
+    made: WeakKeyDictionary[JobCluster, Here] = WeakKeyDictionary()
+
+    def kinds(node: JobNode) -> Sequence[JobKind]:
+        return (made.setdefault(node.cluster, Here(node.clock)).kind,)
+
+    def check(cluster: JobCluster, _row: JobRow) -> None:
+        assert at_once(held(made[cluster].target)) == COPIED
+
+    assert survive(Scenario(kinds=kinds, kind=CopyKind.name, arguments=ARGUMENTS, check=check, nodes=2, shards=1)) > 10
