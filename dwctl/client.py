@@ -85,7 +85,7 @@ Answer = TypeVar("Answer")
 class AdminClient:
     """Calls on the first node that answers. Only connecting is retried elsewhere: a call that was sent is not."""
 
-    def __init__(  # noqa: PLR0915 - two lines for each service
+    def __init__(
         self, channel: grpc.Channel, address: str, cluster: ClusterContext | None = None, version: str = ""
     ) -> None:
         self.address = address

@@ -15,7 +15,7 @@ import pytest
 from dwd.base.errors import NotFound, Unavailable
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
-from dwd.lifecycle import acting, looking, worker
+from dwd.lifecycle import looking, worker
 from dwd.lifecycle.looking import aging_of
 from dwd.lifecycle.worker import LifecycleWorker
 from dwd.meta.core.control.commands import SetSetting
@@ -265,7 +265,7 @@ async def test_nothing_is_deleted_by_rules_that_may_be_withdrawn(node: ObjectNod
 async def test_rest_of_a_page_stays_when_its_rules_change_or_may_have(
     node: ObjectNode, clock: LaterClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(acting, "EXPIRED_MAX", 1)
+    monkeypatch.setattr("dwd.meta.core.shard.batches.BATCH_MAX", 1)
     for key in "abc":
         await put(node, key)
     await rule(node, Rule(id="r", expires=When(days=1)))

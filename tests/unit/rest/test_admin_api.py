@@ -26,6 +26,7 @@ from dwd.rpc.guard import peer_of
 from tests.twins.rest import Answer, Rest, rest
 
 NOT_OFFERED = {
+    *(name.removeprefix(PREFIX) for name in METHODS if name.startswith(PREFIX + "Bulk/")),
     "Admin/PutObject",  # /api/v1/blobs does these
     "Admin/GetObject",
     "Admin/StatObject",
