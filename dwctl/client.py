@@ -39,6 +39,8 @@ from dwd.pb.admin.v1 import (
     devices_pb2_grpc,
     drills_pb2,
     drills_pb2_grpc,
+    events_pb2,
+    events_pb2_grpc,
     failover_pb2,
     failover_pb2_grpc,
     geo_pb2,
@@ -121,6 +123,8 @@ class AdminClient:
         self.runbooks = runbooks_pb2_grpc.RunbooksStub(channel)
         self.drills_pb = drills_pb2
         self.drills = drills_pb2_grpc.DrillsStub(channel)
+        self.events_pb = events_pb2
+        self.events = events_pb2_grpc.EventsStub(channel)
         self.tokens_pb = tokens_pb2
         self.tokens = tokens_pb2_grpc.TokensStub(channel)
         self.failover_pb = failover_pb2

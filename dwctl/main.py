@@ -88,14 +88,15 @@ def command_tree(first_word: str = "") -> typer.Typer:
         module, purpose = GROUPS[first_word]
         app.add_typer(import_module(module).app, name=first_word, help=purpose)
         return app
-    from dwctl.commands import cluster, job, wait
+    from dwctl.commands import cluster, events, wait, why
     from dwctl.commands.dr import restore
 
-    named_only = first_word in {"why", "wait", "restore", "status", "--version", *OVERVIEW}
+    named_only = first_word in {"events", "why", "wait", "restore", "status", "--version", *OVERVIEW}
     for name, (module, purpose) in GROUPS.items():
         group = typer.Typer() if named_only else import_module(module).app
         app.add_typer(group, name=name, help=purpose, short_help=purpose)
-    app.command(epilog="Example: dwctl why j142; dwctl why n2; dwctl why cluster")(job.why)
+    app.command(epilog=events.EXAMPLE)(events.events)
+    app.command(epilog=why.EXAMPLE)(why.why)
     app.command(epilog="Example: dwctl wait node/n3=up heal=done --timeout 1h")(wait.wait)
     app.command(epilog=restore.EXAMPLE)(restore.restore)
     app.command(epilog="Example: dwctl status --watch")(cluster.status)

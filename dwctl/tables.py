@@ -67,6 +67,8 @@ class Column:
     is_id: bool = False
     is_state: bool = False
     is_number: bool = False
+    folded_chars: int = FOLDED_CHARS_MIN
+    """A last column wants this much before ranked ones may stay beside it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -156,7 +158,9 @@ def _total(sizes: Sequence[int]) -> int:
 def _chosen(columns: Sequence[Column], widths: Sequence[int], width: int) -> tuple[int, ...]:
     """A last column that holds long text counts as folded: a reason in two lines is better than none."""
     chosen = list(range(len(columns)))
-    while _total([*(widths[i] for i in chosen[:-1]), min(widths[chosen[-1]], FOLDED_CHARS_MIN)]) > width:
+    while (
+        _total([*(widths[i] for i in chosen[:-1]), min(widths[chosen[-1]], columns[chosen[-1]].folded_chars)]) > width
+    ):
         least = max(chosen, key=lambda i: (columns[i].rank, i))
         if not columns[least].rank or len(chosen) == 1:
             break

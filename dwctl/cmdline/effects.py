@@ -18,6 +18,7 @@ READING = frozenset(
         "cluster recover plan",
         "completion",
         "dev env",
+        "events",
         "geo lag",
         "geo verify",
         "job watch",

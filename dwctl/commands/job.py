@@ -9,7 +9,7 @@ import typer
 from dwctl.job_display import counts_of, step_of
 from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, concluded, follow_job, run_job
 from dwctl.output import confirm
-from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import format_duration
@@ -154,23 +154,6 @@ def _set(job: str, action: str, done: str, context: str | None, as_json: bool) -
         request = pb.SetJobRequest(job=job, action=pb.JobAction.Value(f"JOB_ACTION_{action}"))
         found = client.change(client.jobs.SetJob, request)
     output(as_json).value(as_document(found), f"{job} {done}")
-
-
-def why(
-    thing: Annotated[str, typer.Argument(metavar="ID", help="A job, node, device, group, bucket, block; or: cluster.")],
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
-    """Say what a thing is waiting for, and what to do about it."""
-    with admin(context) as client:
-        found = client.ask(client.jobs.Explain, client.jobs_pb.ExplainRequest(id=thing), seconds=STATUS_SECONDS)
-    told = [f"{found.what} {found.id}: {found.standing}"]
-    for reason in found.reasons:
-        told.append(f"  {reason.about} waits for {reason.waits_for}")
-        told += [f"    next: {reason.next}"] if reason.next else []
-    if not found.reasons:
-        told.append("  it waits for nothing")
-    output(as_json).value(as_document(found), "\n".join(told))
 
 
 def arguments_of(job: jobs_pb2.JobInfo) -> str:

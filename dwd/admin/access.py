@@ -121,6 +121,8 @@ METHODS: Mapping[str, Access] = {
         "Drills/SetCanaries": _RUN,
         "Drills/StopDrills": _RUN,
         "Drills/LendDrillIdentity": _ADMIN,
+        "Events/ListEvents": _LOOK,
+        "Events/GetEvent": _LOOK,
         "Geo/GeoStatus": _READ,
         "Geo/GeoLag": _READ,
         "Geo/KeyLag": _READ_CONTENTS,

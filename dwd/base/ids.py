@@ -37,6 +37,7 @@ BLOCK_ID_BYTES = 16
 STAMP_COUNTER_BITS = 16
 
 _JOB = re.compile(r"j([1-9][0-9]{0,18})")
+_EVENT = re.compile(r"e([1-9][0-9]{0,17})")
 _HEX16 = re.compile(r"[0-9a-f]{16}")
 
 
@@ -63,6 +64,19 @@ def parse_job_name(text: str) -> JobId:
     if found is None or int(found[1]) >= 1 << ID_BITS:
         raise InvalidArgument("id.malformed", f"not the id of a job: {text[:40]!r}", hint="they look like j142")
     return JobId(int(found[1]))
+
+
+def event_name(event: int) -> str:
+    """Returns the number of an event as people see it: e142."""
+    return f"e{event}"
+
+
+def parse_event_name(text: str) -> int:
+    """The inverse of `event_name`. Raises InvalidArgument."""
+    found = _EVENT.fullmatch(text)
+    if found is None:
+        raise InvalidArgument("id.malformed", f"not the id of an event: {text[:40]!r}", hint="they look like e142")
+    return int(found[1])
 
 
 def stamp_of(unix_ms: int) -> Stamp:

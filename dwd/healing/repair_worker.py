@@ -17,7 +17,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import GroupId, NodeId
 from dwd.blocks.reports import Reports
-from dwd.healing.core.needs import Urgency
+from dwd.healing.core.needs import Cause, Urgency
 from dwd.healing.heal_queue import HealQueue, Item
 from dwd.healing.ledger import Entry, Ledger, RepairState
 from dwd.healing.presence import without
@@ -58,6 +58,8 @@ class Healed:
     failures: int = 0
     recent: deque[tuple[float, int]] = field(default_factory=lambda: deque(maxlen=RECENT_MAX))
     """When (monotonic seconds) the last ones were healed, and the bytes written for each."""
+    untold: Counter[tuple[Cause, GroupId]] = field(default_factory=Counter)
+    """Blocks that were made whole, until the history of events takes note of them."""
 
     def rate(self, now: float) -> tuple[float, float]:
         """Bytes and blocks a second, of late."""
@@ -172,6 +174,7 @@ class RepairWorker:
         if account.written or account.decoded:  # else somebody had healed it already
             self.healed.recent.append((self._clock.monotonic(), account.written_bytes))
             self.healed.blocks += account.outcome is Outcome.WHOLE
+            self.healed.untold[item.cause, item.group] += account.outcome is Outcome.WHOLE
             self._note(item, account, began, RepairState.DONE, account.outcome.value, 0)
         if account.outcome is Outcome.WHOLE:
             self._walker.healed(item.group, owned.stored)

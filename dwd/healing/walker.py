@@ -187,6 +187,10 @@ class Walker:
                 busy |= await self._step(group, walk)
         return Progress.BUSY if busy else Progress.IDLE
 
+    def verdict(self, row: StoredBlock) -> Verdict | None:
+        """Judges one block as a walk would now. None: its layout is not known here."""
+        return self._judge(row, self._world())
+
     def _world(self) -> World:
         return world_of(
             self._topology.layout().epoch, self._topology.devices(), self._clock.unix_ms(), self._dead_after_ms

@@ -20,6 +20,7 @@ from dwd.devices.fragments import FragmentRouter
 from dwd.devices.scrub_worker import ScrubWorker
 from dwd.devices.volume_workers import CompactionWorker, IndexWorker, SweptHere
 from dwd.dr.parts import DrParts
+from dwd.events.assembly import reporter
 from dwd.healing.bundle_worker import BundleWorker
 from dwd.healing.findings_worker import FindingWorker
 from dwd.healing.gc import GcOptions, GcWorker, LeftoverWorker
@@ -300,6 +301,7 @@ class Background:
             VersionWorker(host=self.metadata.host, client=meta, clock=essentials.clock),
             UpkeepWorker(client=meta, clock=essentials.clock),
             DeletionWorker(client=meta, clock=essentials.clock),
+            reporter(essentials.identity.node_id, meta, self.metadata.host, self.healing, essentials.clock),
             self.jobs.runner,
             FenceSweeper(meta=meta, clock=essentials.clock),
             ScanWorker(host=self.metadata.host, audit=self.metadata.audit),

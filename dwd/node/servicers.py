@@ -18,6 +18,7 @@ from dwd.admin.rpc.dr.drills import DrillsServicer
 from dwd.admin.rpc.dr.repositories import RepositoriesServicer
 from dwd.admin.rpc.dr.restores import RestoresServicer
 from dwd.admin.rpc.dr.runbooks import RunbooksServicer
+from dwd.admin.rpc.events import EventsServicer
 from dwd.admin.rpc.failover import FailoversServicer
 from dwd.admin.rpc.geo import GeoServicer
 from dwd.admin.rpc.healing import HealingServicer
@@ -49,6 +50,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         ConsensusServicer(context),
         DevicesServicer(context),
         DrillsServicer(context),
+        EventsServicer(context),
         GeoServicer(context),
         HealingServicer(context),
         JobsServicer(context),

@@ -11,6 +11,7 @@ import grpc
 
 from dwd.admin.access import require_job
 from dwd.admin.context import TRANSFER_SECONDS, AdminContext
+from dwd.admin.rpc.events import event_message
 from dwd.admin.rpc.look import look
 from dwd.admin.why.find import explain
 from dwd.base.errors import InvalidArgument
@@ -117,6 +118,7 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
             what=found.what,
             standing=found.standing,
             reasons=[pb.Reason(about=r.about, waits_for=r.waits_for, next=r.next) for r in found.reasons],
+            events=map(event_message, found.events),
         )
 
     def _message(self, row: JobRow) -> pb.JobInfo:

@@ -1,22 +1,90 @@
-"""Blocks: what repair of one waits for."""
+"""Blocks: which fragments are away, and what their repair waits for."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from dataclasses import dataclass
+
 from dwd.admin.why.explanation import Explanation, Reason
 from dwd.admin.why.seen import Seen
+from dwd.base import subjects
 from dwd.base.units import format_duration
+from dwd.healing.core.needs import Cause, Verdict
 
-BLOCK_CHARS = 32
+SERVING = frozenset({"active", "draining", "full", "read_only"})
+"""States of devices whose fragments can be read."""
+_REPAIRS = {
+    Cause.MISSING: "repair, which rebuilds a fragment that is missing",
+    Cause.DEAD: "repair, which rebuilds what a dead device held",
+    Cause.LOAN: "repair, which brings a fragment back from the device that stood in",
+    Cause.WEAKER: "repair, which stores it anew: too few devices were up when it was written",
+    Cause.MOVE: "rebalancing, which moves a fragment to where the newest layout wants it",
+}
 
 
-def explain(seen: Seen, block: str) -> Explanation:
-    found = next((parked for parked in seen.parked if parked.block == block), None)
-    if found is None:
-        known = "" if seen.degraded is not None else "; not every shard told"
-        return Explanation(id=block, what="block", standing=f"no repair of it is parked{known}")
-    reason = Reason(
-        about=f"its repair, tried {found.tries} times,",
-        waits_for=f"{format_duration(found.again_seconds)} to pass before it is tried again: {found.reason}",
-        next=f"dwctl heal retry {block}",
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BlockSeen:
+    """A block by its row. `devices` hold its fragments. `verdict` is None where no device has any, as in a depot, and
+    while its layout is not known here.
+    """
+
+    id: str
+    place: str
+    shard: int
+    profile: str
+    devices: tuple[str, ...] = ()
+    verdict: Verdict | None = None
+    fragments_needed: int = 0
+
+    def is_readable(self, seen: Seen) -> bool:
+        serving = {device.id for device in seen.devices if device.state in SERVING}
+        return sum(device in serving for device in self.devices) >= self.fragments_needed
+
+
+def explain(seen: Seen, block: BlockSeen) -> Explanation:
+    return Explanation(
+        id=block.id,
+        what="block",
+        standing=f"of {block.place} in shard {block.shard}, {block.profile}; {standing(seen, block)}",
+        reasons=tuple(reasons(seen, block)),
+        subjects=(subjects.group(block.shard), *away(seen, block)),
     )
-    return Explanation(id=block, what="block", standing=f"of {found.place}; its repair is parked", reasons=(reason,))
+
+
+def standing(seen: Seen, block: BlockSeen) -> str:
+    verdict = block.verdict
+    if verdict is None:
+        return "its fragments are not judged here"
+    if not block.is_readable(seen):
+        return "not readable now"
+    if verdict.degraded or away(seen, block):
+        return "readable, with less redundancy than it should have"
+    return "whole"
+
+
+def away(seen: Seen, block: BlockSeen) -> tuple[str, ...]:
+    """Returns the subjects of the nodes whose devices keep a fragment away."""
+    found = (device for device in seen.devices if device.id in block.devices and device.state not in SERVING)
+    return tuple(dict.fromkeys(subjects.node(device.node_name) for device in found))
+
+
+def reasons(seen: Seen, block: BlockSeen) -> Iterator[Reason]:
+    """Yields what the block waits for."""
+    about = "the block"
+    for device in seen.devices:
+        if device.id in block.devices and device.state not in SERVING:
+            what = f"device {device.id[:8]} of {device.node_name}, which is {device.state.replace('_', ' ')}"
+            yield Reason(about=about, waits_for=what, next=f"dwctl why {device.id[:8]}")
+    verdict = block.verdict
+    parked = next((parked for parked in seen.parked if parked.block == block.id), None)
+    if parked is not None:
+        again = format_duration(parked.again_seconds)
+        what = f"its repair, which was tried {parked.tries} times and is tried again in {again}: {parked.reason}"
+        yield Reason(about=about, waits_for=what, next=f"dwctl heal retry {block.id}")
+    elif verdict is None or not block.is_readable(seen):
+        return
+    elif verdict.cause is not None:
+        yield Reason(about=about, waits_for=_REPAIRS[verdict.cause], next="dwctl heal status")
+    elif verdict.stranded or (verdict.degraded and not away(seen, block)):
+        what = "a device that takes a fragment and holds no other of the block"
+        yield Reason(about=about, waits_for=what, next="add a device or a node, or start those that are down")

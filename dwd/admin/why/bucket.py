@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dwd.admin.why import group
 from dwd.admin.why.explanation import Explanation, Reason
 from dwd.admin.why.seen import Seen
+from dwd.base import subjects
 
 
 def explain(seen: Seen, name: str, shards: Sequence[int], *, deleting: bool, jobs: tuple[Reason, ...]) -> Explanation:
@@ -16,12 +17,12 @@ def explain(seen: Seen, name: str, shards: Sequence[int], *, deleting: bool, job
         waits_for = "its shards to agree that it is empty, which a worker asks them for"
         reasons.append(Reason(about=f"bucket {name}, which is being deleted,", waits_for=waits_for))
     for number in shards:
-        found = seen.group(number)
-        if found is not None and not seen.is_led(number):
-            reasons += group.reasons(seen, found)
+        if not seen.is_led(number):
+            reasons += group.reasons_of(seen, number)
     served = [number for number in shards if seen.is_led(number)]
     standing = "served" if len(served) == len(shards) else "not served" if not served else "served in part"
     if seen.degraded:
         what = f"repair: {seen.degraded} blocks of the cluster, of this bucket or others, are not as they should be"
         reasons.append(Reason(about="full redundancy", waits_for=what, next="dwctl heal status"))
-    return Explanation(id=name, what="bucket", standing=f"{standing}", reasons=(*reasons, *jobs))
+    about = (subjects.bucket(name),)
+    return Explanation(id=name, what="bucket", standing=standing, reasons=(*reasons, *jobs), subjects=about)

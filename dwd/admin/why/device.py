@@ -6,13 +6,17 @@ from collections.abc import Iterator
 
 from dwd.admin.why.explanation import RECOVER, Explanation, Reason
 from dwd.admin.why.seen import DeviceSeen, Seen
+from dwd.base import subjects
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_duration
 
 
 def explain(seen: Seen, device: DeviceSeen, jobs: tuple[Reason, ...] = ()) -> Explanation:
     standing = f"{device.state.replace('_', ' ')}, on {device.node_name}"
-    return Explanation(id=device.id, what="device", standing=standing, reasons=(*reasons(seen, device), *jobs))
+    about = [subjects.device(int(device.id, 16))]
+    about += [subjects.node(device.node_name)] if device.state == "unreachable" else []
+    waiting = (*reasons(seen, device), *jobs)
+    return Explanation(id=device.id, what="device", standing=standing, reasons=waiting, subjects=tuple(about))
 
 
 def reasons(seen: Seen, device: DeviceSeen) -> Iterator[Reason]:

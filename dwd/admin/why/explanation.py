@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from dwd.meta.core.control.events.commands import EventRow
+
 RECOVER = "if a majority of a group's voters is gone for good: dwctl cluster recover plan"
 
 
@@ -24,3 +26,7 @@ class Explanation:
     what: str
     standing: str
     reasons: tuple[Reason, ...] = ()
+    subjects: tuple[str, ...] = ()
+    """Whose events tell how it came to this."""
+    events: tuple[EventRow, ...] = ()
+    """The latest of those, oldest first."""

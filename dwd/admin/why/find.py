@@ -1,81 +1,130 @@
-"""What a thing's name says it is: a job, a node, a device, a group, a bucket, a block, or the cluster.
+"""Finds the thing that a name stands for, has it explained, and adds its latest events.
 
 The nodes are asked first, all at once: what is told goes by what they answer now, not by what control noted.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import asyncio
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 
 from dwd.admin.context import AdminContext
-from dwd.admin.why import block, bucket, cluster, device, group, job, node
+from dwd.admin.events.reading import read_history
+from dwd.admin.why import bucket, cluster, device, group, job, node, stored
 from dwd.admin.why.explanation import Explanation
 from dwd.admin.why.seen import Seen
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, parse_job_name
 from dwd.base.short_ids import SHORT_CHARS_MIN
+from dwd.meta.core.control.events.commands import EventRow, ListEvents
 from dwd.meta.core.control.rows import BucketState
 
 JOB_SECONDS = 4.0
-GROUP_PREFIX = "group/"
+EVENTS_MAX = 5
+SUBJECTS_MAX = 8
 CONTROL = "control"
 """How tables call CONTROL_GROUP."""
+_NUMBER = re.compile(r"[0-9]{1,19}")
+_BLOCK = re.compile(r"[0-9a-f]{32}")
+
+Finder = Callable[[AdminContext, Seen, str], Awaitable[Explanation | None]]
 
 
 async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitable[Seen]]) -> Explanation:
     """`look` asks the nodes. Raises NotFound; InvalidArgument for a short id that several things have."""
     seen = await look()
     if wanted == "cluster":
-        return cluster.explain(seen)
-    found = await _job(context, seen, wanted) or _of_seen(context, seen, wanted) or _bucket(context, seen, wanted)
-    if found is None and wanted == CONTROL:
-        found = _of_seen(context, seen, str(CONTROL_GROUP))
-    if found is not None:
-        return found
+        return replace(cluster.explain(seen), events=await _latest(context, seen, ()))
+    kind, _, name = wanted.partition("/")
+    named = name and kind in _FINDERS
+    readings = [(kind, name), ("object", wanted)] if named else [(kind, wanted) for kind in _FINDERS]
+    for kind, name in readings:
+        found = await _FINDERS[kind](context, seen, name)
+        if found is not None:
+            pages = await asyncio.gather(*(_latest(context, seen, (one,)) for one in found.subjects[:SUBJECTS_MAX]))
+            events = sorted({event for page in pages for event in page}, key=lambda event: event.event)
+            return replace(found, events=tuple(events[-EVENTS_MAX:]))
+    for kind, name in readings:
+        if kind in _REMEMBERED and (last := await _latest(context, seen, (f"{_REMEMBERED[kind]}/{name}",))):
+            return Explanation(id=name, what=kind, standing="it does not exist any more", events=last)
     raise NotFound(
         "why.not_found",
         f"nothing is called {wanted[:63]!r}",
-        hint="jobs look like j142, groups are numbers (`dwctl raft status`) or control; nodes and devices have names "
-        "and ids (`dwctl node list`, `dwctl device list`), blocks ids (`dwctl heal status`), buckets names; or cluster",
+        hint="jobs look like j142, groups and shards are numbers (`dwctl raft status`) or control; nodes and devices "
+        "have names and ids (`dwctl node list`, `dwctl device list`), blocks ids (`dwctl heal status`), buckets names, "
+        "objects are BUCKET/KEY; or cluster",
     )
 
 
-async def _job(context: AdminContext, seen: Seen, wanted: str) -> Explanation | None:
+async def _latest(context: AdminContext, seen: Seen, about: tuple[str, ...]) -> tuple[EventRow, ...]:
+    query = ListEvents(about=about, latest=True, limit=EVENTS_MAX)
+    page, _ = await read_history(context, query, led=seen.is_led(CONTROL_GROUP))
+    return page.events
+
+
+async def _job(context: AdminContext, seen: Seen, name: str) -> Explanation | None:
     try:
-        number = parse_job_name(wanted)
-    except InvalidArgument:
+        row = await context.jobs.get(parse_job_name(name), deadline=context.deadline(JOB_SECONDS))
+    except (InvalidArgument, NotFound):
         return None
-    row = await context.jobs.get(number, deadline=context.deadline(JOB_SECONDS))
-    return job.explain(context, seen, wanted, row)
+    return job.explain(context, seen, name, row)
 
 
-def _of_seen(context: AdminContext, seen: Seen, wanted: str) -> Explanation | None:
-    for one in seen.nodes:
-        if wanted in {one.name, one.id}:
-            return node.explain(seen, one, job.about(context, {one.name, one.id}))
-    number = wanted.removeprefix(GROUP_PREFIX)
-    found = seen.group(int(number)) if number.isdecimal() and len(number) < SHORT_CHARS_MIN * 5 else None
-    if found is not None:
-        return group.explain(seen, found)
-    devices = [one for one in seen.devices if one.id.startswith(wanted)] if len(wanted) >= SHORT_CHARS_MIN else []
-    if len(devices) > 1:
-        listed = ", ".join(one.id for one in devices)
-        raise InvalidArgument("why.ambiguous", f"several devices begin with {wanted}: {listed}", hint="say more of it")
-    if devices:
-        return device.explain(seen, devices[0], job.about(context, {devices[0].id}))
-    if any(parked.block == wanted for parked in seen.parked) or _is_block(wanted):
-        return block.explain(seen, wanted)
-    return None
+async def _node(context: AdminContext, seen: Seen, name: str) -> Explanation | None:
+    found = next((one for one in seen.nodes if name in {one.name, one.id}), None)
+    return None if found is None else node.explain(seen, found, job.about(context, {found.name, found.id}))
 
 
-def _bucket(context: AdminContext, seen: Seen, wanted: str) -> Explanation | None:
-    row = context.meta.view.bucket(wanted)
+async def _group(context: AdminContext, seen: Seen, name: str) -> Explanation | None:
+    is_control = name == CONTROL and context.meta.view.bucket(name) is None
+    found = seen.group(CONTROL_GROUP) if is_control else seen.group(int(name)) if _NUMBER.fullmatch(name) else None
+    if found is None:
+        return None
+    return group.explain(seen, found, job.about(context, {str(found.group)}, arguments={"shard", "group"}))
+
+
+async def _device(context: AdminContext, seen: Seen, name: str) -> Explanation | None:
+    found = [one for one in seen.devices if one.id.startswith(name)] if len(name) >= SHORT_CHARS_MIN else []
+    if len(found) > 1:
+        listed = ", ".join(one.id for one in found)
+        raise InvalidArgument("why.ambiguous", f"several devices begin with {name}: {listed}", hint="say more of it")
+    if not found:
+        return None
+    beginnings = {found[0].id[:end] for end in range(SHORT_CHARS_MIN, len(found[0].id) + 1)}
+    return device.explain(seen, found[0], job.about(context, beginnings, arguments={"device"}))
+
+
+async def _bucket(context: AdminContext, seen: Seen, name: str) -> Explanation | None:
+    row = context.meta.view.bucket(name)
     if row is None:
         return None
     deleting = row.state is BucketState.DELETING
-    shards = context.meta.holders(wanted)
-    return bucket.explain(seen, wanted, shards, deleting=deleting, jobs=job.about(context, {wanted}))
+    return bucket.explain(seen, name, context.meta.holders(name), deleting=deleting, jobs=job.about(context, {name}))
 
 
-def _is_block(wanted: str) -> bool:
-    return len(wanted) == block.BLOCK_CHARS and all(letter in "0123456789abcdef" for letter in wanted)
+async def _block(context: AdminContext, seen: Seen, name: str) -> Explanation | None:
+    return await stored.explain_block(context, seen, name) if _BLOCK.fullmatch(name) else None
+
+
+async def _object(context: AdminContext, seen: Seen, name: str) -> Explanation | None:
+    holder, _, key = name.removeprefix("s3://").partition("/")
+    if not key or context.meta.view.bucket(holder) is None:
+        return None
+    return await stored.explain_object(context, seen, holder, key)
+
+
+_FINDERS: Mapping[str, Finder] = {
+    "job": _job,
+    "node": _node,
+    "group": _group,
+    "shard": _group,
+    "device": _device,
+    "bucket": _bucket,
+    "block": _block,
+    "object": _object,
+}
+"""By the kind that may stand in front of a name. A name without one is tried in this order."""
+_REMEMBERED = {"job": "job", "node": "node", "shard": "group", "group": "group", "device": "device", "bucket": "bucket"}
+"""Kinds of things that the history remembers once they are gone, and how their subjects begin."""

@@ -6,14 +6,27 @@ from collections.abc import Iterator
 
 from dwd.admin.why.explanation import RECOVER, Explanation, Reason
 from dwd.admin.why.seen import GroupSeen, Seen
+from dwd.base import subjects
+from dwd.base.ids import CONTROL_GROUP
 
 FINE = frozenset({"leader", "replicate", "unknown"})
 BEHIND = frozenset({"probe", "snapshot"})
 
 
-def explain(seen: Seen, group: GroupSeen) -> Explanation:
+def explain(seen: Seen, group: GroupSeen, jobs: tuple[Reason, ...] = ()) -> Explanation:
     led = f"led by {group.leader}" if group.leader else "without a leader"
-    return Explanation(id=str(group.group), what="group", standing=led, reasons=tuple(reasons(seen, group)))
+    return Explanation(
+        id=str(group.group),
+        what="group" if group.group == CONTROL_GROUP else "shard",
+        standing=led,
+        reasons=(*reasons(seen, group), *jobs),
+        subjects=(subjects.group(group.group),),
+    )
+
+
+def reasons_of(seen: Seen, number: int) -> tuple[Reason, ...]:
+    """Returns what a group waits for, also where no node that answered has a replica of it."""
+    return tuple(reasons(seen, seen.group(number) or GroupSeen(group=number, leader="")))
 
 
 def reasons(seen: Seen, group: GroupSeen) -> Iterator[Reason]:

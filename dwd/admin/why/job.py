@@ -5,6 +5,7 @@ from __future__ import annotations
 from dwd.admin.context import AdminContext
 from dwd.admin.why.explanation import RECOVER, Explanation, Reason
 from dwd.admin.why.seen import Seen
+from dwd.base import subjects
 from dwd.base.ids import CONTROL_GROUP, hex_id, job_name, stamp_ms
 from dwd.base.units import format_duration
 from dwd.meta.core.control.job_rows import JobRow, JobState
@@ -12,16 +13,24 @@ from dwd.meta.core.control.job_rows import JobRow, JobState
 
 def explain(context: AdminContext, seen: Seen, wanted: str, row: JobRow) -> Explanation:
     return Explanation(
-        id=wanted, what="job", standing=_standing(context, row), reasons=tuple(_reasons(context, seen, row))
+        id=wanted,
+        what="job",
+        standing=_standing(context, row),
+        reasons=tuple(_reasons(context, seen, row)),
+        subjects=(subjects.job(row.job),),
     )
 
 
-def about(context: AdminContext, names: set[str]) -> tuple[Reason, ...]:
-    """Live jobs that name the thing in an argument."""
+def about(context: AdminContext, names: set[str], *, arguments: set[str] | None = None) -> tuple[Reason, ...]:
+    """Returns the live jobs that name the thing in one of these `arguments`, or in any."""
     return tuple(
-        Reason(about=f"job {job_name(row.job)} ({row.kind})", waits_for=row.blocker or f"step {row.step_name}")
+        Reason(
+            about=f"job {job_name(row.job)} ({row.kind})",
+            waits_for=row.blocker or f"step {row.step_name}",
+            next=f"dwctl why {job_name(row.job)}",
+        )
         for row in context.jobs.live()
-        if any(argument.value in names for argument in row.arguments)
+        if any(one.value in names and (arguments is None or one.name in arguments) for one in row.arguments)
     )
 
 
@@ -34,7 +43,7 @@ def _standing(context: AdminContext, row: JobRow) -> str:
         text += f", {row.done:,} of {row.total:,} {row.plan.unit}".rstrip()
     if row.runner:
         text += f", run by {_name(context, row.runner)}"
-    silent = max(0.0, (context.clock.unix_ms() - stamp_ms(row.updated)) / 1000)
+    silent = max(0.0, (_now_ms(context) - stamp_ms(row.updated)) / 1000)
     return f"{text}; last report {format_duration(silent)} ago"
 
 
@@ -51,10 +60,16 @@ def _reasons(context: AdminContext, seen: Seen, row: JobRow) -> list[Reason]:
     if not row.runner:
         return [Reason(about=id_, waits_for="a node to take it, which takes a few seconds")]
     runner = _name(context, row.runner)
-    if row.lease_until < context.clock.unix_ms() or not seen.is_up(runner):
+    if row.lease_until < _now_ms(context) or not seen.is_up(runner):
         went = f"{runner}, which runs it, went silent"
         return [Reason(about=went, waits_for="another node to take it, which takes a few seconds")]
     return [Reason(about=f"step {row.step_name}", waits_for=row.blocker)] if row.blocker else []
+
+
+def _now_ms(context: AdminContext) -> int:
+    """Returns the time as the other nodes have it, where this node's clock is known to be wrong."""
+    own = context.host.clock()
+    return context.clock.unix_ms() - (round((own.offset_seconds or 0.0) * 1000) if own.off else 0)
 
 
 def _name(context: AdminContext, node: int) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dwd.admin.why import device
 from dwd.admin.why.explanation import RECOVER, Explanation, Reason
 from dwd.admin.why.seen import NodeSeen, Seen
+from dwd.base import subjects
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_duration
 
@@ -20,7 +21,8 @@ def explain(seen: Seen, node: NodeSeen, jobs: tuple[Reason, ...] = ()) -> Explan
         after = f"dwctl node undrain {node.name}, or to let it go: dwctl node remove {node.name}"
         reasons.append(Reason(about=f"node {node.name}, which was drained,", waits_for="an operator", next=after))
     standing = f"{node.name} is {', '.join(words)}"
-    return Explanation(id=node.name, what="node", standing=standing, reasons=(*reasons, *jobs))
+    about = (subjects.node(node.name),)
+    return Explanation(id=node.name, what="node", standing=standing, reasons=(*reasons, *jobs), subjects=about)
 
 
 def _of_daemon(seen: Seen, node: NodeSeen) -> Iterator[Reason]:

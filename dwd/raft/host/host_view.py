@@ -12,7 +12,7 @@ from dwd.raft.host.clock_guard import ClockGuard, ClockStatus
 from dwd.raft.host.copies import Copies
 from dwd.raft.host.disk_pace import DiskStatus
 from dwd.raft.host.engine import Engine
-from dwd.raft.host.leadership import Leadership, LeadershipCallback
+from dwd.raft.host.leadership import Election, Leadership, LeadershipCallback
 from dwd.raft.host.report import describe
 from dwd.raft.host.transfers import Transfers
 from dwd.raft.ports import LogStore
@@ -113,6 +113,13 @@ class HostView:
     def watch(self, group: GroupId, callback: LeadershipCallback) -> Callable[[], None]:
         """Call `callback` at once and at every change of leader or term; returns what ends it."""
         return self._leadership(group).watch(callback)
+
+    def take_elections(self) -> dict[GroupId, Election]:
+        """Returns the latest election that this node won in each group since the last call. It wakes no group."""
+        won = {group: one.won for group, one in self._leaderships.items() if one.won is not None}
+        for group in won:
+            self._leaderships[group].won = None
+        return won
 
     def disk(self) -> DiskStatus:
         """How fast the log's disk is, and whether it is why this node leads nothing."""

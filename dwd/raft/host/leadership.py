@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from dwd.base.ids import NodeId, Term
 
@@ -10,6 +11,14 @@ LeadershipCallback = Callable[[NodeId, Term, bool], None]
 """The leader's node (0: none known), the term, whether it is this node."""
 
 NO_NODE = NodeId(0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Election:
+    """This node became a group's leader. `former` led it before; NO_NODE where this node does not know who did."""
+
+    term: Term
+    former: NodeId
 
 
 class Leadership:
@@ -20,6 +29,9 @@ class Leadership:
         self._callbacks: list[LeadershipCallback] = []
         self.node = NO_NODE
         self.term = Term(0)
+        self.won: Election | None = None
+        """The latest election that this node won, until somebody takes it."""
+        self._last_known = NO_NODE
 
     def watch(self, callback: LeadershipCallback) -> Callable[[], None]:
         self._callbacks.append(callback)
@@ -36,6 +48,9 @@ class Leadership:
         if (node, term) == (self.node, self.term):
             return False
         self.node, self.term = node, term
+        if node == self._self:
+            self.won = Election(term=term, former=self._last_known)
+        self._last_known = node or self._last_known
         for callback in tuple(self._callbacks):
             callback(node, term, node == self._self)
         return True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -10,6 +11,7 @@ from dwd.admin.rpc.look import seen_of
 from dwd.admin.why import block, bucket, cluster, device, group, node
 from dwd.admin.why.explanation import Explanation
 from dwd.admin.why.seen import Seen
+from dwd.healing.core.needs import Cause, Verdict
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2
 
@@ -72,7 +74,32 @@ def of_bucket(found: Seen) -> Explanation:
 
 
 def of_block(found: Seen) -> Explanation:
-    return block.explain(found, BLOCK)
+    return block.explain(found, stored(BLOCK, cause=Cause.DEAD, degraded=True))
+
+
+def of_whole_block(found: Seen) -> Explanation:
+    return block.explain(found, stored("cd" * 16))
+
+
+def of_lent_block(found: Seen) -> Explanation:
+    return block.explain(found, stored("cd" * 16, cause=Cause.LOAN, degraded=True))
+
+
+def of_short_block(found: Seen) -> Explanation:
+    return block.explain(found, stored("cd" * 16, degraded=True))
+
+
+def of_bare_block(found: Seen) -> Explanation:
+    return block.explain(found, replace(stored("cd" * 16, cause=Cause.DEAD, degraded=True), fragments_needed=3))
+
+
+def stored(name: str, *, cause: Cause | None = None, degraded: bool = False) -> block.BlockSeen:
+    """A block with a fragment on each device, two of which are needed."""
+    verdict = Verdict(cause=cause, margin=1, degraded=degraded, at_risk=False, advance=False, moves=())
+    devices = tuple(f"d{number}00000000" for number in (1, 2, 3))
+    return block.BlockSeen(
+        id=name, place="b/k", shard=1, profile="rs-2-1", devices=devices, verdict=verdict, fragments_needed=2
+    )
 
 
 DEAD = {"node": {"state": "unreachable"}, "silent": 26.0}
@@ -116,6 +143,12 @@ DEAD = {"node": {"state": "unreachable"}, "silent": 26.0}
         (of_bucket, {"no_quorum": True}, ["not served", RECOVER], []),
         (of_bucket, {"degraded": 4}, ["served", "4 blocks of the cluster", "heal status"], []),
         (of_block, {}, ["of b/k", "tried 3 times", "no device takes it", "heal retry"], []),
+        (of_whole_block, {}, ["in shard 1, rs-2-1; whole"], ["waits for"]),
+        (of_whole_block, {"device": {"state": "full"}}, ["; whole"], ["waits for"]),
+        (of_whole_block, {"device": {"state": "failed"}}, ["less redundancy", "d2000000 of n2, which is failed"], []),
+        (of_lent_block, {}, ["less redundancy", "brings a fragment back", "heal status"], []),
+        (of_short_block, {}, ["a device that takes a fragment", "add a device"], []),
+        (of_bare_block, {"device": {"state": "unreachable"}}, ["not readable now", "why d2000000"], ["rebuilds"]),
         (cluster.explain, {"degraded": 0}, ["healthy"], ["waits for"]),
         (cluster.explain, {"no_quorum": True}, ["n3", "group 0 (control)", RECOVER, "not known"], ["node remove"]),
         (cluster.explain, {**DEAD, "degraded": 7}, ["node n2", "7 blocks to be repaired"], []),

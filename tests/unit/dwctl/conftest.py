@@ -25,6 +25,7 @@ from dwd.pb.admin.v1 import (
     consensus_pb2,
     devices_pb2,
     drills_pb2,
+    events_pb2,
     failover_pb2,
     geo_pb2,
     heal_pb2,
@@ -66,6 +67,7 @@ class Node:
     operators_pb = operators_pb2
     runbooks_pb = runbooks_pb2
     drills_pb = drills_pb2
+    events_pb = events_pb2
     tokens_pb = tokens_pb2
     validation_pb = validation_pb2
     restores_pb = restores_pb2
@@ -157,6 +159,10 @@ class Node:
 
     @property
     def remotes(self) -> Node:
+        return self
+
+    @property
+    def events(self) -> Node:
         return self
 
     @property

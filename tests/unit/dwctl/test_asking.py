@@ -37,7 +37,7 @@ READ = """
     operator list; operator show; profile explain; profile list; raft member list; raft status; remote list;
     runbook history; runbook lint; runbook list; runbook show; runbook status;
     scrub status; status; storage-class list; token list; token show; user list; user show; validate explain;
-    validate test; wait; why;
+    validate test; wait; why; events;
     backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
     bucket mirrors; object neighbours

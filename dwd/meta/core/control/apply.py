@@ -23,6 +23,7 @@ from dwd.meta.core.control import (
 from dwd.meta.core.control.api_token_commands import ApiTokenCommand
 from dwd.meta.core.control.authority_commands import AuthorityCommand
 from dwd.meta.core.control.document_commands import DocumentCommand
+from dwd.meta.core.control.events import implied as events
 from dwd.meta.core.control.events import recording
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_commands import JobCommand
@@ -48,7 +49,10 @@ def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fen
     if isinstance(command, FederationCommand):
         return shared.apply(control, command, at)
     implied = tracking.implied_by(control, command)
+    happening, before = events.implied_by(control.tx, command, at), control.tx.changes()
     receipt = _apply_here(control, command, at)
+    if control.tx.changes() != before:
+        _ = recording.write(control, happening, at, fence)
     for done in (*implied, command):
         tracking.track(control, done, at)
     return receipt

@@ -4,6 +4,7 @@ isort:skip_file
 What dwctl asks about jobs: durable long work, run by whichever node holds its lease."""
 
 from collections import abc as _abc
+from dwd.pb.admin.v1 import events_pb2 as _events_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -480,7 +481,7 @@ class ExplainRequest(_message.Message):
 
     ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """of a job, node or device"""
+    """of a node, device, group, job, bucket or block; BUCKET/KEY; "cluster"; or with its kind, like shard/3"""
     def __init__(
         self,
         *,
@@ -529,14 +530,19 @@ class ExplainReply(_message.Message):
     WHAT_FIELD_NUMBER: _builtins.int
     STANDING_FIELD_NUMBER: _builtins.int
     REASONS_FIELD_NUMBER: _builtins.int
+    EVENTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     what: _builtins.str
-    """"job", "node", "device", "group", "bucket", "block", "cluster" """
+    """"job", "node", "device", "group", "shard", "bucket", "object", "block", "cluster" """
     standing: _builtins.str
     """how it is, in a sentence"""
     @_builtins.property
     def reasons(self) -> _containers.RepeatedCompositeFieldContainer[Global___Reason]:
         """empty: it waits for nothing"""
+
+    @_builtins.property
+    def events(self) -> _containers.RepeatedCompositeFieldContainer[_events_pb2.Event]:
+        """the latest about it, oldest first"""
 
     def __init__(
         self,
@@ -545,10 +551,11 @@ class ExplainReply(_message.Message):
         what: _builtins.str = ...,
         standing: _builtins.str = ...,
         reasons: _abc.Iterable[Global___Reason] | None = ...,
+        events: _abc.Iterable[_events_pb2.Event] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "reasons", b"reasons", "standing", b"standing", "what", b"what"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["events", b"events", "id", b"id", "reasons", b"reasons", "standing", b"standing", "what", b"what"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dwd.base import subjects
 from dwd.base.ids import Stamp, stamp_ms
-from dwd.meta.core.control.events import table
-from dwd.meta.core.control.events.commands import RecordEvent, Severity
+from dwd.meta.core.control.events import of_nodes, table
+from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.tx import Tx, has_table
 
@@ -20,10 +19,8 @@ def upgrade(tx: Tx) -> None:
         past.append((created, RecordEvent(kind="cluster.created", text=f"Cluster {name} was created")))
     nodes = tx.rows("SELECT name, joined, liveness, liveness_since FROM nodes ORDER BY node")
     for name, joined, liveness, since in nodes:
-        about = (subjects.node(name),)
-        past.append((joined, RecordEvent(kind="node.joined", text=f"{name} joined the cluster", about=about)))
+        past.append((joined, of_nodes.joined(name)))
         if liveness == Liveness.DOWN:
-            text = f"{name} stopped answering"
-            past.append((since, RecordEvent(kind="node.down", text=text, about=about, severity=Severity.WARNING)))
+            past.append((since, of_nodes.went_down(name)))
     for stamp, event in sorted(past, key=lambda one: one[0]):
         table.append(tx, event, stamp_ms(stamp))

@@ -38,7 +38,7 @@ TRIMMED_ROWS_MAX = 2 * SUBJECTS_MAX
 """One new event removes about so many old rows at most: more than it adds, and few enough to hold nobody up."""
 SEARCHED_MAX = 2_000
 """A cause is looked for among so many of the latest events about its subject."""
-KIND = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
+_KIND = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
 _TABLES = (
     """
 CREATE TABLE events (
@@ -73,12 +73,16 @@ def are_kept(reader: Reader) -> bool:
 def check(event: RecordEvent) -> None:
     """Raises InvalidArgument for an event that may not be appended."""
     kinds = (event.kind, *(kind for cause in event.causes for kind in cause.kinds))
-    if any(len(kind) > KIND_CHARACTERS_MAX or KIND.fullmatch(kind) is None for kind in kinds):
+    if not all(is_kind(kind) for kind in kinds):
         raise InvalidArgument("event.kind", "a kind of event is words with dots between them")
     if len(event.causes) > CAUSES_MAX or any(len(c.kinds) > KINDS_MAX or c.within_ms < 0 for c in event.causes):
         raise InvalidArgument("event.causes", f"an event names up to {CAUSES_MAX} causes of {KINDS_MAX} kinds each")
     if len(event.about) > SUBJECTS_MAX or not all(is_subject(subject) for subject in event.about):
         raise InvalidArgument("event.subjects", f"an event is about up to {SUBJECTS_MAX} subjects with short names")
+
+
+def is_kind(kind: str) -> bool:
+    return len(kind) <= KIND_CHARACTERS_MAX and _KIND.fullmatch(kind) is not None
 
 
 def is_subject(subject: str) -> bool:
@@ -99,7 +103,7 @@ def append(tx: Tx, event: RecordEvent, unix_ms: int) -> int:
         unix_ms = max(unix_ms, last[1])
         number, elapsed_ms = last[0] + 1, last[2] + min(unix_ms - last[1], GAP_MS_MAX)
         rows_before = last[3] + 1 + len(subjects_of(last[4]))
-    cause = next(filter(None, (_find(tx, cause, unix_ms) for cause in event.causes)), 0)
+    cause = next(filter(None, (find(tx, cause, unix_ms) for cause in event.causes)), 0)
     about = tuple(dict.fromkeys(filter(is_subject, event.about)))
     tx.run(
         "INSERT INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
@@ -133,7 +137,8 @@ def of_kinds(kinds: tuple[str, ...]) -> tuple[str, list[Value]]:
     return f"({condition})", [bound for kind in kinds for bound in (kind, f"{kind}/")]
 
 
-def _find(reader: Reader, cause: Cause, now_unix_ms: int) -> int:
+def find(reader: Reader, cause: Cause, now_unix_ms: int = 0) -> int:
+    """Returns the number of the event that `cause` names, or 0."""
     latest = "event_subjects WHERE subject = ?" if cause.about else "events WHERE ? = ''"
     kinds, bindings = of_kinds(cause.kinds)
     row = reader.row(

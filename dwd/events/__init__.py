@@ -1,0 +1,1 @@
+"""Tells the history of events what only a node sees: its starts, the elections that it wins, its repairs."""

@@ -1,0 +1,112 @@
+"""Tells the elections that this node won: one event for all groups that it took over from the same node.
+
+A new leader is there before control calls the old one down. So an election is told once it is known what became of the
+former leader: control says that it is down, or it still speaks. That puts the cause before its effect.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from dwd.base import subjects
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Term, hex_id
+from dwd.meta.core.control.events.commands import Cause, RecordEvent
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
+from dwd.raft.host.leadership import NO_NODE, Election
+
+GATHER_SECONDS = 3.0
+"""Elections of so long a time go into one event."""
+PATIENCE_SECONDS = 12.0
+"""A new leader of control calls a silent node down well before this."""
+HEARD_SECONDS = 1.5
+GROUPS_MAX = 1_000
+"""Of one event, each a subject."""
+GROUPS_NAMED_MAX = 4
+RECENT_MS = 120_000
+HAND_OVERS = ("failover", "maintenance.began")
+"""Kinds of events after which a node gives away what it leads."""
+
+
+class Winning(Protocol):
+    """What elections need of `dwd.raft.host.host.Host`."""
+
+    def take_elections(self) -> Mapping[GroupId, Election]: ...
+
+    def last_contact(self, node: NodeId) -> float: ...
+
+
+@dataclass(slots=True, kw_only=True)
+class _Won:
+    """The groups that were taken over from one node and are not told yet."""
+
+    since: float
+    terms: dict[GroupId, Term] = field(default_factory=dict)
+
+
+class Elections:
+    """A `Source`."""
+
+    def __init__(self, *, node: NodeId, host: Winning) -> None:
+        self._node, self._host = node, host
+        self._won: dict[NodeId, _Won] = {}
+
+    def look(self, now: float) -> None:
+        for group, election in self._host.take_elections().items():
+            self._won.setdefault(election.former, _Won(since=now)).terms[group] = election.term
+
+    def take(self, now: float, topology: Topology) -> RecordEvent | None:
+        own = topology.node(self._node)
+        former = next((node for node, won in self._won.items() if self._is_due(node, now - won.since, topology)), None)
+        if own is None or former is None:
+            return None
+        won = self._won.pop(former)
+        groups = sorted(won.terms)[:GROUPS_MAX]
+        key = f"election/{groups[0]}/{won.terms[groups[0]]}"
+        for group in groups:
+            del won.terms[group]
+        if won.terms:
+            self._won[former] = won
+        about = [subjects.node(own.name)]
+        text = f"{own.name} was elected {'again ' if former == own.node else ''}to lead {_named(groups)}"
+        causes: tuple[Cause, ...] = ()
+        if former == NO_NODE:
+            causes = (Cause(about=about[0], kinds=("node.started",), within_ms=RECENT_MS),)
+        elif former != own.node:
+            row = topology.node(former)
+            name = hex_id(former) if row is None else row.name
+            text = f"{own.name} took over {_named(groups)} from {name}"
+            about.append(subjects.node(name))
+            causes = () if row is None else _why_it_gave_up(row, own, groups)
+        about += map(subjects.group, groups)
+        return RecordEvent(kind="group.elected", text=text, about=tuple(about), causes=causes, key=key)
+
+    def _is_due(self, former: NodeId, waited: float, topology: Topology) -> bool:
+        row = topology.node(former)
+        settled = row is None or row.liveness is Liveness.DOWN or self._host.last_contact(former) <= HEARD_SECONDS
+        return waited >= (GATHER_SECONDS if settled else PATIENCE_SECONDS)
+
+
+def _why_it_gave_up(former: NodeRow, own: NodeRow, groups: Sequence[GroupId]) -> tuple[Cause, ...]:
+    """Names what may have ended the former leadership, the most telling first."""
+    node = subjects.node(former.name)
+    causes = [Cause(about=node, kinds=HAND_OVERS, within_ms=RECENT_MS)]
+    if former.liveness is Liveness.DOWN:
+        causes.insert(0, Cause(about=node, kinds=("node.down",)))
+    if len(groups) == 1:
+        causes.append(Cause(about=subjects.group(groups[0]), kinds=("job.started",), within_ms=RECENT_MS))
+    if former.standing is not NodeStanding.ACTIVE:
+        causes.append(Cause(about=node, kinds=("node.draining",)))
+    causes.append(Cause(about=subjects.node(own.name), kinds=("node.joined", "node.up"), within_ms=RECENT_MS))
+    return tuple(causes)
+
+
+def _named(groups: Sequence[GroupId]) -> str:
+    """Returns "control and shards 1, 4", or "control and 800 shards"."""
+    shards = [str(group) for group in groups if group != CONTROL_GROUP]
+    listed = f"{len(shards):,} shards" if len(shards) > GROUPS_NAMED_MAX else f"shards {', '.join(shards)}"
+    parts = ["control"] if CONTROL_GROUP in groups else []
+    parts += [f"shard {shards[0]}" if len(shards) == 1 else listed] if shards else []
+    return " and ".join(parts)

@@ -1,0 +1,63 @@
+"""Sends this node's events to control, one at a time.
+
+Invariant: all nodes together send control about EVENTS_PER_SECOND events at most, whatever happens to them. Meanwhile
+each source adds up what it sees, in memory that the number of groups bounds.
+
+Hazard: what a node has not sent yet is lost when it stops.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import Protocol
+
+from dwd.base.clock import Clock
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.events import Proposing, record
+from dwd.runtime.worker import Progress
+
+EVENTS_PER_SECOND = 20
+PAUSE_SECONDS_MIN = 1.0
+PROPOSE_SECONDS = 5.0
+
+
+class Source(Protocol):
+    """One kind of thing that a node sees. Times are monotonic seconds."""
+
+    def look(self, now: float) -> None:
+        """Takes note of what happened since the last look."""
+        ...
+
+    def take(self, now: float, topology: Topology) -> RecordEvent | None:
+        """Returns an event that is due, and forgets it. It has a key, because it may be sent more than once."""
+        ...
+
+
+class Reporter:
+    """Worker "events.report"."""
+
+    name = "events.report"
+
+    def __init__(
+        self, *, sources: Iterable[Source], meta: Proposing, topology: Callable[[], Topology], clock: Clock
+    ) -> None:
+        self._sources = deque(sources)
+        self._meta, self._topology, self._clock = meta, topology, clock
+        self._unsent: RecordEvent | None = None
+        self.idle_seconds = PAUSE_SECONDS_MIN
+
+    async def work(self) -> Progress:
+        now, topology = self._clock.monotonic(), self._topology()
+        self.idle_seconds = max(PAUSE_SECONDS_MIN, len(topology.nodes) / EVENTS_PER_SECOND)
+        for source in self._sources:
+            source.look(now)
+        for _ in range(len(self._sources)):
+            if self._unsent is None:
+                self._unsent = self._sources[0].take(now, topology)
+                self._sources.rotate(-1)  # a busy source starves no other
+        if self._unsent is not None:
+            await record(self._meta, self._unsent, deadline=now + PROPOSE_SECONDS)
+            self._unsent = None
+        return Progress.IDLE

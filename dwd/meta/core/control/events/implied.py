@@ -1,0 +1,56 @@
+"""Says which events a command of control implies, by the rows as they are before it.
+
+Invariant: a command that is refused, or that writes nothing, leaves no event. So the functions here judge nothing, and
+must not fail on a command that is malformed.
+
+Hazard: events are replicated rows. What a command implies, to the letter, changes only with a version of control.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+from dwd.meta.core.control import commands, job_commands
+from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.events import of_buckets, of_cluster, of_jobs, of_nodes, table
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.quota_commands import SetQuota
+from dwd.meta.core.tx import At, Reader
+
+_IMPLIED: Mapping[type[object], Callable[[Reader, Any], Iterator[RecordEvent]]] = {
+    commands.AddNode: of_nodes.add_node,
+    commands.UpdateNode: of_nodes.update_node,
+    commands.RemoveNode: of_nodes.remove_node,
+    commands.SetNodeLiveness: of_nodes.set_liveness,
+    commands.SetNodeStanding: of_nodes.set_standing,
+    commands.AddDevice: of_nodes.add_device,
+    commands.SetDeviceState: of_nodes.set_device_state,
+    commands.SetDeviceDraining: of_nodes.set_device_draining,
+    commands.StageLayout: of_cluster.stage_layout,
+    commands.ApplyLayout: of_cluster.apply_layout,
+    commands.RetireLayouts: of_cluster.retire_layouts,
+    commands.SetSetting: of_cluster.set_setting,
+    commands.SetShardMap: of_cluster.set_shard_map,
+    commands.CreateBucket: of_buckets.create_bucket,
+    commands.FinishDeleteBucket: of_buckets.finish_delete_bucket,
+    commands.SetBucketPolicy: of_buckets.set_policy,
+    commands.SetBucketAtRest: of_buckets.set_at_rest,
+    SetBucketDocument: of_buckets.set_document,
+    SetQuota: of_buckets.set_quota,
+    job_commands.LeaseJob: of_jobs.lease_job,
+    job_commands.FinishJob: of_jobs.finish_job,
+    job_commands.AskJob: of_jobs.ask_job,
+}
+
+
+def implied_by(reader: Reader, command: commands.ClusterCommand, at: At) -> tuple[RecordEvent, ...]:
+    if not table.are_kept(reader):
+        return ()
+    if isinstance(command, job_commands.CreateJob):
+        return tuple(of_jobs.create_job(reader, command, at.index))
+    imply = _IMPLIED.get(type(command))
+    try:
+        return () if imply is None else tuple(imply(reader, command))
+    except OverflowError:  # an id that no column holds: the command is about to be refused
+        return ()

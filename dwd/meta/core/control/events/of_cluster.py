@@ -1,0 +1,102 @@
+"""The events that commands about layouts, settings and the shard map imply."""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_right
+from collections.abc import Iterator
+
+from dwd.base import subjects
+from dwd.meta.core.control import commands
+from dwd.meta.core.control.events import table
+from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
+from dwd.meta.core.control.events.of_nodes import node_name
+from dwd.meta.core.tx import Reader
+
+LAYOUT_CAUSES = (
+    *(f"device.{what}" for what in ("added", "reweighted", "draining", "undrained", "read_only", "lost", "retired")),
+    *(f"node.{what}" for what in ("draining", "undrained", "moved", "removed")),
+)
+VALUE_CHARACTERS_MAX = 120
+SHARD_EVENTS_MAX = 64
+"""A map that changes more shards at once gets one event for all."""
+_SETTING = re.compile(r"(?P<name>[^@]*)(@node/(?P<node>[0-7][0-9a-f]{15})|@bucket/(?P<bucket>.+))?")
+_MEMBERS = re.compile(r"raft\.(members|voters)\.(?P<group>[0-9]{1,19})")
+_RECOVERY = "recovery."
+
+
+def apply_layout(reader: Reader, command: commands.ApplyLayout) -> Iterator[RecordEvent]:
+    causes = (Cause(kinds=("layout.staged",)),) if command.staged_hash else _change_since_layout(reader)
+    yield RecordEvent(kind="layout.applied", text=f"Layout {command.epoch} was applied", causes=causes)
+
+
+def stage_layout(reader: Reader, command: commands.StageLayout) -> Iterator[RecordEvent]:
+    text = f"Layout {command.epoch} waits for an operator to apply it"
+    yield RecordEvent(kind="layout.staged", text=text, causes=_change_since_layout(reader))
+
+
+def retire_layouts(reader: Reader, command: commands.RetireLayouts) -> Iterator[RecordEvent]:
+    newest = (reader.row("SELECT max(epoch) FROM layouts") or (0,))[0] or 0
+    text = f"No data lies by layouts before {min(command.below, newest)} any more"
+    yield RecordEvent(kind="layout.retired", text=text, causes=(Cause(kinds=("layout.applied",)),))
+
+
+def set_setting(reader: Reader, command: commands.SetSetting) -> Iterator[RecordEvent]:
+    before = (reader.row("SELECT value FROM settings WHERE name = ?", (command.name,)) or ("",))[0]
+    if before == command.value:
+        return
+    if command.name.startswith(_RECOVERY):
+        text = "The cluster was recovered from the loss of a quorum"
+        yield RecordEvent(kind="cluster.recovered", text=text, severity=Severity.WARNING)
+    elif members := _MEMBERS.fullmatch(command.name):
+        group = int(members["group"])
+        words = "were chosen" if command.value else "are left to the cluster again"
+        yield RecordEvent(
+            kind="group.pinned", text=f"The members of group {group} {words}", about=(subjects.group(group),)
+        )
+    else:
+        yield setting_changed(reader, command.name, before, command.value)
+
+
+def setting_changed(reader: Reader, key: str, before: str, after: str) -> RecordEvent:
+    name, about = key, [subjects.setting(key)]
+    parts = _SETTING.fullmatch(key)
+    if parts is not None and parts["node"]:
+        node = node_name(reader, int(parts["node"], 16))
+        name, about = f"{parts['name']} of {node}", [subjects.setting(parts["name"]), subjects.node(node)]
+    elif parts is not None and parts["bucket"]:
+        name = f"{parts['name']} of bucket {parts['bucket']}"
+        about = [subjects.setting(parts["name"]), subjects.bucket(parts["bucket"])]
+    words = f"was set to {after[:VALUE_CHARACTERS_MAX]}" if after else "was unset"
+    text = f"{name} {words}; it was {before[:VALUE_CHARACTERS_MAX]}" if before else f"{name} {words}"
+    return RecordEvent(kind="setting.changed", text=text, about=tuple(about))
+
+
+def set_shard_map(reader: Reader, command: commands.SetShardMap) -> Iterator[RecordEvent]:
+    """A boundary that is new is a split, and one that is gone is a merge."""
+    old: dict[bytes, int] = dict(reader.rows("SELECT start, group_id FROM shard_ranges ORDER BY start"))
+    new: dict[bytes, int] = {one.start: one.group for one in command.ranges}
+    come, gone = sorted(new.keys() - old.keys()), sorted(old.keys() - new.keys())
+    if b"" not in old or b"" not in new or not 0 < len(come) + len(gone) <= SHARD_EVENTS_MAX:
+        yield RecordEvent(kind="shard.remapped", text=f"The shard map has {len(new)} shards, after {len(old)}")
+        return
+    for start in come:
+        parent, child = _owner(old, start), new[start]
+        key = start.replace(b"\0", b"/").decode(errors="replace")[:VALUE_CHARACTERS_MAX]
+        text = f"Shard {parent} was split: shard {child} has its keys from {key} on"
+        yield RecordEvent(kind="shard.split", text=text, about=(subjects.group(parent), subjects.group(child)))
+    for start in gone:
+        left, right = _owner(new, start), old[start]
+        text = f"Shard {right} was merged into shard {left}"
+        yield RecordEvent(kind="shard.merged", text=text, about=(subjects.group(left), subjects.group(right)))
+
+
+def _change_since_layout(reader: Reader) -> tuple[Cause, ...]:
+    """Names the latest change of devices, unless a layout was applied after it."""
+    change, layout = Cause(kinds=LAYOUT_CAUSES), Cause(kinds=("layout.applied",))
+    return (change,) if table.find(reader, change) > table.find(reader, layout) else ()
+
+
+def _owner(ranges: dict[bytes, int], key: bytes) -> int:
+    starts = sorted(ranges)
+    return ranges[starts[bisect_right(starts, key) - 1]]

@@ -1,0 +1,111 @@
+"""The events that commands about jobs imply. Progress is none: it changes every second."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from dwd.base import subjects
+from dwd.base.ids import hex_id, job_name
+from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
+from dwd.meta.core.control.events.of_nodes import node_name
+from dwd.meta.core.control.job_commands import AskJob, CreateJob, FinishJob, LeaseJob
+from dwd.meta.core.control.job_rows import JobState, JobWish
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.tx import Reader
+
+DECISIONS = ("autopilot.decided", "shard.decided")
+DECISION_MS = 60_000
+"""A decision about the same subject is the cause of a job that starts so soon after it."""
+VALUE_CHARACTERS_MAX = 48
+_NODES = frozenset({"node", "successor", "from", "to"})
+_PLAIN = {"bucket": subjects.bucket, "zone": subjects.zone}
+_GROUPS = frozenset({"shard", "group"})
+_NUMBER = re.compile(r"[0-9]{1,19}")
+_ID = re.compile(r"[0-9a-f]{4,16}")
+_WISHES = {
+    JobWish.PAUSE: ("job.paused", "was paused"),
+    JobWish.RESUME: ("job.resumed", "was resumed"),
+    JobWish.CANCEL: ("job.cancelling", "is being cancelled"),
+}
+
+
+def create_job(reader: Reader, command: CreateJob, job: int) -> Iterator[RecordEvent]:
+    """`job` is the id that it will have."""
+    arguments = {argument.name: argument.value for argument in command.arguments}
+    about = tuple(_subjects(reader, arguments))
+    told = " ".join(f"{name}={value}" for name, value in arguments.items() if 0 < len(value) <= VALUE_CHARACTERS_MAX)
+    yield RecordEvent(
+        kind="job.started",
+        text=f"Job {job_name(job)} started: {command.kind} {told}".rstrip(),
+        about=(subjects.job(job), *about),
+        causes=tuple(Cause(about=subject, kinds=DECISIONS, within_ms=DECISION_MS) for subject in about),
+        by=command.asked_by,
+    )
+
+
+def lease_job(reader: Reader, command: LeaseJob) -> Iterator[RecordEvent]:
+    """Only a lease that is taken from another node is news."""
+    row = reader.row("SELECT runner FROM jobs WHERE job = ? AND runner NOT IN (0, ?)", (command.job, command.node))
+    if row is None:
+        return
+    old, new = node_name(reader, row[0]), node_name(reader, command.node)
+    is_down = reader.row("SELECT 1 FROM nodes WHERE node = ? AND liveness = ?", (row[0], Liveness.DOWN)) is not None
+    down = (Cause(about=subjects.node(old), kinds=("node.down",)),) if is_down else ()
+    for event in _of_job(reader, command.job, "job.taken_over", f"went on at {new}, because {old} fell silent"):
+        about = (*event.about, subjects.node(old), subjects.node(new))
+        yield replace(event, about=about, causes=(*down, *event.causes))
+
+
+def finish_job(reader: Reader, command: FinishJob) -> Iterator[RecordEvent]:
+    if command.state is JobState.FAILED:
+        for event in _of_job(reader, command.job, "job.failed", f"failed: {command.error}"):
+            yield replace(event, severity=Severity.WARNING)
+    elif command.state is JobState.CANCELLED:
+        yield from _of_job(reader, command.job, "job.cancelled", "was cancelled")
+    else:
+        is_sentence = command.result and not command.result.startswith("{")  # some results are JSON, for dwctl
+        yield from _of_job(reader, command.job, "job.done", f"is done: {command.result}" if is_sentence else "is done")
+
+
+def ask_job(reader: Reader, command: AskJob) -> Iterator[RecordEvent]:
+    return _of_job(reader, command.job, *_WISHES[command.wish])
+
+
+def _of_job(reader: Reader, job: int, kind: str, words: str) -> Iterator[RecordEvent]:
+    """Yields an event about the job and what its arguments name, if there is such a job."""
+    row = reader.row("SELECT kind, arguments FROM jobs WHERE job = ?", (job,))
+    if row is None:
+        return
+    yield RecordEvent(
+        kind=kind,
+        text=f"Job {job_name(job)} ({row[0]}) {words}",
+        about=(subjects.job(job), *_subjects(reader, json.loads(row[1]))),
+        causes=(Cause(about=subjects.job(job), kinds=("job.started",)),),
+    )
+
+
+def _subjects(reader: Reader, arguments: Mapping[str, str]) -> Iterator[str]:
+    for name, value in arguments.items():
+        if name in _PLAIN and value:
+            yield _PLAIN[name](value)
+        elif name in _GROUPS and _NUMBER.fullmatch(value):
+            yield subjects.group(int(value))
+        elif name in _NODES:
+            yield from _nodes(reader, value)
+        elif name == "device" and _ID.fullmatch(value):
+            found = reader.rows(
+                "SELECT device, node FROM devices WHERE printf('%016x', device) GLOB ? || '*'", (value,)
+            )
+            for device, node in sorted(found)[:1]:
+                yield from (subjects.device(device), subjects.node(node_name(reader, node)))
+
+
+def _nodes(reader: Reader, wanted: str) -> Iterator[str]:
+    """Yields the node of that name, or the one whose id begins so, also if it was removed."""
+    known = sorted(reader.rows("SELECT node, name FROM nodes UNION ALL SELECT node, name FROM removed_nodes"))
+    names = [name for _, name in known if name == wanted]
+    names = names or [name for node, name in known if _ID.fullmatch(wanted) and hex_id(node).startswith(wanted)]
+    return map(subjects.node, names[:1])

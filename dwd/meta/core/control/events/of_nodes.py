@@ -1,0 +1,122 @@
+"""The events that commands about nodes and devices imply."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.base import subjects
+from dwd.base.ids import DeviceId, NodeId, hex_id
+from dwd.meta.core.control import commands
+from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
+from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
+from dwd.meta.core.tx import Reader
+
+_STANDINGS = {
+    NodeStanding.ACTIVE: ("node.undrained", "is active again"),
+    NodeStanding.DRAINING: ("node.draining", "is being drained"),
+    NodeStanding.DRAINED: ("node.drained", "is drained"),
+}
+_STATES = {
+    DeviceState.ACTIVE: ("device.recovered", "serves again", Severity.INFO),
+    DeviceState.FAILED: ("device.failed", "failed", Severity.WARNING),
+    DeviceState.READ_ONLY: ("device.read_only", "takes no more writes", Severity.WARNING),
+    DeviceState.LOST: ("device.lost", "was given up", Severity.WARNING),
+    DeviceState.RETIRED: ("device.retired", "was retired", Severity.INFO),
+}
+
+
+def node_name(reader: Reader, node: int) -> str:
+    """Returns the node's name, or its id where it is no member."""
+    row = reader.row("SELECT name FROM nodes WHERE node = ?", (node,))
+    return hex_id(node) if row is None else str(row[0])
+
+
+def joined(name: str) -> RecordEvent:
+    return RecordEvent(kind="node.joined", text=f"{name} joined the cluster", about=(subjects.node(name),))
+
+
+def went_down(name: str) -> RecordEvent:
+    about = (subjects.node(name),)
+    return RecordEvent(kind="node.down", text=f"{name} stopped answering", about=about, severity=Severity.WARNING)
+
+
+def add_node(reader: Reader, command: commands.AddNode) -> Iterator[RecordEvent]:
+    if reader.row("SELECT 1 FROM nodes WHERE node = ?", (command.node,)) is None:
+        yield joined(command.name)
+    else:
+        yield from set_liveness(reader, commands.SetNodeLiveness(node=command.node, liveness=Liveness.UP))
+
+
+def update_node(reader: Reader, command: commands.UpdateNode) -> Iterator[RecordEvent]:
+    for name, *before in reader.rows("SELECT name, grpc, zone, rack FROM nodes WHERE node = ?", (command.node,)):
+        after = {"address": command.addresses.grpc, "zone": command.domain.zone, "rack": command.domain.rack}
+        changes = [
+            f"{what} {old or 'none'} to {new or 'none'}"
+            for old, (what, new) in zip(before, after.items(), strict=True)
+            if old != new
+        ]
+        if changes:
+            text = f"{name} moved from {', from '.join(changes)}"
+            yield RecordEvent(kind="node.moved", text=text, about=(subjects.node(name),))
+
+
+def remove_node(reader: Reader, command: commands.RemoveNode) -> Iterator[RecordEvent]:
+    for (name,) in reader.rows("SELECT name FROM nodes WHERE node = ?", (command.node,)):
+        yield RecordEvent(kind="node.removed", text=f"{name} was removed", about=(subjects.node(name),))
+
+
+def set_liveness(reader: Reader, command: commands.SetNodeLiveness) -> Iterator[RecordEvent]:
+    row = reader.row("SELECT name FROM nodes WHERE node = ? AND liveness <> ?", (command.node, command.liveness))
+    if row is None:
+        return
+    node = subjects.node(row[0])
+    if command.liveness is Liveness.DOWN:
+        yield went_down(row[0])
+    else:
+        causes = (Cause(about=node, kinds=("node.down",)),)
+        yield RecordEvent(kind="node.up", text=f"{row[0]} answers again", about=(node,), causes=causes)
+
+
+def set_standing(reader: Reader, command: commands.SetNodeStanding) -> Iterator[RecordEvent]:
+    name, (kind, words) = node_name(reader, command.node), _STANDINGS[command.standing]
+    yield RecordEvent(kind=kind, text=f"{name} {words}", about=(subjects.node(name),))
+
+
+def add_device(reader: Reader, command: commands.AddDevice) -> Iterator[RecordEvent]:
+    name, about = _device(reader, command.device, command.node)
+    known = reader.row("SELECT weight FROM devices WHERE device = ?", (command.device,))
+    if known is None:
+        causes = (Cause(about=about[1], kinds=("node.joined",), within_ms=60_000),)
+        yield RecordEvent(kind="device.added", text=f"{name} was added", about=about, causes=causes)
+    elif known[0] != command.weight:
+        text = f"{name} has weight {command.weight}, after {known[0]}"
+        yield RecordEvent(kind="device.reweighted", text=text, about=about)
+
+
+def set_device_state(reader: Reader, command: commands.SetDeviceState) -> Iterator[RecordEvent]:
+    row = reader.row("SELECT node FROM devices WHERE device = ?", (command.device,))
+    if row is None or command.state not in _STATES:
+        return
+    (name, about), (kind, words, severity) = _device(reader, command.device, row[0]), _STATES[command.state]
+    trouble = Cause(about=about[0], kinds=("device.failed", "device.read_only"))
+    yield RecordEvent(
+        kind=kind,
+        text=f"{name} {words}: {command.reason}" if command.reason else f"{name} {words}",
+        about=about,
+        severity=severity,
+        causes=(trouble,) if command.state is DeviceState.ACTIVE else (),
+    )
+
+
+def set_device_draining(reader: Reader, command: commands.SetDeviceDraining) -> Iterator[RecordEvent]:
+    row = reader.row("SELECT node FROM devices WHERE device = ?", (command.device,))
+    if row is not None:
+        name, about = _device(reader, command.device, row[0])
+        kind, words = ("draining", "is being drained") if command.draining else ("undrained", "takes data again")
+        yield RecordEvent(kind=f"device.{kind}", text=f"{name} {words}", about=about)
+
+
+def _device(reader: Reader, device: DeviceId, node: NodeId) -> tuple[str, tuple[str, str]]:
+    """Returns what a text calls the device, and the subjects of it and of its node."""
+    name = node_name(reader, node)
+    return f"Device {hex_id(device)[:8]} of {name}", (subjects.device(device), subjects.node(name))
