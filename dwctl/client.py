@@ -69,6 +69,8 @@ from dwd.pb.admin.v1 import (
     restores_pb2_grpc,
     runbooks_pb2,
     runbooks_pb2_grpc,
+    shards_pb2,
+    shards_pb2_grpc,
     tokens_pb2,
     tokens_pb2_grpc,
     validation_pb2,
@@ -127,6 +129,8 @@ class AdminClient:
         self.events = events_pb2_grpc.EventsStub(channel)
         self.tokens_pb = tokens_pb2
         self.tokens = tokens_pb2_grpc.TokensStub(channel)
+        self.shards_pb = shards_pb2
+        self.shards = shards_pb2_grpc.ShardsStub(channel)
         self.failover_pb = failover_pb2
         self.failovers = failover_pb2_grpc.FailoversStub(channel)
         self.restores_pb = restores_pb2

@@ -29,6 +29,7 @@ GROUPS = {
     "scrub": ("dwctl.commands.scrub", "Verifying what is stored: start, status, period."),
     "job": ("dwctl.commands.job", "Long work: list, start, show, watch, cancel, pause, resume."),
     "raft": ("dwctl.commands.raft", "The consensus groups: status, member, transfer, compact."),
+    "shard": ("dwctl.commands.shard.verbs", "Ranges of keys: load, hot keys, forecast, split, merge, move."),
     "bucket": ("dwctl.commands.bucket", "Buckets: create, list, show, change, empty, delete."),
     "access": ("dwctl.commands.access", "Who may do what with buckets and objects: explain, show, new-buckets."),
     "profile": ("dwctl.commands.profile", "How data survives losses: profiles, and which is chosen."),

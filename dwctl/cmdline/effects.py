@@ -25,6 +25,8 @@ READING = frozenset(
         "object neighbours",
         "region accounts",
         "region health",
+        "shard forecast",
+        "shard hot",
         "validate test",
         "wait",
         "why",

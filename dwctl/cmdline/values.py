@@ -93,6 +93,8 @@ _BY_VERB = {
     ("node replace", "new"): ("node",),
     ("node replace", "old"): ("node",),
     ("raft transfer", "--to"): ("node",),
+    ("shard move", "--from"): ("node",),
+    ("shard move", "--to"): ("node",),
     ("why", "thing"): ("node", "job", "bucket"),
 }
 _MAKING = frozenset({"add", "create", "init", "invite"})

@@ -205,6 +205,13 @@ METHODS: Mapping[str, Access] = {
         "Runbooks/AnswerRunbookStep": _RUN,
         "Runbooks/ClaimRunbookScript": _RUN,
         "Runbooks/ReportRunbookScript": _RUN,
+        "Shards/ListShards": _LOOK,
+        "Shards/ShowShard": _READ,
+        "Shards/ListHotKeys": _READ,
+        "Shards/ForecastShards": _READ_TOO,
+        "Shards/ExplainShardMode": _READ,
+        "Shards/ListShardDecisions": _READ,
+        "Shards/TellShards": _NODES,
         "Tokens/CreateToken": _ADMIN,
         "Tokens/ListTokens": _READ,
         "Tokens/GetToken": _READ,
@@ -248,6 +255,7 @@ JOBS: Mapping[str, frozenset[Role]] = {
     "region.seed": RUNNING,
     "runbook.run": RUNNING,
     "scrub": RUNNING,
+    "shard.move": RUNNING,
 }
 """Who may start, pause, resume and cancel jobs of each kind. One that only reads is for backups too."""
 

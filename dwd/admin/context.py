@@ -40,6 +40,7 @@ from dwd.runtime.workers import WorkerRunner
 from dwd.security.keyring import Keyring
 from dwd.security.peers import Peer
 from dwd.security.renewal import Life
+from dwd.sharding.parts import ShardParts
 from dwd.strong.switch import Switch
 from dwd.transfer.depots import RemoteDepots
 
@@ -166,6 +167,7 @@ class AdminContext:
     depots: RemoteDepots
     regions: RegionParts
     dr: DrParts
+    shards: ShardParts
     jobs: JobBook
     channels: Channels
     workers: WorkerRunner

@@ -35,10 +35,8 @@ from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.control.rows import NodeAddresses
 from dwd.meta.core.control.state import Part
 from dwd.meta.rpc.audits import GrpcAudits
-from dwd.meta.rpc.leaderships import GrpcLeaderships
 from dwd.meta.workers.checkpoint import CheckpointWorker
 from dwd.meta.workers.deletion import DeletionWorker
-from dwd.meta.workers.leaderships import LeadershipWorker
 from dwd.meta.workers.liveness import LivenessWorker
 from dwd.meta.workers.membership import MembershipWorker
 from dwd.meta.workers.scan import SCAN_PACE, ScanWorker
@@ -63,6 +61,7 @@ from dwd.node.objects import block_store, open_objects
 from dwd.node.regions import NodeRegions
 from dwd.node.removal import ASK_SECONDS, RemovalWorker, write_removed
 from dwd.node.renewal import certificate_worker
+from dwd.node.sharding import shard_parts, shard_workers
 from dwd.node.storage import Storage
 from dwd.objects.service import ObjectService
 from dwd.raft.host.host import Host
@@ -73,6 +72,7 @@ from dwd.runtime.pacing import PACE_DEFAULT, PACE_FULL
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Worker
 from dwd.runtime.workers import WorkerRunner
+from dwd.sharding.parts import ShardParts
 from dwd.transfer.depots import RemoteDepots
 from dwd.transfer.places import Places
 
@@ -87,6 +87,8 @@ WOKEN_BY_CONTROL = (
     "blocks.fence",
     "meta.membership",
     "meta.version",
+    "shards.load",
+    "shards.steering",
 )
 """Workers that look again at once when control changed."""
 PACES = {
@@ -128,6 +130,7 @@ class Background:
     depots: RemoteDepots
     regions: NodeRegions
     dr: DrParts
+    shards: ShardParts
     jobs: NodeJobs
     tasks: Tasks
     workers: WorkerRunner
@@ -170,7 +173,8 @@ class Background:
             stack.push_async_callback(tasks.close)  # workers end before the links that they use
             places = Places(objects=objects, remotes=remotes, clock=essentials.clock)
             dr = dr_parts(essentials, context, remotes, lambda: jobs.book)
-            parts = job_parts(essentials, network, metadata, topology, store, router, places, regions.parts, dr)
+            shards = shard_parts(essentials, network, metadata, lambda: jobs.book)
+            parts = job_parts(essentials, network, metadata, topology, store, router, places, regions.parts, dr, shards)
             jobs: NodeJobs = await stack.enter_async_context(NodeJobs.open(essentials, parts))
             yield cls(
                 essentials=essentials,
@@ -189,6 +193,7 @@ class Background:
                 objects=objects,
                 depots=depots,
                 dr=dr,
+                shards=shards,
                 jobs=jobs,
                 tasks=tasks,
                 workers=workers,
@@ -291,13 +296,7 @@ class Background:
             LivenessWorker(
                 node=essentials.identity.node_id, client=meta, host=self.metadata.host, clock=essentials.clock
             ),
-            LeadershipWorker(
-                client=meta,
-                leaderships=GrpcLeaderships(
-                    essentials.identity.node_id, self.metadata.host, self.network.channels, essentials.clock
-                ),
-                clock=essentials.clock,
-            ),
+            *shard_workers(essentials, self.network, self.metadata, self.shards),
             VersionWorker(host=self.metadata.host, client=meta, clock=essentials.clock),
             UpkeepWorker(client=meta, clock=essentials.clock),
             DeletionWorker(client=meta, clock=essentials.clock),

@@ -18,6 +18,7 @@ from dwd.node.essentials import Essentials
 from dwd.node.jobs import KindParts
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
+from dwd.sharding.parts import ShardParts
 from dwd.transfer.places import Places
 
 
@@ -31,6 +32,7 @@ def job_parts(
     places: Places,
     regions: RegionParts,
     dr: DrParts,
+    shards: ShardParts,
 ) -> KindParts:
     return KindParts(
         meta=metadata.client,
@@ -46,6 +48,7 @@ def job_parts(
         places=places,
         regions=regions,
         dr=dr,
+        shards=shards.survey,
     )
 
 

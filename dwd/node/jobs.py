@@ -40,6 +40,8 @@ from dwd.node.essentials import Essentials
 from dwd.node.keyring_job import RotateKind
 from dwd.placement.topology import Topology
 from dwd.runtime.tasks import Tasks
+from dwd.sharding.move import MoveKind
+from dwd.sharding.survey import ShardSurvey
 from dwd.transfer.copy_job import CopyKind
 from dwd.transfer.import_job import ImportKind
 from dwd.transfer.mirror_job import MirrorKind
@@ -65,6 +67,7 @@ class KindParts:
     places: Places
     regions: RegionParts
     dr: DrParts
+    shards: ShardSurvey
 
 
 def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
@@ -92,6 +95,7 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         *upkeep_kinds(parts.dr),
         CopyKind(parts.places),
         *emptying_kinds(parts.meta, parts.clock),
+        MoveKind(meta=parts.meta, survey=parts.shards, clock=parts.clock),
         ImportKind(parts.places),
         MirrorKind(parts.places),
         *failover_kinds(parts.regions.failover),

@@ -130,6 +130,7 @@ def _admin_context(
         depots=background.depots,
         regions=background.regions.parts,
         dr=background.dr,
+        shards=background.shards,
         jobs=background.jobs.book,
         channels=network.channels,
         workers=background.workers,

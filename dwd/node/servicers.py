@@ -31,6 +31,7 @@ from dwd.admin.rpc.profiles import ProfilesServicer
 from dwd.admin.rpc.regions import RegionsServicer
 from dwd.admin.rpc.remotes import RemotesServicer
 from dwd.admin.rpc.servicer import AdminServicer
+from dwd.admin.rpc.shards import ShardsServicer
 from dwd.admin.rpc.tokens import TokensServicer
 from dwd.admin.rpc.validation import ValidationServicer
 
@@ -67,6 +68,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         RepositoriesServicer(context),
         RestoresServicer(context),
         RunbooksServicer(context),
+        ShardsServicer(context),
         TokensServicer(context),
         ValidationServicer(context),
     )

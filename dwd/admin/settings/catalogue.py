@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 from dwd.settings.declaration import TIER, AnySetting
+from dwd.sharding.core.rules import SETTINGS as SHARD_SETTINGS
 
-_DECLARED: tuple[AnySetting, ...] = (TIER,)
+_DECLARED: tuple[AnySetting, ...] = (
+    TIER,
+    *SHARD_SETTINGS,
+)
 CATALOGUE = {setting.name: setting for setting in sorted(_DECLARED, key=lambda setting: setting.name)}

@@ -6,6 +6,8 @@ Invariants:
 * nothing moves unless it brings two nodes nearer to each other that are at least GAP apart, so what was evened out
   stays where it is, and a leadership more or less moves nothing;
 * a node that should not lead (drained, slow disk, wrong clock) gives away what others can take, and is given nothing.
+* once the numbers are even, a busy shard goes to a calmer node, where need be in exchange for a calm group. That leaves
+  the numbers as even as they were.
 
 The greatest surplus goes first, along a shortest chain of groups where no single one spans it: n1 can relieve n3 only
 through n2 when no group has both among its voters. Source: this is balancing of unit jobs by augmenting paths (Harvey,
@@ -22,6 +24,8 @@ from dwd.base.ids import GroupId, NodeId
 
 GAP = 2
 """Between two nodes, in groups led, from which on one hands over to the other: at 1 it would go to and fro."""
+RELIEF = 0.8
+"""A hand-over for load leaves both nodes below this share of what the busier one leads now."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,13 +56,16 @@ def plan_moves(
     *,
     takers: Collection[NodeId],
     resting: Collection[GroupId] = (),
+    loads: Mapping[GroupId, float] | None = None,
     moves_max: int,
 ) -> tuple[Move, ...]:
-    """At most `moves_max` moves, each group once. `takers`: nodes that may lead; `resting`: groups left alone now."""
-    balance = _Balance(led, takers=takers, resting=resting)
+    """At most `moves_max` moves, each group once. `takers`: nodes that may lead; `resting`: groups left alone now.
+    `loads` holds the operations a second of busy groups.
+    """
+    balance = _Balance(led, takers=takers, resting=resting, loads=loads or {})
     moves: list[Move] = []
     while len(moves) < moves_max:
-        chain = balance.next_chain()
+        chain = balance.next_chain() or balance.next_relief()
         if not chain:
             break
         for move in chain:
@@ -71,8 +78,15 @@ class _Balance:
     """How many groups each node leads while moves are planned."""
 
     def __init__(
-        self, led: Mapping[NodeId, Leading], *, takers: Collection[NodeId], resting: Collection[GroupId]
+        self,
+        led: Mapping[NodeId, Leading],
+        *,
+        takers: Collection[NodeId],
+        resting: Collection[GroupId],
+        loads: Mapping[GroupId, float],
     ) -> None:
+        self._loads = loads
+        self._load = {node: sum(loads.get(g.group, 0.0) for g in leading.groups) for node, leading in led.items()}
         self._takers = {node for node in takers if node in led and not led[node].reluctant}
         self._count = {node: len(leading.groups) for node, leading in led.items()}
         self._movable = {
@@ -83,6 +97,8 @@ class _Balance:
         del self._movable[move.source][move.group]
         self._count[move.source] -= 1
         self._count[move.target] += 1
+        self._load[move.source] -= self._loads.get(move.group, 0.0)
+        self._load[move.target] += self._loads.get(move.group, 0.0)
 
     def next_chain(self) -> list[Move]:
         """From a node that leads too much to one that leads too little; empty when there is none."""
@@ -91,6 +107,31 @@ class _Balance:
             if chain:
                 return chain
         return []
+
+    def next_relief(self) -> list[Move]:
+        """Returns a hand-over, or an exchange, that relieves a busy node; it is empty when there is none."""
+        for source in sorted(self._takers, key=lambda n: (-self._load[n], n)):
+            for group in sorted(self._movable[source].keys() & self._loads.keys()):
+                fit = self._takers.intersection(self._movable[source][group])
+                for target in sorted(fit, key=lambda n: (self._load[n], self._count[n], n)):
+                    if moves := self._relief(Move(group=group, source=source, target=target)):
+                        return moves
+        return []
+
+    def _relief(self, move: Move) -> list[Move]:
+        source, target, shifted = move.source, move.target, self._loads[move.group]
+        moves = [move]
+        if self._count[target] >= self._count[source]:
+            back = [
+                (self._loads.get(group, 0.0), group) for group, fit in self._movable[target].items() if source in fit
+            ]
+            if not back:
+                return []
+            load, group = min(back)
+            moves.append(Move(group=group, source=target, target=source))
+            shifted -= load
+        after = max(self._load[source] - shifted, self._load[target] + shifted)
+        return moves if after <= RELIEF * self._load[source] else []
 
     def _chain_from(self, source: NodeId) -> list[Move]:
         """The shortest to the node with the least that is far enough below; whoever may not lead is above everybody."""

@@ -8,7 +8,7 @@ while: nodes that come and go do not pull leaderships to and fro.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 import structlog
 
@@ -42,7 +42,16 @@ class LeadershipWorker:
 
     name = "meta.leaderships"
 
-    def __init__(self, *, client: MetaClient, leaderships: Leaderships, clock: Clock) -> None:
+    def __init__(
+        self,
+        *,
+        client: MetaClient,
+        leaderships: Leaderships,
+        clock: Clock,
+        loads: Callable[[], Mapping[GroupId, float]] = dict,
+    ) -> None:
+        """`loads` returns the operations a second of the busy shards."""
+        self._loads = loads
         self._client, self._leaderships, self._clock = client, leaderships, clock
         self._leading_since: float | None = None
         self._resting: dict[GroupId, float] = {}
@@ -64,7 +73,9 @@ class LeadershipWorker:
             return Progress.IDLE
         self._resting = {group: until for group, until in self._resting.items() if until > now}
         led = await self._ask()
-        moves = plan_moves(led, takers=self._takers(), resting=self._resting, moves_max=MOVES_AT_ONCE)
+        moves = plan_moves(
+            led, takers=self._takers(), resting=self._resting, loads=self._loads(), moves_max=MOVES_AT_ONCE
+        )
         await asyncio.gather(*(self._move(move) for move in moves))
         return Progress.BUSY if moves else Progress.IDLE
 
@@ -102,7 +113,7 @@ class LeadershipWorker:
             return
         _MOVED.add(1)
         _log.info(
-            "leadership handed over: another node led fewer groups",
+            "leadership handed over: another node led fewer groups, or calmer ones",
             group=move.group,
             source=hex_id(move.source),
             to=hex_id(move.target),

@@ -39,6 +39,7 @@ from dwd.pb.admin.v1 import (
     repositories_pb2,
     restores_pb2,
     runbooks_pb2,
+    shards_pb2,
     tokens_pb2,
     validation_pb2,
 )
@@ -68,6 +69,7 @@ class Node:
     runbooks_pb = runbooks_pb2
     drills_pb = drills_pb2
     events_pb = events_pb2
+    shards_pb = shards_pb2
     tokens_pb = tokens_pb2
     validation_pb = validation_pb2
     restores_pb = restores_pb2
@@ -127,6 +129,10 @@ class Node:
 
     @property
     def validation(self) -> Node:
+        return self
+
+    @property
+    def shards(self) -> Node:
         return self
 
     @property

@@ -38,6 +38,7 @@ READ = """
     runbook history; runbook lint; runbook list; runbook show; runbook status;
     scrub status; status; storage-class list; token list; token show; user list; user show; validate explain;
     validate test; wait; why; events;
+    shard forecast; shard history; shard hot; shard list; shard mode explain; shard show;
     backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
     bucket mirrors; object neighbours
@@ -80,6 +81,7 @@ RISKY_OPTIONS = {
     "geo dead-letters retry": ("--force",),
     "object cp": ("-r",),
     "object delete": ("--prefix", "old/"),
+    "shard split": ("--at", "photos/m"),
     "region seed": ("--serve-now",),
 }
 """Verbs that ask only with these options."""
@@ -110,7 +112,7 @@ def sample(name: str) -> list[str]:
     for parameter in command.params:
         if not parameter.required:
             continue
-        value = SAMPLES.get((name, parameter.name), "1" if parameter.name == "group" else "thing")
+        value = SAMPLES.get((name, parameter.name), "1" if parameter.name in {"group", "shard"} else "thing")
         words += [value] if parameter.param_type_name == "argument" else [parameter.opts[0], value]
     return words
 

@@ -1,0 +1,1 @@
+"""dwctl shard: the ranges of keys, their load, and splitting, merging and moving them."""

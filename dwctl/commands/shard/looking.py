@@ -1,0 +1,144 @@
+"""dwctl shard list, show, hot and history."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.session import GROUP_MAX, ContextOption, JsonFlag, admin, as_document, output
+from dwctl.tables import Column, table
+from dwctl.text import natural, when
+from dwd.base.units import format_bytes
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import shards_pb2
+
+app = typer.Typer()
+
+ShardArgument = Annotated[int, typer.Argument(min=1, max=GROUP_MAX, help="The shard, as `dwctl shard list` names it.")]
+AnyShardArgument = Annotated[int | None, typer.Argument(min=1, max=GROUP_MAX, help="Only this shard.")]
+SHARD = Column(name="shard", is_number=True)
+
+
+@app.command("list", epilog="Example: dwctl shard list")
+def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the shards in the order of their keys, with size and load. At a pressure of 100% a shard is due to split."""
+    with admin(context) as client:
+        found = client.ask(client.shards.ListShards, client.shards_pb.ListShardsRequest())
+    columns = (
+        SHARD,
+        "from",
+        Column(name="leader", is_state=True),
+        Column(name="voters", rank=5),
+        Column(name="objects", is_number=True),
+        Column(name="size", is_number=True, rank=2),
+        Column(name="ops/s", is_number=True),
+        Column(name="log/s", is_number=True, rank=4),
+        Column(name="cores", is_number=True, rank=3),
+        Column(name="pressure", is_number=True),
+        Column(name="job", rank=1),
+    )
+    output(as_json).table(table("shards", columns, map(_row, found.shards)), as_document(found))
+
+
+@app.command(epilog="Example: dwctl shard show 1")
+def show(shard: ShardArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Show one shard: its keys, members, size and load, and where a split would halve the load."""
+    with admin(context) as client:
+        found = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
+    output(as_json).value(as_document(found), "\n".join(f"{name:<10}{text}" for name, text in _facts(found)))
+
+
+@app.command(epilog="Example: dwctl shard hot; dwctl shard hot 1 --limit 100")
+def hot(
+    shard: AnyShardArgument = None,
+    limit: Annotated[int, typer.Option(min=1, max=100, help="List so many keys.")] = 10,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """List the keys that were used most in the last window or two. A true rate may be lower by the error."""
+    with admin(context) as client:
+        found = client.ask(client.shards.ListHotKeys, client.shards_pb.ListHotKeysRequest(shard=shard, limit=limit))
+    columns = ("key", SHARD, *(Column(name=name, is_number=True) for name in ("ops/s", "error", "of shard")))
+    rows = ((k.key, str(k.shard), rate(k.operations), rate(k.error), f"{k.share:.0%}") for k in found.keys)
+    sink = output(as_json)
+    sink.table(table("keys were used lately", columns, rows), as_document(found))
+    if found.unlisted:
+        sink.note(f"no other key had more than {rate(found.unlisted)} operations a second")
+    for remark in found.remarks:
+        sink.note(remark)
+
+
+@app.command(epilog="Example: dwctl shard history; dwctl shard history 1 --limit 100")
+def history(
+    shard: AnyShardArgument = None,
+    limit: Annotated[int, typer.Option(min=1, max=500, help="Show the last so many.")] = 10,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show what the cluster decided by itself: what it saw, considered and chose. `dwctl events` has all changes."""
+    with admin(context) as client:
+        request = client.shards_pb.ListShardDecisionsRequest(shard=shard, limit=limit)
+        found = client.ask(client.shards.ListShardDecisions, request)
+    sink = output(as_json)
+    if sink.on_terminal and found.decisions:
+        sink.value(as_document(found), "\n\n".join("\n".join(_decision(one)) for one in found.decisions))
+        return
+    rows = (
+        (when(one.unix_ms), str(one.shard), one.mode, one.seen, "; ".join(one.considered), one.chosen, one.job or "-")
+        for one in found.decisions
+    )
+    columns = ("when", SHARD, "mode", "seen", "considered", "chosen", "job")
+    sink.table(table("decisions", columns, rows), as_document(found))
+
+
+def rate(figure: float) -> str:
+    """Renders a rate with a decimal only where it is small."""
+    return f"{figure:,.0f}" if figure >= 10 or figure < 0.05 else f"{figure:.1f}"
+
+
+def _row(one: shards_pb2.ShardInfo) -> tuple[str, ...]:
+    figures = (
+        f"{one.objects:,}",
+        format_bytes(one.bytes),
+        rate(one.load.operations),
+        format_bytes(round(one.load.log_bytes)),
+        f"{one.load.processor:.2f}",
+        f"{one.pressure:.0%}",
+    )
+    return (
+        str(one.group),
+        one.start or "(first)",
+        one.leader or "none",
+        " ".join(sorted(one.voters, key=natural)) or "-",
+        *(figure if one.leader else "?" for figure in figures),
+        f"{one.job} {one.job_kind.removeprefix('shard.')}" if one.job else "-",
+    )
+
+
+def _facts(found: shards_pb2.ShowShardReply) -> Iterator[tuple[str, str]]:
+    one, load = found.shard, found.shard.load
+    yield "shard", str(one.group)
+    yield "from", one.start or "the first key"
+    yield "before", one.end or "the end of all keys"
+    if not one.leader:
+        yield "leader", f"none answers; see `dwctl raft status {one.group}`"
+        return
+    yield "leader", one.leader
+    yield "voters", ", ".join(sorted(one.voters, key=natural)) + (" (pinned)" if found.pinned else "")
+    yield "size", f"{one.objects:,} objects, {format_bytes(one.bytes)}"
+    yield "load", f"{rate(load.reads)} reads/s, {rate(load.writes)} writes/s"
+    yield "cost", f"{format_bytes(round(load.log_bytes))}/s of log, {load.processor:.2f} cores"
+    yield "pressure", found.pressure
+    yield "keys", found.spread_words
+    if one.job:
+        yield "job", f"{one.job_kind}; see `dwctl job watch {one.job}`"
+
+
+def _decision(one: shards_pb2.ShardDecision) -> Iterator[str]:
+    yield f"{when(one.unix_ms)}  shard {one.shard}, {one.mode} mode"
+    yield f"  seen: {one.seen}"
+    yield from (f"  considered: {remark}" for remark in one.considered)
+    yield f"  chosen: {one.chosen}" + (f" (job {one.job})" if one.job else "")

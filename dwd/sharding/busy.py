@@ -1,0 +1,42 @@
+"""Finds the live jobs of shards. One shard is split, merged or moved by one job at a time."""
+
+from __future__ import annotations
+
+from dwd.base.errors import Conflict
+from dwd.base.ids import GroupId, job_name
+from dwd.base.numbers import parse_number
+from dwd.jobs.ports import JobView
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.sharding.core.decisions import Action
+
+_KINDS = frozenset(action.job_kind for action in Action)
+
+
+def shard_jobs(view: JobView) -> list[JobRow]:
+    """Returns the live jobs of shards, the oldest first."""
+    return [job for job in view.live_jobs() if job.kind in _KINDS]
+
+
+def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:
+    """Returns the oldest live job that concerns each shard. A merge concerns the right neighbour too."""
+    found: dict[GroupId, JobRow] = {}
+    groups = [one.group for one in view.topology().shard_map.ranges]
+    for job in shard_jobs(view):
+        named = next((parse_number(one.value) for one in job.arguments if one.name == "shard"), None)
+        if named is not None and named in groups:
+            at = groups.index(GroupId(named))
+            for group in groups[at : at + (2 if job.kind == Action.MERGE.job_kind else 1)]:
+                found.setdefault(group, job)
+    return found
+
+
+def job_on(view: JobView, group: GroupId) -> JobRow | None:
+    """Returns the oldest live job that concerns this shard."""
+    return jobs_by_shard(view).get(group)
+
+
+def in_the_way(job: JobRow, group: GroupId) -> Conflict:
+    """Returns the error for whoever finds that job at work on a shard."""
+    name = job_name(job.job)
+    hint = f"wait for it with `dwctl job watch {name}`, or cancel it"
+    return Conflict("shard.busy", f"{job.kind} concerns shard {group} and is under way: job {name}", hint=hint)

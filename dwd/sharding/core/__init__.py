@@ -1,0 +1,1 @@
+"""Decides about shards from what was measured. It does no I/O."""

@@ -1,0 +1,58 @@
+"""The modes of sharding and their criteria. This one table stands in the docs and in `dwctl shard mode explain`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+MERGED_OBJECTS_MAX = 100_000
+"""Requests wait while two shards are joined, so only small ones are."""
+
+
+class Mode(StrEnum):
+    MANUAL = "manual"
+    CONSERVATIVE = "conservative"
+    MODERATE = "moderate"
+    AGGRESSIVE = "aggressive"
+    PREDICTIVE = "predictive"
+    INTELLIGENT = "intelligent"
+    """It stands for one of the others, by the number of nodes."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Criteria:
+    """`split_at` and `merge_below` are multiples of the thresholds. The wide band between them is the hysteresis."""
+
+    split_at: float
+    hot_windows: int
+    merge_below: float
+    cold_windows: int
+    forecasts: bool = False
+
+
+CRITERIA: Mapping[Mode, Criteria] = {
+    Mode.CONSERVATIVE: Criteria(split_at=2.0, hot_windows=10, merge_below=0.1, cold_windows=1_440),
+    Mode.MODERATE: Criteria(split_at=1.5, hot_windows=5, merge_below=0.2, cold_windows=360),
+    Mode.AGGRESSIVE: Criteria(split_at=1.0, hot_windows=3, merge_below=0.25, cold_windows=60),
+    Mode.PREDICTIVE: Criteria(split_at=1.0, hot_windows=3, merge_below=0.25, cold_windows=60, forecasts=True),
+}
+"""The manual mode has none: it changes nothing."""
+FROM_NODES: Mapping[Mode, int] = {Mode.MANUAL: 1, Mode.CONSERVATIVE: 2, Mode.AGGRESSIVE: 10, Mode.PREDICTIVE: 100}
+"""From how many nodes on the intelligent mode picks each."""
+
+
+def effective(chosen: Mode, nodes: int) -> Mode:
+    """Returns the mode that holds in a cluster of so many nodes. It is never the intelligent one."""
+    if chosen is not Mode.INTELLIGENT:
+        return chosen
+    return max((mode for mode, least in FROM_NODES.items() if nodes >= least), key=FROM_NODES.__getitem__)
+
+
+def picked_for(mode: Mode) -> str:
+    """Returns the numbers of nodes for which the intelligent mode picks this one, such as "2-9"; or nothing."""
+    least = FROM_NODES.get(mode)
+    if least is None:
+        return ""
+    most = min((other - 1 for other in FROM_NODES.values() if other > least), default=None)
+    return f"{least}+" if most is None else str(least) if most == least else f"{least}-{most}"

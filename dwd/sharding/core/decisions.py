@@ -1,0 +1,73 @@
+"""A decision about a shard: what was seen, what was considered, and what was chosen."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+
+from dwd.base.ids import GroupId
+
+
+class Action(StrEnum):
+    SPLIT = "split"
+    MERGE = "merge"
+    MOVE = "move"
+
+    @property
+    def job_kind(self) -> str:
+        return f"shard.{self}"
+
+
+class Hold(StrEnum):
+    """Why an action that was called for is not taken."""
+
+    SINGLE_KEY = "single hot key"
+    MOVING_LOAD = "moving load"
+    NO_KEYS = "no keys"
+    FORECAST_ERROR = "forecast error"
+    TOO_MANY = "too many shards"
+    OTHER_JOB = "other job"
+    GAP = "minimum gap"
+    BUDGET = "daily budget"
+    DRY_RUN = "dry run"
+    REFUSED = "refused"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Decision:
+    """The action is taken, as a job with these arguments, unless it is `held`. It moves about `keys` keys."""
+
+    shard: GroupId
+    action: Action
+    seen: str
+    considered: tuple[str, ...] = ()
+    arguments: Mapping[str, str] = field(default_factory=dict)
+    aim: str
+    """The action in words, such as "split at photos/m"."""
+    keys: int = 0
+    keeps_gap: bool = True
+    held: Hold | None = None
+
+    @property
+    def chosen(self) -> str:
+        return self.aim if self.held is None else f"do not {self.aim}: {self.held}"
+
+    def noting(self, remark: str, held: Hold | None = None) -> Decision:
+        """Returns the decision with one more thing considered, which may hold it back."""
+        return replace(self, considered=(*self.considered, remark), held=self.held or held)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DecisionRow:
+    """A decision as control keeps it. `job` is the name of the job that it started."""
+
+    unix_ms: int
+    mode: str
+    shard: int
+    action: str
+    seen: str
+    considered: tuple[str, ...]
+    chosen: str
+    held: str = ""
+    job: str = ""

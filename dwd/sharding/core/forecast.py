@@ -1,0 +1,152 @@
+"""Forecasts the operations a second of one shard, and keeps count of how wrong its forecasts were.
+
+It is Holt-Winters on two time scales. Level and trend follow each window. The daily and the weekly season follow
+quarters of an hour: a level that moves every minute would take up all of a season before the season could learn it.
+The seasons are additive in the logarithm of the load, so they hold for both halves of a shard that is split.
+
+Source: Holt 1957 and Winters 1960; Taylor 2003, "Short-term electricity demand forecasting using double seasonal
+exponential smoothing", in its error-correction form.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from dataclasses import dataclass, replace
+from statistics import median
+
+HORIZON = 10
+"""A forecast looks so many windows ahead, and is checked so many windows later."""
+ERROR_MAX = 0.3
+CHECKS_MIN = 5
+CHECKS_KEPT = 30
+"""The error fades with this time constant, in windows. As many checks are kept to be shown."""
+LEVEL_GAIN, TREND_GAIN = 0.5, 0.3
+RISES_KEPT = 9
+"""The trend is capped at the median rise of so many windows. One jump in the load is then no trend."""
+
+SLOT_MS = 15 * 60_000
+SLOTS_A_HOUR, SLOTS_A_DAY, HOURS_A_WEEK = 4, 96, 168
+BASE_GAIN, DAILY_GAIN, WEEKLY_GAIN = 0.002, 0.15, 0.25
+SEASONAL_RISE_MIN = 1.1
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Seasons:
+    """What is worth keeping when control changes leaders. Its size is fixed; the figures are logarithms."""
+
+    base: float | None = None
+    """None until one quarter of an hour of this shard was seen."""
+    daily: tuple[float | None, ...] = (None,) * SLOTS_A_DAY
+    weekly: tuple[float, ...] = (0.0,) * HOURS_A_WEEK
+
+    def expected(self, slot: int) -> float | None:
+        """Returns the load to expect in a quarter of an hour, counted from 1970; None where it was never seen."""
+        daily = self.daily[slot % SLOTS_A_DAY]
+        if self.base is None or daily is None:
+            return None
+        return max(0.0, math.expm1(self.base + daily + self.weekly[slot // SLOTS_A_HOUR % HOURS_A_WEEK]))
+
+    def having_seen(self, slot: int, load: float) -> Seasons:
+        """Learns the mean load of a quarter of an hour."""
+        of_day, of_week = slot % SLOTS_A_DAY, slot // SLOTS_A_HOUR % HOURS_A_WEEK
+        daily, weekly, seen = list(self.daily), list(self.weekly), math.log1p(load)
+        known = daily[of_day]
+        base = seen - (known or 0.0) - weekly[of_week] if self.base is None else self.base
+        miss = seen - base - (known or 0.0) - weekly[of_week]
+        if known is None:
+            daily[of_day] = round(miss, 3)
+        else:
+            base += BASE_GAIN * miss
+            daily[of_day] = round(known + DAILY_GAIN * miss, 3)
+            weekly[of_week] = round(weekly[of_week] + WEEKLY_GAIN * miss, 3)
+        return Seasons(base=base, daily=tuple(daily), weekly=tuple(weekly))
+
+    @property
+    def have_shape(self) -> bool:
+        """An idle shard's seasons have none, and are not worth keeping."""
+        return any(self.daily)
+
+    def for_other_shard(self) -> Seasons:
+        """Returns the same shapes for a shard that has another share of the load."""
+        return replace(self, base=None)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Check:
+    """A forecast beside what came."""
+
+    unix_ms: int
+    forecast: float
+    actual: float
+
+
+class Forecaster:
+    """Is given one load for each window."""
+
+    def __init__(self, seasons: Seasons, window_seconds: int) -> None:
+        self.seasons = seasons
+        self.window_seconds = window_seconds
+        self.checks: deque[Check] = deque(maxlen=CHECKS_KEPT)
+        self.load = 0.0
+        self._unix_ms = 0
+        self._level = self._trend = 0.0
+        self._rises: deque[float] = deque(maxlen=RISES_KEPT)
+        self._made: deque[float] = deque(maxlen=HORIZON)
+        self._missed = self._came = 0.0
+        self._slot_loads: list[float] = []
+
+    @property
+    def error(self) -> float | None:
+        """The weighted absolute percentage error of recent forecasts; None until enough of them were checked."""
+        return self._missed / self._came if len(self.checks) >= CHECKS_MIN else None
+
+    @property
+    def trusted(self) -> bool:
+        return self.error is not None and self.error <= ERROR_MAX
+
+    def observe(self, load: float, unix_ms: int) -> None:
+        if len(self._made) == HORIZON:
+            self._check(Check(unix_ms=unix_ms, forecast=self._made[0], actual=load))
+        self._learn_season(load, unix_ms)
+        if self._made:
+            level = LEVEL_GAIN * load + (1 - LEVEL_GAIN) * (self._level + self._trend)
+            self._trend += TREND_GAIN * (level - self._level - self._trend)
+            self._level = level
+            self._rises.append(load - self.load)
+        else:
+            self._level = load
+        self.load, self._unix_ms = load, unix_ms
+        self._made.append(self.ahead(HORIZON))
+
+    def ahead(self, windows: int) -> float:
+        """Returns the load so many windows from now: by the trend, or by the seasons where they see a greater rise."""
+        steady = median(self._rises) if self._rises else 0.0
+        by_trend = max(0.0, self._level + windows * min(self._trend, steady, key=abs))
+        now = self.seasons.expected(self._unix_ms // SLOT_MS)
+        then = self.seasons.expected((self._unix_ms + windows * self.window_seconds * 1_000) // SLOT_MS)
+        if now is None or then is None or then <= now * SEASONAL_RISE_MIN:
+            return by_trend
+        return max(by_trend, then)
+
+    def crossing(self, limit: float) -> int | None:
+        """Returns in how many windows the forecast first reaches the limit; None if not within the horizon."""
+        return next((windows for windows in range(1, HORIZON + 1) if self.ahead(windows) >= limit), None)
+
+    def peak_of_day(self) -> float:
+        """Returns the highest load that the seasons expect within 24 hours."""
+        slot = self._unix_ms // SLOT_MS
+        return max(self.seasons.expected(slot + later) or 0.0 for later in range(SLOTS_A_DAY))
+
+    def _check(self, check: Check) -> None:
+        left = 1 - 1 / CHECKS_KEPT
+        self._missed = self._missed * left + abs(check.forecast - check.actual)
+        self._came = self._came * left + max(check.actual, 1.0)
+        self.checks.append(check)
+
+    def _learn_season(self, load: float, unix_ms: int) -> None:
+        slot = self._unix_ms // SLOT_MS
+        if self._slot_loads and slot != unix_ms // SLOT_MS:
+            self.seasons = self.seasons.having_seen(slot, sum(self._slot_loads) / len(self._slot_loads))
+            self._slot_loads.clear()
+        self._slot_loads.append(load)

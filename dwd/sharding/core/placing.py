@@ -1,0 +1,149 @@
+"""Chooses the replica that should move to another node, so that nodes added later get shards and busy ones relief.
+
+Invariants:
+* a move leaves the voters where the cluster itself would keep them, so it never spreads a shard worse over zones;
+* the voter with the highest priority stays, and so do the members that an operator pinned;
+* every move brings two nodes nearer to each other, by their replicas or by their load, so moves come to an end.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
+
+from dwd.base.ids import GroupId, NodeId, stamp_ms
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness, NodeStanding
+from dwd.meta.core.membership import pin_of, wanted
+from dwd.sharding.core.facts import ShardFacts
+
+GAP = 2
+"""A node gives a replica to one that has this many fewer. At 1 the replica would go to and fro."""
+RELIEF = 0.8
+"""A move for load leaves its target below this share of what the source carries now."""
+NODES_A_ZONE = 8
+TRIES_MAX = 32
+"""These two bound the search in a large cluster."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Holding:
+    """What one node carries. A replica applies all writes of its shard and answers its share of the reads."""
+
+    node: NodeId
+    replicas: int
+    operations: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Move:
+    """`fills`: it evens out the numbers of replicas. Any other move relieves a busy node."""
+
+    shard: ShardFacts
+    source: Holding
+    target: Holding
+    fills: bool
+
+
+def next_move(
+    topology: Topology, shards: Sequence[ShardFacts], *, busy: float, up_before_ms: int, resting: Collection[GroupId]
+) -> Move | None:
+    """Returns the most useful move. A node is `busy` from so many operations a second on.
+
+    Only nodes that have been up since before `up_before_ms` are given a replica.
+    """
+    nodes = _Nodes(topology, shards)
+    targets = [one for one in nodes.takers if nodes.up_since_ms[one.node] <= up_before_ms]
+    movable = {shard.group for shard in shards if shard.group not in resting and nodes.at_rest(shard)}
+    for moves in (nodes.fillings(targets), nodes.reliefs(targets, busy)):
+        for move in islice((one for one in moves if one.shard.group in movable and nodes.suits(one)), TRIES_MAX):
+            if would_stay(topology, move.shard, move.source.node, move.target.node):
+                return move
+    return None
+
+
+def best_target(topology: Topology, shards: Sequence[ShardFacts], shard: ShardFacts, source: NodeId) -> NodeId | None:
+    """Returns the emptiest node that could take over a replica, if possible one on which the cluster leaves it."""
+    takers = sorted(_Nodes(topology, shards).takers, key=lambda one: (one.replicas, one.node))
+    free = [one.node for one in takers if shard.members.on_node(one.node) is None]
+    return next((node for node in free if would_stay(topology, shard, source, node)), free[0] if free else None)
+
+
+def would_stay(topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId) -> bool:
+    """Returns whether the cluster would leave the voters as they are after this move. Raises Corrupt."""
+    members = tuple(replace(one, node=target) if one.node == source else one for one in shard.members.voters())
+    after = replace(shard.members, members=members)
+    return set(wanted(topology, shard.group, after).voting) == {one.node for one in members}
+
+
+def _share(shard: ShardFacts) -> float:
+    return shard.load.writes + shard.load.reads / len(shard.voters)
+
+
+class _Nodes:
+    """The nodes that are up and take part, with what they carry."""
+
+    def __init__(self, topology: Topology, shards: Sequence[ShardFacts]) -> None:
+        rows = [row for row in topology.nodes if row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP]
+        self._topology = topology
+        self._zones = {row.node: row.domain.zone for row in rows}
+        self.up_since_ms = {row.node: stamp_ms(row.liveness_since) for row in rows}
+        self._held: dict[NodeId, list[tuple[float, ShardFacts]]] = {row.node: [] for row in rows}
+        for shard in shards:
+            share = _share(shard) if shard.voters else 0.0
+            for node in self._held.keys() & shard.voters:
+                self._held[node].append((share, shard))
+        self.takers = [
+            Holding(node=node, replicas=len(held), operations=sum(share for share, _ in held))
+            for node, held in self._held.items()
+        ]
+
+    def at_rest(self, shard: ShardFacts) -> bool:
+        voters = shard.voters
+        settled = not shard.members.is_joint and len(voters) == len(shard.members.members)
+        return settled and all(node in self._zones for node in voters)
+
+    def suits(self, move: Move) -> bool:
+        """Makes the cheap checks, which spare most calls of `would_stay`."""
+        shard, source, target = move.shard, move.source.node, move.target.node
+        priorities = {member.node: member.priority for member in shard.members.members}
+        if target in priorities or priorities[source] == max(priorities.values()) > min(priorities.values()):
+            return False
+        zones = [self._zones[node] for node in priorities if node != source]
+        as_spread = zones.count(self._zones[target]) <= zones.count(self._zones[source])
+        return as_spread and pin_of(self._topology, shard.group) is None
+
+    def fillings(self, targets: Sequence[Holding]) -> Iterator[Move]:
+        """Yields moves from full nodes to empty ones. The replica that best evens out their load comes first."""
+        emptiest = self._few(sorted(targets, key=lambda one: (one.replicas, one.operations, one.node)))
+        for source in self._few(sorted(self.takers, key=lambda one: (-one.replicas, -one.operations, one.node))):
+            for target in emptiest:
+                if source.replicas - target.replicas < GAP:
+                    break
+                for _, shard in self._best_first(source, target):
+                    yield Move(shard=shard, source=source, target=target, fills=True)
+
+    def reliefs(self, targets: Sequence[Holding], busy: float) -> Iterator[Move]:
+        """Yields moves from busy nodes to calm ones that have no more replicas."""
+        calmest = self._few(sorted(targets, key=lambda one: (one.operations, one.node)))
+        sources = (one for one in self.takers if one.operations >= busy)
+        for source in self._few(sorted(sources, key=lambda one: (-one.operations, one.node))):
+            for target in (one for one in calmest if one.replicas <= source.replicas):
+                for share, shard in self._best_first(source, target):
+                    if max(target.operations + share, source.operations - share) <= RELIEF * source.operations:
+                        yield Move(shard=shard, source=source, target=target, fills=False)
+
+    def _best_first(self, source: Holding, target: Holding) -> list[tuple[float, ShardFacts]]:
+        half = (source.operations - target.operations) / 2
+        return sorted(self._held[source.node], key=lambda held: (abs(held[0] - half), held[1].objects, held[1].group))
+
+    def _few(self, ordered: Sequence[Holding]) -> list[Holding]:
+        taken: Counter[str] = Counter()
+        few = []
+        for one in ordered:
+            taken[self._zones[one.node]] += 1
+            if taken[self._zones[one.node]] <= NODES_A_ZONE:
+                few.append(one)
+        return few

@@ -1,0 +1,1 @@
+"""The reports of nodes about their shards, on the wire."""

@@ -1,0 +1,132 @@
+"""Surveys the shards once a window on the leader of control, and starts the job that `Steering` decides on.
+
+The ledger is charged before the job starts, by compare-and-swap. So two leaders never both act, and a leader that dies
+in between has only spent a little of the budget in vain.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import CONTROL_GROUP, GroupId, job_name
+from dwd.jobs.book import JobBook
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.events import record
+from dwd.meta.records import CALL_SECONDS
+from dwd.runtime.worker import Progress
+from dwd.sharding.books import Books
+from dwd.sharding.busy import shard_jobs
+from dwd.sharding.core.budget import Ledger
+from dwd.sharding.core.decisions import Decision, DecisionRow, Hold
+from dwd.sharding.core.rules import WINDOW, rules_of
+from dwd.sharding.core.steering import Situation, Steering
+from dwd.sharding.core.watch import Watch
+from dwd.sharding.gauges import SHORTEST_REST_SECONDS
+from dwd.sharding.survey import ShardSurvey
+
+VERSION = 15
+"""Below this version of control, some node may know neither reports nor the jobs."""
+NOTABLE_SHARE = 0.1
+"""Leaders are spread by the load of those shards that have this share of the limit."""
+
+
+class SteeringWorker:
+    """Worker "shards.steering". It is woken when control changes."""
+
+    name = "shards.steering"
+
+    def __init__(
+        self, *, meta: MetaClient, survey: ShardSurvey, books: Books, jobs: Callable[[], JobBook], clock: Clock
+    ) -> None:
+        """`jobs` returns the book, which exists only once all kinds of jobs do."""
+        self._meta, self._survey, self._books, self._jobs, self._clock = meta, survey, books, jobs, clock
+        self._looked = clock.monotonic()
+        self._steering: Steering | None = None
+        self._ledger: tuple[Ledger, int] | None = None
+
+    @property
+    def idle_seconds(self) -> float:
+        topology = self._meta.view.topology_or_none()
+        length = WINDOW.of(topology) if topology else WINDOW.default
+        return max(SHORTEST_REST_SECONDS, self._looked + length - self._clock.monotonic())
+
+    @property
+    def watches(self) -> Mapping[GroupId, Watch]:
+        """It is empty unless this node has led control for a window."""
+        return self._steering.watches if self._steering else {}
+
+    def notable_loads(self) -> dict[GroupId, float]:
+        """Returns the operations a second of the shards for which it matters who leads them."""
+        least = NOTABLE_SHARE * rules_of(self._meta.view.topology()).operations_limit
+        loads = ((group, watch.forecaster.load) for group, watch in self.watches.items())
+        return {group: load for group, load in loads if load >= least}
+
+    async def work(self) -> Progress:
+        now = self._clock.monotonic()
+        leads = self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION
+        if not leads:
+            self._steering = self._ledger = None
+        if now - self._looked >= WINDOW.of(self._meta.view.topology()):
+            self._looked = now
+            if leads:
+                await self._steer()
+        return Progress.IDLE
+
+    async def _steer(self) -> None:
+        shards = await self._survey.shards()
+        steering = self._steering = self._steering or Steering(await self._books.seasons())
+        ledger, revision = self._ledger = self._ledger or await self._books.ledger()
+        topology, live = self._meta.view.topology(), shard_jobs(self._meta.view)
+        seen = Situation(
+            now_ms=self._clock.unix_ms(),
+            topology=topology,
+            rules=rules_of(topology),
+            shards=shards,
+            ledger=ledger,
+            job=job_name(live[0].job) if live else "",
+        )
+        steering.observe(seen)
+        keys = {shard.group: await self._survey.keys(shard) for shard in steering.keys_wanted(seen)}
+        for decision in steering.decide(seen, keys):
+            row = _row(decision, seen) if decision.held else await self._start(decision, seen, revision)
+            await self._books.note(row)
+        await self._books.save_seasons(steering.watches)
+
+    async def _start(self, decision: Decision, seen: Situation, revision: int) -> DecisionRow:
+        kind, arguments = decision.action.job_kind, decision.arguments
+        event = RecordEvent(
+            kind="shard.decided",
+            text=f"The {seen.rules.mode} mode saw {decision.seen}, so shard {decision.shard} is to {decision.aim}",
+            about=(subjects.group(decision.shard),),
+        )
+        try:
+            _ = await self._jobs().plan(kind, arguments, force=False)  # what is refused costs no budget
+            self._ledger = None
+            charged = seen.ledger.charged(decision.keys, seen.now_ms, begins_gap=decision.keeps_gap)
+            await self._books.charge(charged, revision)
+            deadline = self._clock.monotonic() + CALL_SECONDS
+            await record(self._meta, event, deadline=deadline)
+            job, _ = await self._jobs().start(
+                kind, arguments, agreed="", force=False, asked_by=self.name, deadline=deadline
+            )
+        except DwError as error:
+            return _row(decision.noting(error.message, Hold.REFUSED), seen)
+        return replace(_row(decision, seen), job=job_name(job))
+
+
+def _row(decision: Decision, seen: Situation) -> DecisionRow:
+    return DecisionRow(
+        unix_ms=seen.now_ms,
+        mode=seen.rules.mode,
+        shard=decision.shard,
+        action=decision.action,
+        seen=decision.seen,
+        considered=decision.considered,
+        chosen=decision.chosen,
+        held=decision.held or "",
+    )
