@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
 #   users        setup run demo demo-regions demo-recovery test
-#   developers   proto fmt lint type unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-cost docs man check lock clean
+#   developers   proto fmt lint type unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-cost scale docs man check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -21,7 +21,7 @@ PYTEST := $(PY) -m pytest
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions sim-bundles mutants-bundles power-loss history fuzz fuzz-rest perf perf-cost docs man check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays power-loss history fuzz fuzz-rest perf perf-cost scale docs man check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -130,6 +130,15 @@ sim-bundles: $(READY) ## blocks that small objects share, under faults: five min
 
 mutants-bundles: $(READY) ## plant known bugs of shared blocks: their simulator must find each
 	$(PY) -m tests.sim.mutate --bundles $(MUTANTS)
+
+sim-relays: $(READY) ## a simulated cluster with a relay tree, under faults: five minutes of fresh seeds (or SEEDS=1000)
+	$(PY) -m tests.sim.relays.run $(if $(SEEDS),--seeds $(SEEDS))
+
+mutants-relays: $(READY) ## plant known bugs of the relay tree: its simulator must find each
+	$(PY) -m tests.sim.mutate --relays $(MUTANTS)
+
+scale: $(READY) ## decision cores and state machines at 1 to 1,000 nodes, beside the last kept table (QUICK=1; KEEP=1 keeps it)
+	$(PY) -m perf.scale $(if $(QUICK),--quick) $(if $(KEEP),--keep)
 
 ROUNDS ?= 20
 SEED ?= 1

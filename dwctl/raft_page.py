@@ -289,7 +289,7 @@ def _members(groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str]
 def _member_row(m: consensus_pb2.RaftMember, names: Mapping[str, str]) -> tuple[str, ...]:
     told = m.HasField("own")
     own = m.own
-    role = f"{m.role}, outgoing" if m.outgoing else m.role
+    role = f"{m.role}, outgoing" if m.outgoing else f"{m.role}, relayed" if m.relayed else m.role
     return (
         names.get(m.node, m.node),
         role,

@@ -179,6 +179,16 @@ class Raft(Section):
         description="A busy leader speaks at once only to the quickest majority, and to the other voters once a tick."
         " That saves messages and syncs. When one of the quickest stalls, requests wait for up to a tick.",
     )
+    relay_above: int = Field(
+        default=50,
+        ge=2,
+        le=1_000,
+        description="With more nodes than this, most copies of control are fed by other copies and not by the leader."
+        " The value on the leader of control counts.",
+    )
+    relay_fan_out: int = Field(
+        default=16, ge=2, le=64, description="How many copies of control the leader and each relay feed then."
+    )
     hibernate_seconds: float = Field(
         default=15.0,
         ge=0.0,

@@ -29,6 +29,8 @@ MACHINE_THREADS = 8
 """On which the state machines of all groups take turns."""
 SNAPSHOT_THREADS = 4
 """For copies of databases, sent and received; started when first needed."""
+RELAY_VERSION = 15
+"""A group is raised to this version only once every node runs a release that knows relays."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,6 +115,9 @@ def _options(essentials: Essentials) -> HostOptions:
         heartbeat_ticks=raft.heartbeat_ticks,
         thrifty=raft.thrifty,
         lease_reads=raft.lease_reads,
+        relay_above=raft.relay_above,
+        relay_fan_out=raft.relay_fan_out,
+        relay_version=RELAY_VERSION,
         hibernate_seconds=raft.hibernate_seconds,
         hand_over_seconds=raft.hand_over_seconds,
         slow_sync_seconds=raft.slow_sync_ms / 1000,

@@ -502,6 +502,7 @@ COMMENTS = {
     'dwd.admin.v1.RaftMember.lag_entries': "of the leader's log",
     'dwd.admin.v1.RaftMember.outgoing': 'votes in the configuration that is being left',
     'dwd.admin.v1.RaftMember.own': 'not set when its node does not answer',
+    'dwd.admin.v1.RaftMember.relayed': 'another learner feeds it, not the leader',
     'dwd.admin.v1.RaftMember.role': '"voter", "learner", "witness"',
     'dwd.admin.v1.RaftMember.snapshot': 'on its way to this member',
     'dwd.admin.v1.RaftMember.state': '"leader", "replicate", "probe", "snapshot", "missing", "failed", "quarantined", "unreachable", "unknown"',

@@ -22,6 +22,11 @@ class HostOptions:
     """See `dwd.raft.core.lease` for what it trusts."""
     thrifty: bool = True
     """Leaders speak at once to the quickest majority only: see `dwd.raft.core.thrift`."""
+    relay_above: int = 50
+    relay_fan_out: int = 16
+    """In a group of more members than `relay_above`, learners feed each other: see `dwd.raft.core.relay`."""
+    relay_version: int = 0
+    """From this version of its state machine on, all members of a group know relays."""
     hibernate_seconds: float = 15.0
     """A group that nobody used for so long rests; 0: none ever does."""
     always_awake: frozenset[GroupId] = frozenset({CONTROL_GROUP})
@@ -73,4 +78,6 @@ class HostOptions:
             lease_reads=self.lease_reads,
             thrifty_appends=self.thrifty and group != CONTROL_GROUP,
             thrifty_reads=self.thrifty,
+            relay_above=self.relay_above,
+            relay_fan_out=self.relay_fan_out,
         )

@@ -46,9 +46,11 @@ class MemberStatus:
     caught_up: bool
     """A learner that may be promoted now (known to the leader alone)."""
     last_contact_seconds: float
-    """Since any message from the member's node; infinity if none came since this host started. 0 for itself."""
+    """Since any word of the member's node; infinity if none came since this host started. 0 for itself."""
     sending: SnapshotProgress | None = None
     """A snapshot that this replica is sending to the member."""
+    relayed: bool = False
+    """Another learner feeds it (known to the leader alone)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

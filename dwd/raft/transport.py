@@ -13,7 +13,7 @@ from typing import Protocol
 
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.raft.core.messages import Message
-from dwd.raft.core.types import NO_REPLICA, SnapshotMeta
+from dwd.raft.core.types import NO_REPLICA, ZERO_TERM, SnapshotMeta
 from dwd.raft.snapshots.pages import Extent
 
 
@@ -113,6 +113,8 @@ class SnapshotHeader:
     meta: SnapshotMeta
     bytes_total: int
     digest: bytes = b""
+    term: Term = ZERO_TERM
+    """The sender's, once the copy was made: it holds nothing that was committed in a later one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

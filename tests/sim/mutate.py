@@ -23,8 +23,14 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 MUTANTS = Path(__file__).with_name("mutants")
 REGION_MUTANTS = Path(__file__).with_name("regions") / "mutants"
 BUNDLE_MUTANTS = Path(__file__).with_name("bundles") / "mutants"
+RELAY_MUTANTS = Path(__file__).with_name("relays") / "mutants"
 CLUSTER = "tests.sim.run"
-SIMULATORS = {MUTANTS: CLUSTER, REGION_MUTANTS: "tests.sim.regions.run", BUNDLE_MUTANTS: "tests.sim.bundles.run"}
+SIMULATORS = {
+    MUTANTS: CLUSTER,
+    REGION_MUTANTS: "tests.sim.regions.run",
+    BUNDLE_MUTANTS: "tests.sim.bundles.run",
+    RELAY_MUTANTS: "tests.sim.relays.run",
+}
 """The simulators. Each has its own mutants."""
 COPIED = ("dwd", "tests")
 BUDGET_SECONDS = 300.0
@@ -55,8 +61,10 @@ def main() -> int:
     parser.add_argument("--verbose", action="store_true", help="what each was caught by")
     parser.add_argument("--regions", action="store_true", help="those of the simulated federation")
     parser.add_argument("--bundles", action="store_true", help="those of blocks that small objects share")
+    parser.add_argument("--relays", action="store_true", help="those of the relay tree")
     arguments = parser.parse_args()
     folder = REGION_MUTANTS if arguments.regions else BUNDLE_MUTANTS if arguments.bundles else MUTANTS
+    folder = RELAY_MUTANTS if arguments.relays else folder
     known = {patch.stem: patch for patch in sorted(folder.glob("*.patch"))}
     unknown = sorted(set(arguments.names) - known.keys())
     if unknown:

@@ -15,6 +15,7 @@ from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from tests.sim import operator
 from tests.sim.network import Weather
+from tests.sim.plan import VOTERS
 from tests.twins.meta_group import SHARD
 from tests.twins.virtual_time import SeededRng
 
@@ -300,13 +301,13 @@ class Nemesis:
 
 
 def _whole(world: World, group: GroupId) -> bool:
-    """Every node's replica is a member that works and has what is committed."""
+    """The group has all its voters, and each works and has what is committed."""
     leader = world.leader(group)
     if leader is None or leader.host is None:
         return False
     status = leader.host.status(group)
     members = status.configuration.voters()
-    if {m.node for m in members} != {node.id for node in world.nodes} or status.configuration.is_joint:
+    if len({m.node for m in members}) < VOTERS or status.configuration.is_joint:
         return False
     for member in members:
         host = world.node(member.node).host

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, JointChange, Member, MemberRole
+from tests.sim.plan import VOTERS
 from tests.twins.meta_group import SHARD
 
 if TYPE_CHECKING:
@@ -72,6 +73,8 @@ async def _steps(
         return [ConfigurationChange(kind=ChangeKind.ADD_LEARNER, member=member)]
     steps = [ConfigurationChange(kind=ChangeKind.PROMOTE, member=m) for m in learners[: 1 + rng.below(2)]]
     voters = [m for m in present.voters() if m.node != leader.id or rng.below(4) == 0]
+    if len(present.voters()) + len(steps) > VOTERS:
+        return [*steps[:1], ConfigurationChange(kind=ChangeKind.DEMOTE, member=voters[rng.below(len(voters))])]
     if len(present.voters()) + len(steps) > VOTERS_MIN and voters and rng.below(2):
         steps.append(ConfigurationChange(kind=ChangeKind.REMOVE, member=voters[rng.below(len(voters))]))
     return steps

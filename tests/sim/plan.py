@@ -10,6 +10,7 @@ from dwd.raft.options import HostOptions
 from tests.twins.virtual_time import SeededRng
 
 NODES = 5
+VOTERS = 5
 CLIENTS = 64
 KEYS = 16
 OPERATIONS_PER_SECOND = 58.0
@@ -26,6 +27,7 @@ class Plan:
     seed: int
     seconds: float = SECONDS
     nodes: int = NODES
+    """The first `VOTERS` of them vote at the start; the others are learners."""
     clients: int = CLIENTS
     keys: int = KEYS
     operations_per_second: float = OPERATIONS_PER_SECOND

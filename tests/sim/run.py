@@ -14,26 +14,28 @@ import secrets
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import structlog
 
-if TYPE_CHECKING:
-    from tests.sim.world import Outcome
+from tests.sim.plan import SECONDS, Plan, plan_of
+from tests.sim.world import Outcome, World, run
 
+CLUSTER = "tests.sim.run"
 REGRESSIONS = Path(__file__).with_name("regressions.txt")
 HASH_SEED = "0"
 """Sets of strings are walked in the same order in every run."""
 FRESH_BITS = 40
 
 
-def main() -> int:
+def main(plan: Callable[..., Plan] = plan_of, kind: type[World] = World, module: str = CLUSTER) -> int:
+    """Run worlds of that kind, by those plans. `module` is the one that calls this."""
     arguments = _arguments()
+    arguments.module = module
     if os.environ.get("PYTHONHASHSEED") != HASH_SEED:
         os.environ["PYTHONHASHSEED"] = HASH_SEED
-        os.execv(sys.executable, [sys.executable, "-m", "tests.sim.run", *sys.argv[1:]])
+        os.execv(sys.executable, [sys.executable, "-m", module, *sys.argv[1:]])
     level = logging.INFO if arguments.verbose else logging.CRITICAL + 1
     structlog.configure(
         wrapper_class=structlog.make_filtering_bound_logger(min(level, logging.CRITICAL)),
@@ -41,18 +43,15 @@ def main() -> int:
         processors=[_stamp, structlog.dev.ConsoleRenderer(colors=False)],
         cache_logger_on_first_use=True,
     )
-    return _campaign(arguments)
+    return _campaign(arguments, lambda seed: run(plan(seed, seconds=arguments.seconds), kind))
 
 
-def _campaign(arguments: argparse.Namespace) -> int:
-    from tests.sim.plan import plan_of
-    from tests.sim.world import run
-
+def _campaign(arguments: argparse.Namespace, simulate: Callable[[int], Outcome]) -> int:
     began, done, failed = time.monotonic(), 0, list[int]()
     first: Outcome | None = None
     total, sim_seconds, cpu_seconds = Counter[str](), 0.0, 0.0
     for seed in _seeds(arguments, began):
-        outcome = run(plan_of(seed, seconds=arguments.seconds))
+        outcome = simulate(seed)
         done += 1
         total += outcome.counts
         sim_seconds += outcome.sim_seconds
@@ -81,6 +80,8 @@ def _campaign(arguments: argparse.Namespace) -> int:
         f" {total['faults'] / max(sim_seconds, 1e-9):.2f} faults a simulated second"
     )
     print(f"faults: {faults}; unknown outcomes: {total['unknown']}; replicas lost: {total['lost']}")
+    if relayed := [f"{count} {name}" for name, count in sorted(total.items()) if name.startswith("relayed ")]:
+        print(", ".join(relayed))
     return 1 if failed else 0
 
 
@@ -109,7 +110,8 @@ def _seeds(arguments: argparse.Namespace, began: float) -> Iterator[int]:
             yield seed
             seed += 1
         return
-    yield from regressions()
+    if arguments.module == CLUSTER:
+        yield from regressions()
     if arguments.seeds:
         yield from range(arguments.first, arguments.first + arguments.seeds)
         return
@@ -124,14 +126,8 @@ def regressions(lines: Iterable[str] | None = None) -> list[int]:
 
 
 def _command(seed: int, arguments: argparse.Namespace) -> str:
-    more = "" if arguments.seconds == _default_seconds() else f" --seconds {arguments.seconds:g}"
-    return f".venv/bin/python -m tests.sim.run --seed {seed}{more}"
-
-
-def _default_seconds() -> float:
-    from tests.sim.plan import SECONDS
-
-    return SECONDS
+    more = "" if arguments.seconds == SECONDS else f" --seconds {arguments.seconds:g}"
+    return f".venv/bin/python -m {arguments.module} --seed {seed}{more}"
 
 
 def _stamp(_logger: object, _name: str, event: dict[str, object]) -> dict[str, object]:
@@ -154,7 +150,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--budget", type=float, default=300.0, help="seconds of one core for --common")
     parser.add_argument("--json", action="store_true", help="the first failure as JSON on the last line")
     parser.add_argument("--minutes", type=float, default=5.0)
-    parser.add_argument("--seconds", type=float, default=_default_seconds(), help="of faults in each world")
+    parser.add_argument("--seconds", type=float, default=SECONDS, help="of faults in each world")
     parser.add_argument("--stop", action="store_true", help="at the first failure")
     parser.add_argument("--verbose", action="store_true", help="the daemon's own log on standard error")
     return parser.parse_args()

@@ -13,6 +13,7 @@ from dwd.raft.core.types import MemberRole
 from dwd.raft.host.applier import GATHER_ENTRIES
 from tests.sim import operator
 from tests.sim.clients import Client
+from tests.sim.plan import VOTERS
 from tests.twins.meta_group import SHARD, content_hash
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ GROUPS = (CONTROL_GROUP, SHARD)
 async def until_settled(world: World) -> None:
     """Clients go on meanwhile: they must be served again, every member catch up, and every node be a member."""
     deadline = world.loop.time() + SETTLE_SECONDS
-    while (why := _unsettled(world)) is not None:
+    while (why := unsettled(world)) is not None:
         if world.watch.violations:
             return
         if world.loop.time() > deadline:
@@ -42,7 +43,8 @@ async def until_settled(world: World) -> None:
                 await operator.mend(world, world.rng)
 
 
-def _unsettled(world: World) -> str | None:
+def unsettled(world: World) -> str | None:
+    """Say what keeps the cluster from being at rest; None if nothing does."""
     if world.nemesis.busy:
         return "a change that was asked for before is under way"
     for node in world.nodes:
@@ -55,9 +57,10 @@ def _unsettled(world: World) -> str | None:
         status = leader.host.status(group)
         if status.configuration.is_joint:
             return f"group {group} is in a joint configuration"
-        if {m.node for m in status.configuration.members} != {n.id for n in world.nodes} and world.plan.reconciled:
+        wanted = len(world.nodes) if group == CONTROL_GROUP else VOTERS
+        if world.plan.reconciled and len({m.node for m in status.configuration.members}) != wanted:
             return f"group {group} has members {status.configuration.members}"
-        if world.plan.reconciled and any(m.role is not MemberRole.VOTER for m in status.configuration.members):
+        if world.plan.reconciled and sum(m.role is MemberRole.VOTER for m in status.configuration.members) != VOTERS:
             return f"group {group} has members that do not vote"
         for member in status.configuration.members:
             host = world.node(member.node).host

@@ -42,7 +42,7 @@ from tests.sim.clients import Crowd
 from tests.sim.disk import PowerLost
 from tests.sim.nemesis import Nemesis
 from tests.sim.network import Network
-from tests.sim.plan import Plan
+from tests.sim.plan import VOTERS, Plan
 from tests.sim.process import SimNode
 from tests.sim.watching import Violation, Watch, small_frames, watched_cores
 from tests.twins.meta_group import CLUSTER, SHARD
@@ -168,7 +168,12 @@ class World:
         await self._until(lambda: all(node.ready for node in self.nodes))
         first = Configuration(
             members=tuple(
-                Member(node=node.id, replica=ReplicaId(100 + node.id), role=MemberRole.VOTER) for node in self.nodes
+                Member(
+                    node=node.id,
+                    replica=ReplicaId(100 + node.id),
+                    role=MemberRole.VOTER if node.id <= VOTERS else MemberRole.LEARNER,
+                )
+                for node in self.nodes
             )
         )
         for group in (CONTROL_GROUP, SHARD):
@@ -224,7 +229,7 @@ class World:
             node.disk.close()
 
 
-def run(plan: Plan) -> Outcome:
+def run(plan: Plan, kind: type[World] = World) -> Outcome:
     """One world from start to end."""
     _allow_files()
     base = MEMORY if MEMORY.is_dir() else None
@@ -240,7 +245,7 @@ def run(plan: Plan) -> Outcome:
     warnings.simplefilter("ignore", RuntimeWarning)  # coroutines of processes that died before they began
     try:
         asyncio.set_event_loop(loop)
-        world = World(plan, loop, root)
+        world = kind(plan, loop, root)
         loop.set_exception_handler(world.uncaught)
         with watched_cores(world.watch), small_frames():
             try:

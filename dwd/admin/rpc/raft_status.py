@@ -229,6 +229,7 @@ def _tell_progress(told: pb.RaftMember, found: MemberStatus, last: LogIndex, *, 
     told.state = "leader" if own else found.state or "unknown"
     told.match_index = found.match
     told.lag_entries = max(0, last - found.match)
+    told.relayed = found.relayed
     told.caught_up = own or found.caught_up
     told.last_contact_seconds = min(found.last_contact_seconds, CONTACT_SECONDS_MAX)
     if found.sending is not None:

@@ -17,7 +17,10 @@ from dwd.base.ids import NodeId, ReplicaId
 from dwd.raft.core.types import Configuration, Member, MemberRole
 
 PLAIN, JOINT = 1, 2
-MEMBERS_MAX = 64
+MEMBERS_MAX = 1_024
+"""Every node of a region is a member of control."""
+MEMBERS_WITHOUT_RELAYS_MAX = 64
+"""Releases that know no relays take a longer configuration for damaged."""
 
 _HEAD = struct.Struct(">BH")
 _MEMBER = struct.Struct(">QQBI")

@@ -14,13 +14,12 @@ from __future__ import annotations
 
 from dwd.base.errors import Busy, Conflict, DwError, SafetyRefused
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, stamp_of
-from dwd.raft.core import joint
+from dwd.raft.core import joint, relay
 from dwd.raft.core.changes import changed
-from dwd.raft.core.configuration_codec import encode_configuration
+from dwd.raft.core.configuration_codec import MEMBERS_WITHOUT_RELAYS_MAX, encode_configuration
 from dwd.raft.core.configurations import halves_of
 from dwd.raft.core.effects import Accepted
 from dwd.raft.core.log_view import entry_bytes
-from dwd.raft.core.progress import Progress
 from dwd.raft.core.propose import refuse, take, why_not_now
 from dwd.raft.core.quorum import holds_majority
 from dwd.raft.core.state import State
@@ -63,7 +62,7 @@ def _append(state: State, configuration: Configuration, stamp: int) -> Entry:
         payload=encode_configuration(configuration),
     )
     take(state, [entry], entry_bytes(entry))
-    _follow_members(state)
+    relay.arrange(state)
     return entry
 
 
@@ -83,6 +82,12 @@ def _judge(state: State, change: ConfigurationChange | JointChange) -> Configura
         state.configuration, changes, leader=state.replica, caught_up=lambda replica: is_caught_up(state, replica)
     )
     configuration = joint.between(state.configuration, wanted)
+    if not state.may_relay and len(configuration.members) > MEMBERS_WITHOUT_RELAYS_MAX:
+        raise SafetyRefused(
+            "raft.members_full",
+            f"an earlier release, which some member may run, reads at most {MEMBERS_WITHOUT_RELAYS_MAX} members",
+            hint="upgrade every node first",
+        )
     _guard_quorum(state, configuration)
     return configuration
 
@@ -104,24 +109,16 @@ def _guard_quorum(state: State, configuration: Configuration) -> None:
 
 def _is_alive(state: State, replica: ReplicaId) -> bool:
     progress = state.progress.get(replica)
-    return progress is not None and progress.answers(state.options)
+    return relay.reported(state, replica) is not None if progress is None else progress.answers(state.options)
 
 
 def is_caught_up(state: State, replica: ReplicaId) -> bool:
     """Whether promoting it would not leave the group waiting for it (thesis 4.2.1)."""
     progress = state.progress.get(replica)
-    return (
-        progress is not None
-        and progress.answers(state.options)
-        and progress.state is ProgressState.REPLICATE
-        and progress.match + state.options.caught_up_entries >= state.commit
-        and progress.match >= state.term_start
-    )
-
-
-def _follow_members(state: State) -> None:
-    """Feed exactly the members of the configuration in force."""
-    members = state.configurations.members
-    state.progress = {replica: known for replica, known in state.progress.items() if replica in members}
-    for replica in sorted(members.difference(state.progress, {state.replica})):
-        state.progress[replica] = Progress(LogIndex(state.log.last_index + 1))
+    if progress is None:
+        match = relay.reported(state, replica)
+    else:
+        match = (
+            progress.match if progress.answers(state.options) and progress.state is ProgressState.REPLICATE else None
+        )
+    return match is not None and match + state.options.caught_up_entries >= state.commit and match >= state.term_start

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from dwd.base.ids import LogIndex
+from dwd.raft.core import relay
 from dwd.raft.core.configure import is_caught_up
 from dwd.raft.core.held import held_index
 from dwd.raft.core.state import State
-from dwd.raft.core.status import NodeStatus, PeerStatus
-from dwd.raft.core.types import NO_REPLICA, Role
+from dwd.raft.core.status import NodeStatus, PeerStatus, ProgressState
+from dwd.raft.core.types import NO_REPLICA, ZERO_INDEX, Role
 
 
 def describe(state: State) -> NodeStatus:
@@ -44,5 +47,21 @@ def describe(state: State) -> NodeStatus:
         witness=state.witness,
         held=held_index(state) if state.role is Role.LEADER else state.held,
         transferring=NO_REPLICA if state.transfer is None else state.transfer.target,
-        peers=tuple(peers) if state.role is Role.LEADER else (),
+        peers=(*peers, *_relayed(state)) if state.role is Role.LEADER else (),
     )
+
+
+def _relayed(state: State) -> Iterator[PeerStatus]:
+    for replica, distant in state.tree.distant.items() if state.tree else ():
+        if replica not in state.progress:
+            match, answers = distant.match or ZERO_INDEX, relay.reported(state, replica) is not None
+            yield PeerStatus(
+                replica=replica,
+                state=ProgressState.REPLICATE if answers else ProgressState.PROBE,
+                match=match,
+                next=LogIndex(match + 1),
+                answers=answers,
+                caught_up=is_caught_up(state, replica),
+                reluctant=False,
+                relayed=True,
+            )

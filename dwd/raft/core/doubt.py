@@ -49,7 +49,7 @@ def term_changed(state: State) -> None:
 
 
 def acknowledge(state: State, match: LogIndex) -> None:
-    """Tell the leader that the log equals its own up to `match`, once that is durable; in doubt only how far it is."""
+    """Tell the feeder that the log equals the leader's up to `match`, once that is durable; in doubt only how far."""
     state.verified = LogIndex(max(state.verified, match))
     if state.doubt is not None:
         _check(state)
@@ -57,7 +57,7 @@ def acknowledge(state: State, match: LogIndex) -> None:
     state.send_durable(
         AppendReply(
             source=state.replica,
-            target=state.leader,
+            target=state.feeder,
             term=state.term,
             accepted=not doubtful,
             match=LogIndex(0) if doubtful else match,

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, Term
-from dwd.raft.core import doubt, read, thrift
+from dwd.raft.core import doubt, read, relay, thrift
 from dwd.raft.core.log_view import entry_bytes, total_bytes
 from dwd.raft.core.messages import VoteReply, VoteRequest
 from dwd.raft.core.options import STAGGER_MS
-from dwd.raft.core.progress import Progress
 from dwd.raft.core.quorum import Half, majority
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
@@ -62,7 +61,7 @@ def become_follower(state: State, term: Term, leader: ReplicaId) -> None:
     """Enter `term` (or stay in it) behind `leader`, who may be unknown."""
     if state.role is Role.LEADER:
         read.refuse_leader_reads(state)
-        state.progress = {}
+        state.progress, state.tree = {}, None
         state.feed = False
         state.uncommitted_bytes = 0
         state.transfer = None
@@ -84,10 +83,10 @@ def become_follower(state: State, term: Term, leader: ReplicaId) -> None:
 
 def report_unreachable(state: State, replica: ReplicaId) -> None:
     """Act on a stream that broke. What was in flight to a peer may be lost; a leader is most likely dead."""
+    progress = state.progress.get(replica)
+    if progress is not None and progress.state is not ProgressState.SNAPSHOT:
+        progress.probe(progress.match + 1)
     if state.role is Role.LEADER:
-        progress = state.progress.get(replica)
-        if progress is not None and progress.state is not ProgressState.SNAPSHOT:
-            progress.probe(progress.match + 1)
         if replica in state.leader_reads.quickest:
             state.leader_reads.quickest.remove(replica)
             thrift.race(state)
@@ -214,9 +213,7 @@ def become_leader(state: State) -> None:
     read.leader_changed(state)
     doubt.settle(state)
     following = LogIndex(state.log.last_index + 1)
-    state.progress = {
-        member.replica: Progress(following) for member in state.configuration.members if member.replica != state.replica
-    }
+    relay.arrange(state)
     state.leader_reads = LeaderReads()
     state.transfer_rest = state.options.election_ticks_min
     state.needed = False

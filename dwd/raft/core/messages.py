@@ -8,7 +8,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.base.ids import LogIndex, ReplicaId, Term
-from dwd.raft.core.types import ZERO_INDEX, Entry, ReadId, SnapshotMeta
+from dwd.raft.core.types import NO_REPLICA, ZERO_INDEX, Entry, ReadId, SnapshotMeta
+
+Report = tuple[tuple[ReplicaId, LogIndex], ...]
+"""The learners that answer below a relay, each with the last index it has (`relay.py`)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,6 +48,8 @@ class Append:
     previous_term: Term
     entries: tuple[Entry, ...]
     commit: LogIndex
+    leader: ReplicaId = NO_REPLICA
+    """From a relay: the leader it speaks for. 0 from the leader itself."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,6 +78,12 @@ class Heartbeat:
     round: int
     held: LogIndex = ZERO_INDEX
     """To a witness: enough data voters hold everything up to here, it may forget it (`witness.py`)."""
+    leader: ReplicaId = NO_REPLICA
+    """As in `Append`."""
+    fan_out: int = 0
+    """Of the relay tree; 0 while the leader feeds everybody."""
+    roll_call: bool = False
+    """The answer is to say who answers below its sender."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,11 +96,12 @@ class HeartbeatReply:
     """The sender cannot write well for now and should not be made leader."""
     lease: bool = False
     """The sender will vote for nobody else within the shortest election timeout (`lease.py`)."""
+    below: Report = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReadRequest:
-    """A follower or learner asks its leader for a read index; many local reads share one request."""
+    """A follower or learner asks whoever feeds it for a read index; many local reads share one request."""
 
     source: ReplicaId
     target: ReplicaId
@@ -121,6 +133,8 @@ class SnapshotOffer:
     target: ReplicaId
     term: Term
     snapshot: SnapshotMeta
+    leader: ReplicaId = NO_REPLICA
+    """As in `Append`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -150,6 +150,20 @@ class Node:
                 transfer.resign(self._state)
             check(self._state)
 
+    def allow_relays(self, *, allowed: bool) -> None:
+        """Whether every member runs a release that knows relays, and groups of the size that needs them."""
+        self._state.may_relay = allowed
+
+    @property
+    def in_tree(self) -> bool:
+        """Whether this is a learner of a group that has a relay tree."""
+        return self._state.in_tree
+
+    @property
+    def hears_of_others(self) -> bool:
+        """Whether this replica has a part in a relay tree, where messages tell of more replicas than their senders."""
+        return self._state.tree is not None or self._state.in_tree
+
     def report_unreachable(self, replica: ReplicaId) -> None:
         """Tell that the stream to or from `replica` broke. A leader probes it; a follower whose leader it is stops
         waiting.

@@ -41,6 +41,9 @@ class NodeOptions:
     """Have reads confirmed by as few voters as will do: see `thrift.py` and `read.py`."""
     caught_up_entries: int = 64
     """A learner this close to the leader's commit index may be promoted (thesis 4.2.1)."""
+    relay_above: int = 50
+    """In a group of more members than this, learners feed each other by a tree: see `relay.py`."""
+    relay_fan_out: int = 16
 
     def __post_init__(self) -> None:
         if not 0 < self.heartbeat_ticks < self.election_ticks_min <= self.election_ticks_max:
@@ -55,6 +58,7 @@ class NodeOptions:
             self.uncommitted_bytes_max,
             self.apply_bytes_max,
             self.pending_reads_max,
+            self.relay_fan_out,
         )
         if min(sizes) <= 0 or self.cache_bytes_max < 0 or self.caught_up_entries < 0:
             raise InvalidArgument("raft.options", "limits must be positive")

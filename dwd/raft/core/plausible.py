@@ -11,6 +11,7 @@ from enum import StrEnum
 from typing import Any
 
 from dwd.base.units import MIB
+from dwd.raft.core.configuration_codec import MEMBERS_MAX
 from dwd.raft.core.messages import (
     Append,
     AppendReply,
@@ -33,7 +34,7 @@ class Refusal(StrEnum):
     """Why a message was dropped."""
 
     MISDIRECTED = "misdirected"
-    """It is meant for another replica, or comes from this one."""
+    """It is meant for another replica, comes from this one, or comes to a voter from a relay."""
     STALE = "stale"
     """Its term is over."""
     STRANGER = "stranger"
@@ -85,8 +86,8 @@ _CHECKS: dict[type, Callable[[Any], bool]] = {
     Append: _append,
     VoteRequest: lambda m: 0 <= m.last_index < INDEX_MAX and 0 <= m.last_term <= m.term,
     AppendReply: lambda m: 0 <= m.match < INDEX_MAX and 0 <= m.hint_index < INDEX_MAX,
-    Heartbeat: lambda m: 0 <= m.commit < INDEX_MAX and m.round >= 0,
-    HeartbeatReply: lambda m: m.round >= 0,
+    Heartbeat: lambda m: 0 <= m.commit < INDEX_MAX and m.round >= 0 and 0 <= m.fan_out <= MEMBERS_MAX,
+    HeartbeatReply: lambda m: m.round >= 0 and len(m.below) <= MEMBERS_MAX,
     ReadReply: lambda m: 0 <= m.index < INDEX_MAX,
     SnapshotOffer: lambda m: 0 <= m.snapshot.index < INDEX_MAX and 0 <= m.snapshot.term <= m.term,
 }

@@ -36,6 +36,7 @@ def may_rest(state: State, away: Collection[ReplicaId]) -> bool:
         or state.configurations.index > state.commit
         or state.configuration.is_joint
         or state.transfer is not None
+        or state.tree is not None
         or reads.joined
         or reads.waiting
     ):

@@ -8,6 +8,9 @@ leader does not know what is (thesis 6.4 step 1): reads wait for it. Followers a
 With `thrifty_reads` a voter's request counts as its answer, for that read alone: it was sent in this term after the
 read arrived, so its sender had voted in no later one by then. Of three voters, a follower's read needs no round.
 
+A learner in a relay tree asks its relay, whose next request carries that read too. For others a relay asks at most once
+a tick, so the leader gets the same number of requests however many learners read.
+
 Within a lease, if that option is on, the round is skipped (`lease.py`). A witness serves nothing.
 
 Source: Ongaro's thesis, 6.4.
@@ -30,25 +33,27 @@ from dwd.raft.core.waiting_reads import WaitingRead
 
 def read_index(state: State, read: ReadId) -> None:
     """Begin a read of this node."""
+    own = WaitingRead(state.replica, read, LogIndex(0))
     if state.witness:
-        _refuse(state, (read,), Unavailable("raft.witness", "a witness holds no data to read", hint="ask another"))
+        _refuse(state, (own,), Unavailable("raft.witness", "a witness holds no data to read", hint="ask another"))
     elif state.role is Role.LEADER:
-        _wait(state, WaitingRead(state.replica, read, LogIndex(0)))
+        _wait(state, own)
     elif state.leader == NO_REPLICA:
-        _refuse(state, (read,), state.not_leader())
-    elif len(state.peer_reads.waiting) + len(state.peer_reads.joined) >= state.options.pending_reads_max:
-        _refuse(state, (read,), _full())
+        _refuse(state, (own,), state.not_leader())
     else:
-        state.peer_reads.waiting.append(read)
-        _request(state)
+        _pass_on(state, own)
 
 
 def _full() -> Busy:
     return Busy("raft.reads_full", "too many reads wait for their index", hint="try again")
 
 
-def _refuse(state: State, reads: Iterable[ReadId], error: DwError) -> None:
-    state.outbox.reads_refused.extend(ReadRefused(read=read, error=error) for read in reads)
+def _refuse(state: State, reads: Iterable[WaitingRead], error: DwError) -> None:
+    for waiting in reads:
+        if waiting.source == state.replica:
+            state.outbox.reads_refused.append(ReadRefused(read=waiting.read, error=error))
+        else:
+            _reply(state, waiting, LogIndex(0), refused=True)
 
 
 # Leader.
@@ -57,7 +62,7 @@ def _refuse(state: State, reads: Iterable[ReadId], error: DwError) -> None:
 def receive_read_request(state: State, request: ReadRequest) -> None:
     """Begin a read for a follower or learner; one in doubt about its tail asks to be vouched for (`doubt.py`)."""
     if state.role is not Role.LEADER or request.source not in state.progress:
-        _reply(state, WaitingRead(request.source, request.read, LogIndex(0)), LogIndex(0), refused=True)
+        _receive_elsewhere(state, request)
         return
     index_min = LogIndex(0)
     if state.witness and not request.doubtful:
@@ -73,6 +78,17 @@ def receive_read_request(state: State, request: ReadRequest) -> None:
         if request.source in state.sworn:
             _reply(state, WaitingRead(request.source, request.read, index_min), index_min, refused=True)
     _wait(state, WaitingRead(request.source, request.read, index_min))
+
+
+def _receive_elsewhere(state: State, request: ReadRequest) -> None:
+    """Take a read that did not go from a peer to the leader that feeds it. That is right only in a relay tree."""
+    waiting = WaitingRead(request.source, request.read, LogIndex(0))
+    if state.tree is None or request.doubtful or state.witness or request.source not in state.configurations.members:
+        _reply(state, waiting, LogIndex(0), refused=True)
+    elif state.role is Role.LEADER:
+        _wait(state, waiting)
+    else:
+        _pass_on(state, waiting)
 
 
 def _reply(state: State, waiting: WaitingRead, index: LogIndex, *, refused: bool) -> None:
@@ -94,10 +110,7 @@ def _wait(state: State, waiting: WaitingRead) -> None:
         _answer(state, waiting, state.commit)
         return
     if len(reads.waiting) + len(reads.joined) >= state.options.pending_reads_max:
-        if waiting.source == state.replica:
-            _refuse(state, (waiting.read,), _full())
-        else:
-            _reply(state, waiting, LogIndex(0), refused=True)
+        _refuse(state, (waiting,), _full())
         return
     reads.waiting.append(waiting)
     begin_round(state)
@@ -167,33 +180,49 @@ def refuse_leader_reads(state: State) -> None:
     """Refuse all reads that wait: no majority answers, or this replica leads no more."""
     reads = state.leader_reads
     error = Unavailable("raft.read_unconfirmed", "no majority confirmed the leader", hint="try again")
-    for waiting in (*reads.joined, *reads.waiting):
-        if waiting.source == state.replica:
-            _refuse(state, (waiting.read,), error)
-        else:
-            _reply(state, waiting, LogIndex(0), refused=True)
+    _refuse(state, (*reads.joined, *reads.waiting), error)
     reads.joined, reads.waiting, reads.round_ticks = [], [], 0
 
 
 # Follower and learner.
 
 
+def _pass_on(state: State, waiting: WaitingRead) -> None:
+    reads = state.peer_reads
+    if len(reads.waiting) + len(reads.joined) >= state.options.pending_reads_max:
+        _refuse(state, (waiting,), _full())
+    else:
+        reads.waiting.append(waiting)
+        _request(state)
+
+
 def _request(state: State) -> None:
-    """Send one request for all that wait, unless one is under way."""
+    """Send one request for all that wait, unless one is under way.
+
+    A request for others alone gets an id of its own. They repeat theirs, and a late answer to an earlier request of
+    that id would be taken for reads that arrived since.
+    """
     reads = state.peer_reads
     if reads.joined or not reads.waiting:
         return
+    read = next((waiting.read for waiting in reads.waiting if waiting.source == state.replica), None)
+    if read is None:
+        if reads.asked_lately:
+            return
+        read = ReadId(state.rng.bits(doubt.READ_ID_BITS) + 1)
     reads.joined, reads.waiting = reads.waiting, []
-    reads.request, reads.request_ticks = reads.joined[0], 0
-    _send_request(state, reads.joined[0])
+    reads.request, reads.request_ticks, reads.asked_lately = read, 0, True
+    _send_request(state, read)
 
 
 def _send_request(state: State, read: ReadId) -> None:
-    state.send(ReadRequest(source=state.replica, target=state.leader, term=state.term, read=read))
+    state.send(ReadRequest(source=state.replica, target=state.feeder, term=state.term, read=read))
 
 
 def receive_read_reply(state: State, reply: ReadReply) -> None:
-    if reply.source != state.leader or doubt.receive_answer(state, reply):
+    if reply.source not in {state.leader, state.feeder} and not state.in_tree:
+        return
+    if doubt.receive_answer(state, reply):
         return
     reads = state.peer_reads
     if reads.request != reply.read:
@@ -205,14 +234,17 @@ def receive_read_reply(state: State, reply: ReadReply) -> None:
         # The leader has committed up to there, and the log equals its own up to `verified`: no need to wait for news.
         state.commit_to(min(reply.index, state.verified))
         reads.told = reply.index
-        state.outbox.reads.extend(ReadReady(read=read, index=reply.index) for read in joined)
+        for waiting in joined:
+            _answer(state, waiting, reply.index)
     _request(state)
 
 
 def tick_peer(state: State) -> None:
     """Ask again with the same id, for requests and answers get lost; give up after an election timeout."""
     reads = state.peer_reads
+    reads.asked_lately = False
     if reads.request is None:
+        _request(state)
         return
     reads.request_ticks += 1
     if reads.request_ticks > state.options.election_ticks_min:

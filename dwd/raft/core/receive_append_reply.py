@@ -14,20 +14,21 @@ from dwd.raft.core.types import Role
 
 def receive_append_reply(state: State, reply: AppendReply) -> None:
     progress = state.progress.get(reply.source)
-    if state.role is not Role.LEADER or progress is None:
+    if progress is None:
         return
     state.feed = True
     if not reply.accepted:
         _refused(state, progress, reply)
         return
     progress.silent_ticks = 0
-    if reply.match > state.log.last_index:
+    leads = state.role is Role.LEADER
+    if leads and reply.match > state.log.last_index:
         raise InvariantViolation("a follower has more of this term than its leader", match=reply.match)
-    news = progress.acknowledged(reply.match)
+    news = progress.acknowledged(min(reply.match, state.feeds_up_to))  # a learner may be ahead of its relay
     in_log = progress.match >= state.log.base.index
     if progress.state is ProgressState.PROBE or (progress.state is ProgressState.SNAPSHOT and in_log):
         progress.replicate()
-    if not news:
+    if not (news and leads):
         return
     if progress.match > state.commit:
         advance_commit(state)
@@ -44,5 +45,5 @@ def _refused(state: State, progress: Progress, reply: AppendReply) -> None:
         return
     index, _ = state.log.last_at_or_below(reply.hint_index, reply.hint_term)
     before = progress.next if progress.state is ProgressState.PROBE else 0
-    progress.probe(index + 1)
+    progress.probe(min(index, state.feeds_up_to) + 1)
     progress.paused = progress.next == before

@@ -6,7 +6,7 @@ leader look dead.
 
 from __future__ import annotations
 
-from dwd.raft.core import doubt, lease
+from dwd.raft.core import doubt, lease, relay
 from dwd.raft.core.messages import Heartbeat, HeartbeatReply
 from dwd.raft.core.state import State
 
@@ -14,7 +14,7 @@ from dwd.raft.core.state import State
 def receive_heartbeat(state: State, heartbeat: Heartbeat) -> None:
     """Follow the leader and answer. A replica in doubt confirms round 0, which no round waits for."""
     state.timers.election = 0
-    state.held = heartbeat.held
+    state.held, state.fan_out = heartbeat.held, heartbeat.fan_out
     if state.doubt is None:
         state.commit_to(heartbeat.commit)
     else:
@@ -28,5 +28,6 @@ def receive_heartbeat(state: State, heartbeat: Heartbeat) -> None:
             round=heartbeat.round if state.doubt is None else 0,
             reluctant=state.hindered or not state.may_lead,
             lease=lease.promises(state),
+            below=relay.report(state) if heartbeat.roll_call else (),
         )
     )

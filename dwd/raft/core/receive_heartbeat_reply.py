@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from dwd.base.ids import ReplicaId
 from dwd.raft.core.messages import HeartbeatReply
-from dwd.raft.core.progress import STALLED_ROUNDS_MAX
+from dwd.raft.core.progress import STALLED_ROUNDS_MAX, Progress
 from dwd.raft.core.read import settle_round
 from dwd.raft.core.snapshot import offer
 from dwd.raft.core.state import State
@@ -16,7 +17,7 @@ def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
     offers.
     """
     progress = state.progress.get(reply.source)
-    if state.role is not Role.LEADER or progress is None:
+    if progress is None:
         return
     state.feed = True
     if reply.round == 0:
@@ -25,12 +26,21 @@ def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
         return
     progress.silent_ticks = 0
     progress.reluctant = reply.reluctant
+    if reply.below and state.tree is not None:
+        state.tree.take(reply.below)
     if reply.source not in state.leader_reads.quickest:
         state.leader_reads.quickest.append(reply.source)
     if reply.lease:
         progress.promised_round = max(progress.promised_round, reply.round)
+    _repeat_what_is_lost(state, reply.source, progress)
+    if state.role is Role.LEADER and reply.round > progress.acked_round:
+        progress.acked_round = reply.round
+        settle_round(state)
+
+
+def _repeat_what_is_lost(state: State, peer: ReplicaId, progress: Progress) -> None:
     if progress.state is ProgressState.SNAPSHOT:
-        offer(state, reply.source)
+        offer(state, peer)
     elif progress.state is ProgressState.PROBE:
         progress.paused = False
     elif progress.inflight and progress.stall_due:
@@ -38,6 +48,3 @@ def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
         progress.stalled_rounds += 1
         if progress.stalled_rounds > STALLED_ROUNDS_MAX:
             progress.probe(progress.match + 1)
-    if reply.round > progress.acked_round:
-        progress.acked_round = reply.round
-        settle_round(state)

@@ -1,7 +1,7 @@
 """Feeding peers: entries as far as the bounds allow, the commit index when there is nothing else, heartbeats.
 
 Source: Ongaro & Ousterhout 2014, 5.3; thesis 10.2.1 (Appends go out in parallel with the leader's own write, and are
-pipelined). A leader's term is always durable, so all of this leaves at once.
+pipelined). A leader's term is always durable, so all of this leaves at once. A relay feeds by the same rules.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from dwd.base.ids import LogIndex, ReplicaId, Term
-from dwd.raft.core import lease, thrift
+from dwd.raft.core import lease, relay, thrift
 from dwd.raft.core.effects import Fetch
 from dwd.raft.core.held import held_index
 from dwd.raft.core.log_view import bounded
@@ -24,17 +24,15 @@ from dwd.raft.core.types import ZERO_INDEX, Entry, Role
 def feed_peers(state: State) -> None:
     """Send every peer what it lacks. Called once when effects are taken, so that proposals share messages."""
     state.feed = False
-    if state.role is not Role.LEADER:
-        return
     for replica, progress in state.progress.items():
         if not thrift.may_wait(state, progress):
             _feed(state, replica, progress)
 
 
 def _feed(state: State, replica: ReplicaId, progress: Progress) -> None:
-    log, options = state.log, state.options
+    log, options, end = state.log, state.options, state.feeds_up_to
     while progress.may_send(options):
-        if progress.next > log.last_index:
+        if progress.next > end:
             _send_empty(state, replica, progress)
             return
         previous_term = log.term_of(progress.next - 1)
@@ -50,7 +48,7 @@ def _feed(state: State, replica: ReplicaId, progress: Progress) -> None:
             )
             return
         entries, size = log.slice(
-            progress.next, log.last_index, count_max=options.append_entries_max, bytes_max=options.append_bytes_max
+            progress.next, end, count_max=options.append_entries_max, bytes_max=options.append_bytes_max
         )
         _send(state, replica, progress, previous_term, entries, size)
 
@@ -60,19 +58,17 @@ def _send_empty(state: State, replica: ReplicaId, progress: Progress) -> None:
     bring it.
     """
     commit = min(state.commit, progress.match)
-    if progress.state is ProgressState.PROBE:
+    if progress.state is ProgressState.PROBE or (progress.commit_sent < commit and not progress.inflight):
         previous_term = state.log.term_of(progress.next - 1)
         if previous_term is not None:
             _send(state, replica, progress, previous_term, (), 0)
-    elif progress.commit_sent < commit and not progress.inflight:
-        _send(state, replica, progress, state.log.last_term, (), 0)
 
 
 def _send(
     state: State, replica: ReplicaId, progress: Progress, previous_term: Term, entries: tuple[Entry, ...], size: int
 ) -> None:
     progress.commit_sent = state.commit
-    state.outbox.now.append(
+    state.send(
         Append(
             source=state.replica,
             target=replica,
@@ -81,6 +77,7 @@ def _send(
             previous_term=previous_term,
             entries=entries,
             commit=state.commit,
+            leader=state.speaks_for,
         )
     )
     if entries:
@@ -92,7 +89,7 @@ def _send(
 def fetched(state: State, target: ReplicaId, entries: Sequence[Entry]) -> None:
     """Send entries that had left memory. The peer may have moved on meanwhile: then they are dropped."""
     progress = state.progress.get(target)
-    if state.role is not Role.LEADER or progress is None or not progress.fetching:
+    if progress is None or not progress.fetching:
         return
     progress.fetching = False
     state.feed = True
@@ -112,13 +109,15 @@ def send_heartbeats(state: State) -> None:
     """Send a heartbeat to every peer. The order of their answers tells who is quickest."""
     state.timers.heartbeat = 0
     state.leader_reads.quickest.clear()
-    send_heartbeats_to(state, state.progress)
+    roll_call = relay.roll_call(state)
+    send_heartbeats_to(state, relay.due_heartbeats(state), roll_call=roll_call)
 
 
-def send_heartbeats_to(state: State, peers: Iterable[ReplicaId]) -> None:
+def send_heartbeats_to(state: State, peers: Iterable[ReplicaId], *, roll_call: bool = False) -> None:
     """Send a heartbeat to each of `peers`, which hears of no commit above what it is known to have."""
     lease.sending(state)
     held = _held(state)
+    fan_out = 0 if state.tree is None else state.tree.fan_out
     for replica in peers:
         progress = state.progress[replica]
         state.send(
@@ -129,10 +128,13 @@ def send_heartbeats_to(state: State, peers: Iterable[ReplicaId]) -> None:
                 commit=LogIndex(min(state.commit, progress.match)),
                 round=state.leader_reads.round,
                 held=held if replica in state.configurations.witnesses else ZERO_INDEX,
+                leader=state.speaks_for,
+                fan_out=fan_out,
+                roll_call=roll_call,
             )
         )
 
 
 def _held(state: State) -> LogIndex:
     """Return what witnesses may forget."""
-    return held_index(state) if state.configurations.witnesses else ZERO_INDEX
+    return held_index(state) if state.configurations.witnesses and state.role is Role.LEADER else ZERO_INDEX

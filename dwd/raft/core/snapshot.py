@@ -21,7 +21,8 @@ def offer(state: State, target: ReplicaId) -> None:
     """
     if state.witness and target not in state.configurations.witnesses:
         return
-    state.send(SnapshotOffer(source=state.replica, target=target, term=state.term, snapshot=state.log.base))
+    base, leader = state.log.base, state.speaks_for
+    state.send(SnapshotOffer(source=state.replica, target=target, term=state.term, snapshot=base, leader=leader))
 
 
 def receive_offer(state: State, message: SnapshotOffer) -> None:
@@ -35,9 +36,16 @@ def receive_offer(state: State, message: SnapshotOffer) -> None:
         doubt.acknowledge(state, meta.index)
     elif state.witness:
         fetched(state, meta)
-    elif state.offer is None or state.offer.source != message.source or state.offer.snapshot.index < meta.index:
+    elif _supersedes(message, state.offer):
         state.offer = message
         state.outbox.offer = message
+
+
+def _supersedes(new: SnapshotOffer, running: SnapshotOffer | None) -> bool:
+    """Whether to fetch `new` instead. Two relays may feed one learner: neither ends the other's transfer."""
+    if running is None:
+        return True
+    return running.snapshot.index < new.snapshot.index if running.source == new.source else new.leader == NO_REPLICA
 
 
 def fetched(state: State, meta: SnapshotMeta) -> None:
@@ -84,7 +92,7 @@ def replaced(state: State, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configur
 def reported(state: State, replica: ReplicaId, *, ok: bool) -> None:
     """Go on after a transfer ended: probe at once where the snapshot leaves off, or where the peer was before."""
     progress = state.progress.get(replica)
-    if state.role is Role.LEADER and progress is not None and progress.state is ProgressState.SNAPSHOT:
+    if progress is not None and progress.state is ProgressState.SNAPSHOT:
         progress.probe(state.log.base.index + 1 if ok else progress.match + 1)
         state.feed = True
 

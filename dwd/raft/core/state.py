@@ -17,6 +17,7 @@ from dwd.raft.core.messages import Message, SnapshotOffer, VoteReply
 from dwd.raft.core.options import NodeOptions
 from dwd.raft.core.outbox import Outbox
 from dwd.raft.core.progress import Progress
+from dwd.raft.core.tree import Tree
 from dwd.raft.core.types import (
     NO_REPLICA,
     ZERO_INDEX,
@@ -96,6 +97,14 @@ class State:
     may_lead: bool = True
     """The shell says no while this replica's state or clock cannot be trusted; its vote counts all the same."""
     leader: ReplicaId = NO_REPLICA
+    feeder: ReplicaId = NO_REPLICA
+    """Who last spoke for that leader: the leader itself, or a relay. Answers and reads go there."""
+    may_relay: bool = True
+    """The shell says no while some member may run a release that knows no relays."""
+    fan_out: int = 0
+    """Of the relay tree, as the last heartbeat told it."""
+    tree: Tree | None = None
+    """While this replica feeds its part of a relay tree (`relay.py`)."""
     verified: LogIndex = ZERO_INDEX
     """A follower's log equals its present leader's up to here, as far as it knows."""
     handed_bytes: int = 0
@@ -106,12 +115,12 @@ class State:
     sworn: frozenset[ReplicaId] = frozenset()
     """Of a leader: doubtful replicas whose votes it won with."""
     progress: dict[ReplicaId, Progress] = field(default_factory=dict)
-    """Of a leader: every other member."""
+    """The peers that this replica feeds. Of a leader: every other member, but for those whom relays feed."""
     term_start: LogIndex = ZERO_INDEX
     """Of a leader: its no-op; nothing is read and no configuration changed before that is committed."""
     uncommitted_bytes: int = 0
     feed: bool = False
-    """Of a leader: peers may have something to be sent."""
+    """Of a leader or relay: peers may have something to be sent."""
     owed: LogIndex = ZERO_INDEX
     """A leader sends the entries up to here also to the voters it spares (`thrift.py`)."""
     raced_after: LogIndex = ZERO_INDEX
@@ -135,6 +144,21 @@ class State:
     def configuration(self) -> Configuration:
         return self.configurations.current
 
+    @property
+    def in_tree(self) -> bool:
+        """Whether this is a learner of a group that has a relay tree."""
+        return self.fan_out > 0 and self.role is Role.FOLLOWER and self.replica not in self.configurations.voters
+
+    @property
+    def feeds_up_to(self) -> LogIndex:
+        """Return the last index that peers get from here: a relay passes on only what is committed."""
+        return self.log.last_index if self.role is Role.LEADER else self.commit
+
+    @property
+    def speaks_for(self) -> ReplicaId:
+        """Return the leader in whose name a relay feeds; 0 on the leader."""
+        return NO_REPLICA if self.tree is None else self.tree.leader
+
     def send(self, message: Message) -> None:
         """Send as soon as the term it speaks for is durable, which it mostly is already."""
         if self.outbox.durable_term >= self.term:
@@ -151,6 +175,8 @@ class State:
             raise InvariantViolation("the term would fall", term=self.term, to=term)
         if (term, vote) != (self.term, self.vote):
             self.outbox.hard_state_changed = True
+        if term != self.term:
+            self.progress, self.tree = {}, None
         self.term, self.vote = term, vote
 
     def commit_to(self, index: int) -> None:
@@ -164,6 +190,8 @@ class State:
                 last=self.log.last_index,
             )
         self.commit = LogIndex(index)
+        if self.progress:
+            self.feed = True
 
     def append(self, entries: Sequence[Entry]) -> None:
         """Put entries at the end; configurations among them are in force at once (thesis 4.1)."""

@@ -32,6 +32,8 @@ class PeerStatus:
     """A learner that may be promoted now."""
     reluctant: bool
     """It said that it would rather not lead."""
+    relayed: bool = False
+    """A relay feeds it, and what is known of it comes from reports (`relay.py`)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -75,8 +75,7 @@ def _judge(state: State, message: Message) -> Refusal | None:
             _refuse_stale(state, message)
         return Refusal.STALE
     if isinstance(message, FromLeader):
-        _follow(state, message)
-        return None
+        return _follow(state, message)
     return _judge_reply(state, message)
 
 
@@ -89,18 +88,23 @@ def _judge_reply(state: State, message: Message) -> Refusal | None:
     return None
 
 
-def _follow(state: State, message: FromLeader) -> None:
-    """Follow the sender, for only a leader sends these: whoever is candidate in its term, or of an earlier one, gives
-    up.
+def _follow(state: State, message: FromLeader) -> Refusal | None:
+    """Follow the leader who sent this, or in whose name a relay did: whoever is candidate in its term, or of an earlier
+    one, gives up. A relay may not know yet that a learner votes by now, or leads.
     """
+    leader = message.source
+    if not isinstance(message, TimeoutNow) and message.leader != NO_REPLICA:
+        leader = message.leader
+        if leader == state.replica or state.replica in state.configurations.voters:
+            return Refusal.MISDIRECTED
+    state.feeder = message.source
     if message.term == state.term:
-        if state.role is Role.FOLLOWER and state.leader == message.source:
-            return
-        if state.role is Role.LEADER or state.leader not in {NO_REPLICA, message.source}:
-            raise InvariantViolation(
-                "two leaders in one term", term=state.term, leader=state.leader, other=message.source
-            )
-    become_follower(state, message.term, message.source)
+        if state.role is Role.FOLLOWER and state.leader == leader:
+            return None
+        if state.role is Role.LEADER or state.leader not in {NO_REPLICA, leader}:
+            raise InvariantViolation("two leaders in one term", term=state.term, leader=state.leader, other=leader)
+    become_follower(state, message.term, leader)
+    return None
 
 
 def _refuse_stale(state: State, message: FromLeader) -> None:

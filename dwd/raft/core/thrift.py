@@ -50,7 +50,7 @@ def committed(state: State) -> None:
 
 def may_wait(state: State, progress: Progress) -> bool:
     """Whether what a peer lacks may wait: it is little, came since the last tick, and nobody needs it there."""
-    if not state.options.thrifty_appends or progress.state is not ProgressState.REPLICATE:
+    if not state.options.thrifty_appends or progress.state is not ProgressState.REPLICATE or state.speaks_for:
         return False
     log, due = state.log, max(state.owed, state.configurations.index)
     if progress.next > log.last_index:  # it lacks only the news of a commit

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.raft.core import prefer, read, thrift, transfer, witness
+from dwd.raft.core import prefer, read, relay, thrift, transfer, witness
 from dwd.raft.core.elect import become_follower, campaign, forget_leader, may_campaign
 from dwd.raft.core.quorum import holds_majority
 from dwd.raft.core.replicate import send_heartbeats
@@ -19,10 +19,12 @@ PROOF_HEARTBEATS = 2
 
 def tick(state: State, *, hindered: bool, missed: int) -> None:
     state.hindered = hindered
+    relay.tick(state)
     if state.role is Role.LEADER:
         _note_pause(state, missed)
         _tick_leader(state, hindered=hindered)
     else:
+        _tick_relay(state)
         _tick_peer(state, hindered=hindered)
 
 
@@ -34,11 +36,8 @@ def _tick_leader(state: State, *, hindered: bool) -> None:
         transfer.resign(state)
         return
     timers.election += 1
-    timers.heartbeat += 1
     read.tick_leader(state)
-    for progress in state.progress.values():
-        progress.stall_due = True
-        progress.silent_ticks += 1
+    _tick_fed(state)
     if timers.election >= options.election_ticks_min:
         timers.election = 0
         if not _has_quorum(state):
@@ -55,6 +54,20 @@ def _tick_leader(state: State, *, hindered: bool) -> None:
         send_heartbeats(state)
     else:
         read.widen_round(state)
+
+
+def _tick_relay(state: State) -> None:
+    if state.progress:
+        _tick_fed(state)
+        if state.timers.heartbeat >= state.options.heartbeat_ticks:
+            send_heartbeats(state)
+
+
+def _tick_fed(state: State) -> None:
+    state.timers.heartbeat += 1
+    for progress in state.progress.values():
+        progress.stall_due = True
+        progress.silent_ticks += 1
 
 
 def _note_pause(state: State, missed: int) -> None:

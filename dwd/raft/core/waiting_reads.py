@@ -11,7 +11,7 @@ from dwd.raft.core.types import ZERO_INDEX, ReadId
 
 @dataclass(frozen=True, slots=True)
 class WaitingRead:
-    """`source` is the replica that asked; a leader's own reads carry its own id."""
+    """`source` is the replica that asked; this replica's own reads carry its own id."""
 
     source: ReplicaId
     read: ReadId
@@ -44,11 +44,13 @@ class LeaderReads:
 
 @dataclass(slots=True)
 class PeerReads:
-    """Local reads of a follower or learner: one request to the leader carries all that gathered before it."""
+    """Reads at a follower or learner: one request to its feeder carries all that gathered before it."""
 
     request: ReadId | None = None
-    joined: list[ReadId] = field(default_factory=list)
-    waiting: list[ReadId] = field(default_factory=list)
+    joined: list[WaitingRead] = field(default_factory=list)
+    waiting: list[WaitingRead] = field(default_factory=list)
+    asked_lately: bool = False
+    """A request went out since the last tick."""
     request_ticks: int = 0
     told: LogIndex = ZERO_INDEX
     """The index of the last answer. It is committed, also where the answer overtook the entries."""

@@ -20,6 +20,7 @@ from dwd.base.ids import GroupId, NodeId
 from dwd.raft.core.types import Role
 from dwd.raft.host.clock_guard import HANDOVER_SECONDS, ClockGuard
 from dwd.raft.host.engine import Engine
+from dwd.raft.host.relays import fellows
 
 _log = structlog.get_logger("dwd.raft")
 
@@ -80,11 +81,10 @@ class ClockProbe:
                 continue
 
     def _voters(self) -> list[NodeId]:
-        """Of all groups of this node, but this node."""
+        """Of all groups of this node, but this node; in a relay tree, neighbours stand in for them."""
         found: set[NodeId] = set()
         for replica in self._engine.replicas.values():
-            _, configuration = replica.configurations[-1]
-            found.update(member.node for member in configuration.voters())
+            found.update(fellows(replica))
         return sorted(found - {self._node})[:PEERS_MAX]
 
     async def _ask(self, node: NodeId) -> None:

@@ -26,6 +26,7 @@ from dwd.raft.host.complaints import NO_REPLICA_HERE, Complaints
 from dwd.raft.host.disk_pace import DiskPace
 from dwd.raft.host.hibernation import Hibernation
 from dwd.raft.host.persister import Persister
+from dwd.raft.host.relays import vouched_for
 from dwd.raft.host.replica import Replica
 from dwd.raft.options import HostOptions
 from dwd.raft.telemetry import DROPPED, LOOP_LAG_SECONDS
@@ -66,7 +67,7 @@ class Engine:
         self.departing = False
         """This node is about to stop."""
         self.contacts: dict[NodeId, float] = {}
-        """When each node was last heard of, on the monotonic clock."""
+        """When each node was last heard of, itself or through relays, on the monotonic clock."""
         self._clock = clock
         self._options = options
         self._transport = transport
@@ -182,6 +183,8 @@ class Engine:
             else:
                 self._guard(replica, partial(replica.receive, node, parcels))
                 self._stirred.add(group)
+                if replica.core.hears_of_others:
+                    self.contacts.update(dict.fromkeys(vouched_for(replica, parcels), self._clock.monotonic()))
         if self._unreachable:
             self._report_unreachable()
         if self._tick_due:

@@ -95,7 +95,9 @@ class HostView:
         return None
 
     def last_contact(self, node: NodeId) -> float:
-        """Seconds since any message from `node`; infinity if none came since the start, 0 for this node."""
+        """Seconds since any message from `node`, or since a relay said that it answers. Infinity if neither came since
+        the start, 0 for this node.
+        """
         if node == self._node:
             return 0.0
         heard = self._engine.contacts.get(node)

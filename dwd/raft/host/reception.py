@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
+from dataclasses import replace
 
 from dwd.base.errors import NotFound
 from dwd.base.ids import GroupId, NodeId, ReplicaId
@@ -39,7 +40,9 @@ class Reception:
                 async for item in items:
                     if isinstance(item, SnapshotHeader):
                         total = item.bytes_total
-                    yield item
+                        yield replace(item, term=replica.soft.term)
+                    else:
+                        yield item
             ended = True
         finally:
             asked = not request.ranged or request.length > 0

@@ -16,7 +16,7 @@ from dwd.base.errors import Busy, Corrupt, InvariantViolation, NoSpace, Unavaila
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, hex_id
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.effects import Effects, SoftState
-from dwd.raft.core.messages import ReadRequest, SnapshotOffer
+from dwd.raft.core.messages import Heartbeat, ReadRequest, SnapshotOffer
 from dwd.raft.core.node import Node
 from dwd.raft.core.types import EMPTY_SNAPSHOT, NO_REPLICA, Configuration, Entry, EntryKind, Role, SnapshotMeta
 from dwd.raft.host.applier import Applier
@@ -108,7 +108,7 @@ class Replica:
                 self._routes.heard(parcel.source, node)
                 if self.absent:
                     self.absent.pop(parcel.source, None)
-                if parcel.source == self.soft.leader:
+                if parcel.source == self.soft.leader or (isinstance(parcel, Heartbeat) and parcel.leader):
                     self.heard_leader = self._around.clock.monotonic()
                 if isinstance(parcel, ReadRequest):
                     self.used()
@@ -131,6 +131,7 @@ class Replica:
 
     def tick(self, now: float, missed: int) -> None:
         self.heed_clock(now)
+        self.core.allow_relays(allowed=self.applier.machine.version() >= self._around.options.relay_version)
         if self.soft.role is Role.LEADER:
             self.led_at = now
         if self.quarantined is not None:
@@ -169,9 +170,8 @@ class Replica:
             self.core.read_index(read)
 
     def node_unreachable(self, node: NodeId) -> None:
-        for member in self.core.status().configuration.members:
-            if member.replica != self.id and self._routes.leads_to(member, node):
-                self.core.report_unreachable(member.replica)
+        for replica in [replica for replica, there in self._nodes.items() if there == node and replica != self.id]:
+            self.core.report_unreachable(replica)
 
     def node_of(self, replica: ReplicaId) -> NodeId:
         return self._routes.node_of(replica)

@@ -81,6 +81,7 @@ def _members(status: NodeStatus, last_contact: Callable[[NodeId], float], copies
                 caught_up=peer is not None and peer.caught_up,
                 last_contact_seconds=last_contact(member.node),
                 sending=copies.sending(status.group, member.replica),
+                relayed=peer is not None and peer.relayed,
             )
         )
     return tuple(found)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from dwd.base.ids import GroupId, NodeId, ReplicaId
 from dwd.raft.core.messages import Message
-from dwd.raft.core.types import Configuration, Member
+from dwd.raft.core.types import Configuration
 from dwd.raft.host.leadership import NO_NODE
 from dwd.raft.transport import Absence, Absent, Parcel, Transport
 
@@ -29,9 +29,6 @@ class Routes:
     def node_of(self, replica: ReplicaId) -> NodeId:
         """0 when it is not known."""
         return self._nodes.get(replica, NO_NODE)
-
-    def leads_to(self, member: Member, node: NodeId) -> bool:
-        return self._nodes.get(member.replica, member.node) == node
 
     def send(self, messages: Sequence[Message]) -> None:
         by_node: dict[NodeId, list[Message]] = {}

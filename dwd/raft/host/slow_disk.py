@@ -16,6 +16,7 @@ from dwd.base.ids import GroupId, NodeId
 from dwd.raft.core.types import Role
 from dwd.raft.host.disk_pace import DiskPace
 from dwd.raft.host.engine import Engine
+from dwd.raft.host.relays import fellows
 from dwd.raft.telemetry import DISK_SLOW, HANDED_OVER, SYNC_P99_SECONDS
 from dwd.raft.transport import NODES, Pace, Transport
 
@@ -72,7 +73,7 @@ class SlowDisk:
         found: set[NodeId] = set()
         for replica in self._engine.replicas.values():
             if not replica.dormant:
-                found.update(member.node for member in replica.configurations[-1][1].voters())
+                found.update(fellows(replica))
         return found - {self._node}
 
     def _give_away(self, now: float) -> None:

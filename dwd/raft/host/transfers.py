@@ -221,6 +221,9 @@ class Transfers:
         request = replace(self._request(replica, transfer), ranged=True)
         async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:
             header = await self._header(items, self._options.snapshot_copy_seconds)
+        if header.term > replica.soft.term:
+            # The leader that this replica still follows may lack what the copy holds, and would be told that it has it.
+            raise Unavailable("raft.snapshot_ahead", "the sender is in a later term than this replica")
         machine, reserve = replica.applier.machine, self._options.snapshot_reserve_bytes
         begin = partial(transfer.file.begin, header.bytes_total, reserve, machine.copy_snapshot)
         await self._on_disk(replica.group, begin)

@@ -90,6 +90,7 @@ def snapshot_item(item: pb.SnapshotItem) -> SnapshotItem:
                     meta=snapshot_meta(header.meta),
                     bytes_total=header.bytes_total,
                     digest=header.digest,
+                    term=Term(header.term),
                 )
             case "chunk":
                 chunk = item.chunk
@@ -132,6 +133,7 @@ def _append(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Append) -
         previous_term=Term(body.previous_term),
         entries=entries,
         commit=LogIndex(body.commit),
+        leader=ReplicaId(body.leader),
     )
 
 
@@ -155,12 +157,24 @@ def _heartbeat(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Heartb
         commit=LogIndex(body.commit),
         round=body.round,
         held=LogIndex(body.held),
+        leader=ReplicaId(body.leader),
+        fan_out=body.fan_out,
+        roll_call=body.roll_call,
     )
 
 
 def _heartbeat_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.HeartbeatReply) -> m.HeartbeatReply:
+    below: m.Report = ()
+    if body.below:
+        below = tuple(zip(map(ReplicaId, body.below), map(LogIndex, body.below_match), strict=True))
     return m.HeartbeatReply(
-        source=source, target=target, term=term, round=body.round, reluctant=body.reluctant, lease=body.lease
+        source=source,
+        target=target,
+        term=term,
+        round=body.round,
+        reluctant=body.reluctant,
+        lease=body.lease,
+        below=below,
     )
 
 
@@ -198,7 +212,9 @@ def _read_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.ReadR
 
 
 def _snapshot_offer(source: ReplicaId, target: ReplicaId, term: Term, body: pb.SnapshotOffer) -> m.SnapshotOffer:
-    return m.SnapshotOffer(source=source, target=target, term=term, snapshot=snapshot_meta(body.snapshot))
+    return m.SnapshotOffer(
+        source=source, target=target, term=term, snapshot=snapshot_meta(body.snapshot), leader=ReplicaId(body.leader)
+    )
 
 
 def _timeout_now(source: ReplicaId, target: ReplicaId, term: Term, _: pb.TimeoutNow) -> m.TimeoutNow:

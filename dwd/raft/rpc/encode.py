@@ -74,6 +74,8 @@ class Encoder:
         body.previous_index = message.previous_index
         body.previous_term = message.previous_term
         body.commit = message.commit
+        if message.leader:
+            body.leader = message.leader
         if message.entries:
             body.entries = self._run(group, message.entries)
 
@@ -125,7 +127,11 @@ def snapshot_item(item: SnapshotItem) -> pb.SnapshotItem:
     match item:
         case SnapshotHeader():
             header = pb.SnapshotHeader(
-                token=item.token, meta=snapshot_meta(item.meta), bytes_total=item.bytes_total, digest=item.digest
+                token=item.token,
+                meta=snapshot_meta(item.meta),
+                bytes_total=item.bytes_total,
+                digest=item.digest,
+                term=item.term,
             )
             return pb.SnapshotItem(header=header)
         case SnapshotChunk():
@@ -171,6 +177,8 @@ def _heartbeat(out: pb.Parcel, message: m.Heartbeat) -> None:
     body.commit = message.commit
     body.round = message.round
     body.held = message.held
+    if message.fan_out:
+        body.leader, body.fan_out, body.roll_call = message.leader, message.fan_out, message.roll_call
 
 
 def _heartbeat_reply(out: pb.Parcel, message: m.HeartbeatReply) -> None:
@@ -179,6 +187,9 @@ def _heartbeat_reply(out: pb.Parcel, message: m.HeartbeatReply) -> None:
     body.round = message.round
     body.reluctant = message.reluctant
     body.lease = message.lease
+    if message.below:
+        body.below.extend(replica for replica, _ in message.below)
+        body.below_match.extend(match for _, match in message.below)
 
 
 def _read_request(out: pb.Parcel, message: m.ReadRequest) -> None:
@@ -197,6 +208,7 @@ def _read_reply(out: pb.Parcel, message: m.ReadReply) -> None:
 
 def _snapshot_offer(out: pb.Parcel, message: m.SnapshotOffer) -> None:
     out.snapshot_offer.snapshot.CopyFrom(snapshot_meta(message.snapshot))
+    out.snapshot_offer.leader = message.leader
 
 
 def _timeout_now(out: pb.Parcel, message: m.TimeoutNow) -> None:

@@ -102,6 +102,7 @@ class Bench:
                 group=GROUP,
                 id=ReplicaId(replica),
                 closed=False,
+                soft=SimpleNamespace(term=META.term),
                 node_of=NodeId,
                 names=lambda: {"group": GROUP},
                 applier=SimpleNamespace(machine=machine),
@@ -158,6 +159,14 @@ async def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     yield made
     await made.tasks.close()
     await lanes.close()
+
+
+async def test_nothing_is_taken_when_the_sender_has_gone_on_to_a_later_term(bench: Bench) -> None:
+    later = Term(META.term + 1)
+    bench.change = lambda item: replace(item, term=later) if isinstance(item, SnapshotHeader) else item
+    bench.transfers.start(bench.replica, bench.offer())
+    await until(lambda: bool(bench.abandoned or bench.fetched), "the transfer to end")
+    assert (bench.fetched, bench.moved) == ([], 0)
 
 
 async def test_everything_is_moved_when_the_receiver_has_nothing(bench: Bench) -> None:

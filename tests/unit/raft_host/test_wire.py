@@ -280,6 +280,15 @@ def test_every_message_of_the_core_is_covered_when_the_wire_is_tested() -> None:
     assert {type(parcel) for parcel in PARCELS} == {*m.Message.__args__, Absent}
 
 
+def test_parcels_are_the_same_when_relays_sent_them_across_the_wire() -> None:
+    leader, below = ReplicaId(77), ((ReplicaId(2**62), LogIndex(8)), (ReplicaId(9), LogIndex(0)))
+    sent: list[Parcel] = [replace(p, leader=leader) for p in PARCELS if isinstance(p, m.Append | m.SnapshotOffer)]
+    sent += [replace(p, leader=leader, fan_out=16, roll_call=True) for p in PARCELS if isinstance(p, m.Heartbeat)]
+    sent += [replace(p, below=below) for p in PARCELS if isinstance(p, m.HeartbeatReply)]
+    frame = Encoder(NodeId(1), lambda: 9).frame(NodeId(2), [(GroupId(5), parcel) for parcel in sent])
+    assert decode.frame(frame)[3] == {5: sent}
+
+
 def test_a_run_of_entries_is_encoded_anew_when_its_last_term_differs() -> None:
     encoder = Encoder(NodeId(1), lambda: 9)
     append = next(parcel for parcel in PARCELS if isinstance(parcel, m.Append) and parcel.entries)

@@ -201,6 +201,7 @@ class RaftMember(_message.Message):
     LAST_CONTACT_SECONDS_FIELD_NUMBER: _builtins.int
     SNAPSHOT_FIELD_NUMBER: _builtins.int
     OWN_FIELD_NUMBER: _builtins.int
+    RELAYED_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     replica: _builtins.str
     role: _builtins.str
@@ -215,6 +216,8 @@ class RaftMember(_message.Message):
     """of the leader's log"""
     caught_up: _builtins.bool
     last_contact_seconds: _builtins.float
+    relayed: _builtins.bool
+    """another learner feeds it, not the leader"""
     @_builtins.property
     def snapshot(self) -> Global___SnapshotTransfer:
         """on its way to this member"""
@@ -238,10 +241,11 @@ class RaftMember(_message.Message):
         last_contact_seconds: _builtins.float = ...,
         snapshot: Global___SnapshotTransfer | None = ...,
         own: Global___RaftReplica | None = ...,
+        relayed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["own", b"own", "snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["caught_up", b"caught_up", "lag_entries", b"lag_entries", "last_contact_seconds", b"last_contact_seconds", "match_index", b"match_index", "node", b"node", "outgoing", b"outgoing", "own", b"own", "priority", b"priority", "replica", b"replica", "role", b"role", "snapshot", b"snapshot", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["caught_up", b"caught_up", "lag_entries", b"lag_entries", "last_contact_seconds", b"last_contact_seconds", "match_index", b"match_index", "node", b"node", "outgoing", b"outgoing", "own", b"own", "priority", b"priority", "relayed", b"relayed", "replica", b"replica", "role", b"role", "snapshot", b"snapshot", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -339,11 +339,14 @@ class Append(_message.Message):
     PREVIOUS_TERM_FIELD_NUMBER: _builtins.int
     COMMIT_FIELD_NUMBER: _builtins.int
     ENTRIES_FIELD_NUMBER: _builtins.int
+    LEADER_FIELD_NUMBER: _builtins.int
     previous_index: _builtins.int
     previous_term: _builtins.int
     commit: _builtins.int
     entries: _builtins.bytes
     """A serialized Entries, kept apart so that a leader encodes entries once for all its followers."""
+    leader: _builtins.int
+    """from a relay: the replica it speaks for"""
     def __init__(
         self,
         *,
@@ -351,10 +354,11 @@ class Append(_message.Message):
         previous_term: _builtins.int = ...,
         commit: _builtins.int = ...,
         entries: _builtins.bytes = ...,
+        leader: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "entries", b"entries", "previous_index", b"previous_index", "previous_term", b"previous_term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "entries", b"entries", "leader", b"leader", "previous_index", b"previous_index", "previous_term", b"previous_term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -445,19 +449,31 @@ class Heartbeat(_message.Message):
     COMMIT_FIELD_NUMBER: _builtins.int
     ROUND_FIELD_NUMBER: _builtins.int
     HELD_FIELD_NUMBER: _builtins.int
+    LEADER_FIELD_NUMBER: _builtins.int
+    FAN_OUT_FIELD_NUMBER: _builtins.int
+    ROLL_CALL_FIELD_NUMBER: _builtins.int
     commit: _builtins.int
     round: _builtins.int
     held: _builtins.int
+    leader: _builtins.int
+    """as in Append"""
+    fan_out: _builtins.int
+    """of the relay tree; 0 while there is none"""
+    roll_call: _builtins.bool
+    """the reply is to say who answers below its sender"""
     def __init__(
         self,
         *,
         commit: _builtins.int = ...,
         round: _builtins.int = ...,
         held: _builtins.int = ...,
+        leader: _builtins.int = ...,
+        fan_out: _builtins.int = ...,
+        roll_call: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "held", b"held", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "fan_out", b"fan_out", "held", b"held", "leader", b"leader", "roll_call", b"roll_call", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -470,19 +486,29 @@ class HeartbeatReply(_message.Message):
     ROUND_FIELD_NUMBER: _builtins.int
     RELUCTANT_FIELD_NUMBER: _builtins.int
     LEASE_FIELD_NUMBER: _builtins.int
+    BELOW_FIELD_NUMBER: _builtins.int
+    BELOW_MATCH_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     reluctant: _builtins.bool
     lease: _builtins.bool
+    @_builtins.property
+    def below(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """From a relay: the learners that answer below it, and the last index of each."""
+
+    @_builtins.property
+    def below_match(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
         *,
         round: _builtins.int = ...,
         reluctant: _builtins.bool = ...,
         lease: _builtins.bool = ...,
+        below: _abc.Iterable[_builtins.int] | None = ...,
+        below_match: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["lease", b"lease", "reluctant", b"reluctant", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["below", b"below", "below_match", b"below_match", "lease", b"lease", "reluctant", b"reluctant", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -540,16 +566,20 @@ class SnapshotOffer(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SNAPSHOT_FIELD_NUMBER: _builtins.int
+    LEADER_FIELD_NUMBER: _builtins.int
+    leader: _builtins.int
+    """as in Append"""
     @_builtins.property
     def snapshot(self) -> Global___SnapshotMeta: ...
     def __init__(
         self,
         *,
         snapshot: Global___SnapshotMeta | None = ...,
+        leader: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["snapshot", b"snapshot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader", b"leader", "snapshot", b"snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -742,10 +772,13 @@ class SnapshotHeader(_message.Message):
     META_FIELD_NUMBER: _builtins.int
     BYTES_TOTAL_FIELD_NUMBER: _builtins.int
     DIGEST_FIELD_NUMBER: _builtins.int
+    TERM_FIELD_NUMBER: _builtins.int
     token: _builtins.int
     bytes_total: _builtins.int
     digest: _builtins.bytes
     """SHA-256 of all pages' hashes and the size (u64, big-endian)"""
+    term: _builtins.int
+    """of the sender, once the copy was made"""
     @_builtins.property
     def meta(self) -> Global___SnapshotMeta: ...
     def __init__(
@@ -755,10 +788,11 @@ class SnapshotHeader(_message.Message):
         meta: Global___SnapshotMeta | None = ...,
         bytes_total: _builtins.int = ...,
         digest: _builtins.bytes = ...,
+        term: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes_total", b"bytes_total", "digest", b"digest", "meta", b"meta", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes_total", b"bytes_total", "digest", b"digest", "meta", b"meta", "term", b"term", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,42 @@
+"""What a relay tree (`dwd.raft.core.relay`) means for the host: of whom it hears, and with whom it compares itself."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+
+from dwd.base.ids import NodeId
+from dwd.raft.core.messages import Heartbeat, HeartbeatReply
+from dwd.raft.core.types import NO_REPLICA
+from dwd.raft.host.leadership import NO_NODE
+from dwd.raft.host.replica import Replica
+from dwd.raft.transport import Parcel
+
+NEIGHBOURS = 4
+"""A learner in a tree compares its clock with so many other members, as it would with the others of five voters."""
+
+
+def vouched_for(replica: Replica, parcels: Sequence[Parcel]) -> Iterator[NodeId]:
+    """Yield the nodes that relays have heard lately, by these parcels: the leader above, and the learners below."""
+    for parcel in parcels:
+        if isinstance(parcel, Heartbeat) and parcel.leader != NO_REPLICA:
+            named = [parcel.leader]
+        elif isinstance(parcel, HeartbeatReply):
+            named = [learner for learner, _ in parcel.below]
+        else:
+            continue
+        yield from (node for node in map(replica.node_of, named) if node != NO_NODE)
+
+
+def fellows(replica: Replica) -> list[NodeId]:
+    """Return the nodes with which this one compares its clock and its disk, for the sake of one group.
+
+    They are the voters. A learner in a tree takes the members after it instead, or all learners would turn to the same
+    few.
+    """
+    _, configuration = replica.configurations[-1]
+    if not replica.core.in_tree:
+        return [member.node for member in configuration.voters()]
+    members = configuration.members
+    after = bisect_right(members, replica.id, key=lambda member: member.replica)
+    return [members[(after + step) % len(members)].node for step in range(min(NEIGHBOURS, len(members)))]
