@@ -69,6 +69,8 @@ from dwd.pb.admin.v1 import (
     restores_pb2_grpc,
     runbooks_pb2,
     runbooks_pb2_grpc,
+    settings_pb2,
+    settings_pb2_grpc,
     shards_pb2,
     shards_pb2_grpc,
     tokens_pb2,
@@ -123,6 +125,8 @@ class AdminClient:
         self.operators = operators_pb2_grpc.OperatorsStub(channel)
         self.runbooks_pb = runbooks_pb2
         self.runbooks = runbooks_pb2_grpc.RunbooksStub(channel)
+        self.settings_pb = settings_pb2
+        self.settings = settings_pb2_grpc.ClusterSettingsStub(channel)
         self.drills_pb = drills_pb2
         self.drills = drills_pb2_grpc.DrillsStub(channel)
         self.events_pb = events_pb2

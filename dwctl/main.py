@@ -21,7 +21,7 @@ INTERRUPTED = 130
 PIPE_CLOSED = 141
 """As shells say them: 128 and the number of SIGINT or SIGPIPE."""
 GROUPS = {
-    "cluster": ("dwctl.commands.cluster", "The cluster as a whole: status, verify, recover."),
+    "cluster": ("dwctl.commands.cluster", "The cluster as a whole: status, tier, verify, recover."),
     "node": ("dwctl.commands.node", "Nodes: list, show, let in, drain, replace, remove."),
     "device": ("dwctl.commands.device", "Devices: list, show, drain, undrain, retire."),
     "layout": ("dwctl.commands.layout", "Which devices hold what: show, plan, apply, revert, auto."),
@@ -49,7 +49,8 @@ GROUPS = {
     "operator": ("dwctl.commands.operator", "Operators and their certificates: add, list, show, renew, revoke."),
     "token": ("dwctl.commands.token", "Tokens of the REST API: create, list, show, revoke."),
     "worker": ("dwctl.commands.worker", "Background work (repair, collection, layout): list, set, gateways."),
-    "config": ("dwctl.commands.config", "Settings of the running nodes: show."),
+    "settings": ("dwctl.commands.settings.verbs", "Settings of the cluster: list, set, explain, history, rollback."),
+    "config": ("dwctl.commands.config", "What the nodes' own files say: show."),
     "validate": ("dwctl.commands.validate", "What is accepted from outside: explain, test."),
     "context": ("dwctl.commands.context", "Which cluster dwctl talks to: list, use, login, show, find, forget, trust."),
     "dev": ("dwctl.dev.commands", "A development cluster on this machine: run it, watch it, break it."),

@@ -71,6 +71,11 @@ def _regions(client: AdminClient) -> Values:
     return ((one.name, "region") for one in found.regions)
 
 
+def _settings(client: AdminClient) -> Values:
+    found = client.ask(client.settings.ListClusterSettings, client.settings_pb.ListClusterSettingsRequest())
+    return ((one.name, one.value) for one in found.settings if not one.scope)
+
+
 ASKING: dict[str, Callable[[AdminClient], Values]] = {
     "bucket": _buckets,
     "device": _devices,
@@ -79,6 +84,7 @@ ASKING: dict[str, Callable[[AdminClient], Values]] = {
     "node": _nodes,
     "operator": _operators,
     "region": _regions,
+    "setting": _settings,
     "shard": lambda client: (one for one in _groups(client) if one[0] != "0"),
     "user": _users,
 }
@@ -95,6 +101,8 @@ _BY_VERB = {
     ("raft transfer", "--to"): ("node",),
     ("shard move", "--from"): ("node",),
     ("shard move", "--to"): ("node",),
+    ("settings set", "values"): ("setting",),
+    ("settings unset", "settings"): ("setting",),
     ("why", "thing"): ("node", "job", "bucket"),
 }
 _MAKING = frozenset({"add", "create", "init", "invite"})

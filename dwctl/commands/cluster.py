@@ -9,6 +9,7 @@ import typer
 
 from dwctl import status_page
 from dwctl.commands import authority, recover
+from dwctl.commands.settings import tier
 from dwctl.jobs import concluded, follow_job, start_job
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, cluster_status, output
 from dwctl.watching import follow, show
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(recover.app)
 app.add_typer(authority.app)
+app.add_typer(tier.app)
 
 CHECK_EXITS = {"healthy": Exit.DONE, "degraded": Exit.FAILED, "unavailable": Exit.UNAVAILABLE}
 """The exit codes of `status --check`. Where no node answers dwctl exits as UNAVAILABLE anyway."""

@@ -1,4 +1,4 @@
-"""dwctl profile: which profiles there are, what a bucket gets and why, the cluster's tier."""
+"""dwctl profile: which profiles there are, and what a bucket gets and why."""
 
 from __future__ import annotations
 
@@ -78,20 +78,6 @@ def explain(
         )
         found = client.ask(client.profiles.ExplainProfile, request)
     output(as_json).value(as_document(found), "\n".join(explanation_lines(found)))
-
-
-@app.command(epilog="Example: dwctl profile tier smb")
-def tier(
-    name: Annotated[str, typer.Argument(help="The new tier; without it the present one is shown.")] = "",
-    context: ContextOption = None,
-    as_json: JsonFlag = False,
-) -> None:
-    """Show or set the cluster's customer tier: what auto goes by for buckets that name none."""
-    with admin(context) as client:
-        request = client.profiles_pb.SetTierRequest(tier=name)
-        call = client.change if name else client.ask
-        found = call(client.profiles.SetTier, request)
-    output(as_json).value(as_document(found), f"tier {found.tier}" + (" from now on" if found.changed else ""))
 
 
 def explanation_lines(found: profiles_pb2.ProfileExplanation) -> Iterator[str]:

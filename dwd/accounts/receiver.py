@@ -9,7 +9,6 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, InvalidArgument, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import COMMAND_BYTES_MAX
-from dwd.base.policy import AUTO
 from dwd.base.regions import Region
 from dwd.base.units import KIB
 from dwd.federation.ports import Links
@@ -18,7 +17,7 @@ from dwd.meta.codec import encode_value
 from dwd.meta.core.control.shared.accounts import LIVE
 from dwd.meta.core.control.shared.commands import Account, AccountKind, MergeAccount, ReviveBucket, SumAccounts
 from dwd.objects.at_rest import ObjectKeys
-from dwd.placement.layouts import DEFAULT_PROFILE_SETTING
+from dwd.placement.settings import DEFAULT_PROFILE
 from dwd.runtime.abreast import abreast
 from dwd.runtime.worker import Progress
 from dwd.security.access_keys import AccessKey, seal_secret
@@ -87,7 +86,7 @@ class AccountReceiver:
             box = self._keys.new_bucket_key(account.name)
         elif one.secret:
             box = seal_secret(self._ring, AccessKey(id=account.name, secret=one.secret))
-        profile = self._meta.view.topology().setting(DEFAULT_PROFILE_SETTING) or AUTO
+        profile = DEFAULT_PROFILE.of(self._meta.view.topology())
         try:
             await self._meta.control(MergeAccount(account=account, box=box, profile=profile), deadline=self._soon())
         except InvalidArgument as error:

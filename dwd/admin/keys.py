@@ -6,17 +6,13 @@ from collections import Counter
 from dataclasses import dataclass
 
 from dwd.admin.context import OPERATOR, AdminContext
+from dwd.admin.settings.changing import change, wish
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.queries import ListBoxes, ListNamedKeys
 from dwd.meta.core.control.rows import BoxKind, NamedKeyRow, Standing
-from dwd.objects.buckets import (
-    COMPRESSION_LEVEL_MAX,
-    DEFAULT_COMPRESSION_SETTING,
-    DEFAULT_ENCRYPTION_SETTING,
-)
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
+from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import BucketInfo
 from dwd.security.boxes import box_version
 from dwd.security.data_keys import new_named_key
@@ -113,27 +109,12 @@ def encryption_name(encryption: Encryption) -> str:
 
 def defaults(context: AdminContext) -> Defaults:
     topology = context.meta.view.topology()
-    return Defaults(
-        compression=int(topology.setting(DEFAULT_COMPRESSION_SETTING) or 0),
-        encryption=topology.setting(DEFAULT_ENCRYPTION_SETTING) == ON,
-    )
+    return Defaults(compression=DEFAULT_COMPRESSION.of(topology), encryption=DEFAULT_ENCRYPTION.of(topology))
 
 
-async def set_defaults(context: AdminContext, *, compression: int | None, encryption: str) -> Defaults:
-    """Raises InvalidArgument."""
-    wanted = {}
-    if compression is not None:
-        if compression > COMPRESSION_LEVEL_MAX:
-            raise InvalidArgument("bucket.compression", f"a zstd level is at most {COMPRESSION_LEVEL_MAX}")
-        wanted[DEFAULT_COMPRESSION_SETTING] = str(compression)
-    if encryption:
-        if encryption not in {ON, OFF}:
-            raise InvalidArgument("bucket.encryption", f"encryption is on or off, not {encryption[:32]!r}")
-        wanted[DEFAULT_ENCRYPTION_SETTING] = encryption
-    known = defaults(context)
-    for setting, value in wanted.items():
-        await context.meta.control(SetSetting(name=setting, value=value), deadline=context.deadline())
-    return Defaults(
-        compression=known.compression if compression is None else compression,
-        encryption=encryption == ON if encryption else known.encryption,
-    )
+async def set_defaults(context: AdminContext, *, compression: int | None, encryption: str, by: str) -> Defaults:
+    """Raises as `change` does."""
+    wishes = [] if compression is None else [wish(DEFAULT_COMPRESSION, str(compression))]
+    wishes += [wish(DEFAULT_ENCRYPTION, encryption)] if encryption else []
+    await change(context, wishes, by=by)
+    return defaults(context)

@@ -17,7 +17,7 @@ from dwd.admin.context import AdminContext
 from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import LayoutEpoch
 from dwd.base.policy import Policy
-from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, SetSetting, StageLayout
+from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, StageLayout
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import LayoutRow
 from dwd.placement.core import risk
@@ -26,8 +26,9 @@ from dwd.placement.core.members import AddedNode, WhatIf
 from dwd.placement.core.movement import Load, Movement
 from dwd.placement.core.placement import plan_layout
 from dwd.placement.core.profiles import Profile
-from dwd.placement.layouts import AUTOMATIC_SETTING, DEFAULT_PROFILE_SETTING, is_automatic, widths_in_use
+from dwd.placement.layouts import widths_in_use
 from dwd.placement.policies import choice_on
+from dwd.placement.settings import AUTOMATIC_LAYOUT, DEFAULT_PROFILE
 from dwd.placement.stored import stored_by_profile
 from dwd.placement.topology import layout_devices
 
@@ -83,7 +84,7 @@ async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = F
     older = decode_layout(row.layout)
     present = set(layout_devices(list(context.topology.devices().values())))
     _require_there(older.devices, {device.device for device in present})
-    if is_automatic(topology) and set(older.devices) != present:
+    if AUTOMATIC_LAYOUT.of(topology) and set(older.devices) != present:
         raise SafetyRefused(
             "layout.automatic_on",
             "layouts follow the members by themselves: the cluster would leave that layout at once",
@@ -123,11 +124,6 @@ async def drop(context: AdminContext) -> bool:
     return (await context.meta.control(DropStagedLayout(), deadline=context.deadline())).existed
 
 
-async def set_automatic(context: AdminContext, *, automatic: bool) -> None:
-    command = SetSetting(name=AUTOMATIC_SETTING, value="" if automatic else "off")
-    await context.meta.control(command, deadline=context.deadline())
-
-
 def newest(context: AdminContext) -> Layout | None:
     """None before the first."""
     try:
@@ -139,7 +135,7 @@ def newest(context: AdminContext) -> Layout | None:
 def shown_profile(context: AdminContext, name: str, layout: Layout) -> Profile:
     """Over whose fragments slots are counted: the named one, else what buckets get that name none."""
     topology = context.meta.view.topology()
-    return choice_on(Policy(profile=name or topology.setting(DEFAULT_PROFILE_SETTING)), layout, topology).profile
+    return choice_on(Policy(profile=name or DEFAULT_PROFILE.of(topology)), layout, topology).profile
 
 
 async def blocks_by_epoch(context: AdminContext) -> tuple[dict[LayoutEpoch, int], bool]:

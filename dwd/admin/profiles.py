@@ -6,14 +6,14 @@ from dataclasses import dataclass
 
 from dwd.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
-from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Criticality, Policy, Tier, tier_name
-from dwd.meta.core.control.commands import SetSetting
+from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Criticality, Policy, Tier
 from dwd.meta.core.control.queries import GetBucket
 from dwd.placement.core.choice import Choice, choose
 from dwd.placement.core.domains import Domains, even_domains
 from dwd.placement.core.profiles import ALIASES, Profile, parse_profile
-from dwd.placement.layouts import DEFAULT_PROFILE_SETTING
-from dwd.placement.policies import TIER_SETTING, layout_domains, tier_of
+from dwd.placement.policies import layout_domains
+from dwd.placement.settings import DEFAULT_PROFILE
+from dwd.settings.declaration import TIER
 
 LISTED = (
     "none",
@@ -54,11 +54,11 @@ def domains(context: AdminContext) -> Domains:
 
 def tier(context: AdminContext) -> Tier:
     """The cluster's."""
-    return tier_of(context.meta.view.topology())
+    return TIER.of(context.meta.view.topology())
 
 
 def default_profile(context: AdminContext) -> str:
-    return context.meta.view.topology().setting(DEFAULT_PROFILE_SETTING) or AUTO
+    return DEFAULT_PROFILE.of(context.meta.view.topology())
 
 
 def listed() -> tuple[Profile, ...]:
@@ -101,16 +101,6 @@ def stored_as(context: AdminContext, policy: Policy) -> str:
         return ""
     chosen = choose(policy, here, tier(context))
     return (chosen.meanwhile or chosen.profile).scheme
-
-
-async def set_tier(context: AdminContext, name: str) -> bool:
-    """Whether it changed. Writes of buckets that name no tier go by it at once. Raises InvalidArgument."""
-    wished = parse_tier(name)
-    before = tier(context)
-    if wished is not before:
-        command = SetSetting(name=TIER_SETTING, value=tier_name(wished))
-        await context.meta.control(command, deadline=context.deadline())
-    return wished is not before
 
 
 def imagine(*, devices: int, nodes: int, zones: int) -> Domains | None:

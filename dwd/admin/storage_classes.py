@@ -6,18 +6,20 @@ from dataclasses import dataclass
 
 from dwd.admin import profiles
 from dwd.admin.context import AdminContext
+from dwd.admin.settings.changing import change, wish
 from dwd.admin.versioned import reach
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
-from dwd.base.policy import AUTO, Policy
+from dwd.base.policy import Policy
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.shard.classes import DEPOTS_VERSION
 from dwd.meta.core.shard.restore_commands import GetSchemeUse
-from dwd.placement.core.choice import Choice, choose, validate
+from dwd.placement.core.choice import Choice, choose
 from dwd.placement.core.classes import STANDARD, STORAGE_CLASSES, check_class
 from dwd.placement.core.depots import is_depot, parse_depot
-from dwd.placement.policies import class_depot, class_policy, class_setting
+from dwd.placement.policies import class_depot, class_policy
+from dwd.placement.settings import CLASS_PLACES
 
 ON_THEIR_WAY_SECONDS = 120
 """Longer than a block takes that was begun before a class got another place."""
@@ -38,11 +40,11 @@ class ClassView:
 def storage_classes(context: AdminContext) -> tuple[ClassView, ...]:
     """All of them. Raises Unavailable while there is no layout."""
     topology, domains = context.meta.view.topology(), profiles.domains(context)
-    bucket = Policy(profile=profiles.default_profile(context) or AUTO)
+    bucket = Policy(profile=profiles.default_profile(context))
     return tuple(
         ClassView(
             name=name,
-            profile="" if class_depot(name, topology) else topology.setting(class_setting(name)),
+            profile="" if name == STANDARD or class_depot(name, topology) else CLASS_PLACES[name].of(topology) or "",
             depot=topology.setting(class_depot(name, topology)),
             choice=choose(class_policy(name, bucket, topology), domains, profiles.tier(context)),
         )
@@ -50,19 +52,13 @@ def storage_classes(context: AdminContext) -> tuple[ClassView, ...]:
     )
 
 
-async def set_storage_class(context: AdminContext, name: str, profile: str) -> None:
+async def set_storage_class(context: AdminContext, name: str, profile: str, *, by: str) -> None:
     """From now on; empty: what the class means by itself. Raises InvalidArgument."""
     _check_own(name)
-    if profile:
-        validate(Policy(profile=profile), profiles.domains(context), profiles.tier(context))
-    before = class_depot(name, await _settings(context))
-    await _set(context, class_setting(name), profile)
-    if before:
-        await _touch(context, before)
-    _ = await _settings(context)
+    await change(context, [wish(CLASS_PLACES[name], profile or None)], by=by)
 
 
-async def set_depot(context: AdminContext, name: str, text: str) -> None:
+async def set_depot(context: AdminContext, name: str, text: str, *, by: str) -> None:
     """Keep the blocks of the class there from now on. Raises InvalidArgument, NotFound (the remote), Conflict while
     some node could not read them there, and what stands in the way of storing, reading and deleting there.
     """
@@ -76,12 +72,8 @@ async def set_depot(context: AdminContext, name: str, text: str) -> None:
             hint="`dwctl node list` shows the versions; set the class once all nodes are upgraded",
         )
     await context.depots.check(depot, deadline=context.deadline())
-    before = class_depot(name, await _settings(context))
     await _set(context, depot.scheme, str(depot))
-    await _set(context, class_setting(name), depot.scheme)
-    if before not in {"", depot.scheme}:
-        await _touch(context, before)
-    _ = await _settings(context)
+    await change(context, [wish(CLASS_PLACES[name], depot.scheme)], by=by)
 
 
 async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
@@ -140,8 +132,3 @@ async def _settings(context: AdminContext) -> Topology:
 
 async def _set(context: AdminContext, name: str, value: str) -> None:
     await context.meta.control(SetSetting(name=name, value=value), deadline=context.deadline())
-
-
-async def _touch(context: AdminContext, scheme: str) -> None:
-    """Note when a class ceased to use the depot: its setting is written again."""
-    await _set(context, scheme, context.meta.view.topology().setting(scheme))

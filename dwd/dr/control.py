@@ -6,38 +6,19 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 from dwd.base.work import collect
-from dwd.devices.core.scrubbing import PERIOD_SETTING
 from dwd.dr.core.saved import Scope
 from dwd.dr.core.saved_control import SavedAccessKey, SavedBucket, SavedControl, SavedRemote, SavedUser
 from dwd.dr.parts import DrParts
-from dwd.healing.core.heal_settings import EXPOSURE_SETTING, PACE_SETTING
 from dwd.meta.core.control.api_token_rows import ApiTokenRow
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListNamedKeys, ListRemotes, ListUsers
 from dwd.meta.core.control.quota_commands import Holder
 from dwd.meta.core.control.remote_rows import RemoteRow
 from dwd.meta.core.control.rows import BucketRow, Standing, UserRow
 from dwd.meta.view import ControlView
-from dwd.objects.buckets import DEFAULT_COMPRESSION_SETTING, DEFAULT_ENCRYPTION_SETTING
-from dwd.objects.new_buckets import NEW_BUCKETS_SETTING
-from dwd.placement.layouts import DEFAULT_PROFILE_SETTING
-from dwd.placement.policies import TIER_SETTING, class_setting
 from dwd.runtime.turns import in_turns
 from dwd.security import access_keys, remote_keys
 
 BUCKETS_A_TURN = 64
-_PORTABLE = frozenset(
-    {
-        DEFAULT_COMPRESSION_SETTING,
-        DEFAULT_ENCRYPTION_SETTING,
-        DEFAULT_PROFILE_SETTING,
-        EXPOSURE_SETTING,
-        NEW_BUCKETS_SETTING,
-        PACE_SETTING,
-        PERIOD_SETTING,
-        TIER_SETTING,
-    }
-)
-"""These settings and those of storage classes mean something in another cluster too."""
 
 
 async def save_control(parts: DrParts, scope: Scope) -> SavedControl:
@@ -62,11 +43,7 @@ async def save_control(parts: DrParts, scope: Scope) -> SavedControl:
         buckets=tuple(await in_turns(collect(buckets, BUCKETS_A_TURN))),
         tokens=tuple([token async for token in _tokens(parts)]),
         users=tuple([user async for user in _users(parts)]),
-        settings=tuple(
-            (row.name, row.value)
-            for row in view.topology().settings
-            if row.name in _PORTABLE or row.name.startswith(class_setting(""))
-        ),
+        settings=tuple((row.name, row.value) for row in view.topology().settings if row.name in parts.portable),
         remotes=tuple(_remote(parts, row) for row in remotes.remotes),
     )
 

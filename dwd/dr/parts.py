@@ -33,6 +33,8 @@ class DrParts:
     """A directory of this node for what may be lost. Whoever needs it makes it."""
     own_directories: tuple[Path, ...] = ()
     """The directories that are lost with this node. No repository may lie there."""
+    portable: frozenset[str]
+    """The names of the settings that mean the same in another cluster."""
     jobs: Callable[[], JobBook]
     """Returns the book, which exists only once all kinds of jobs do."""
     admin: AdminSocket = field(default_factory=AdminSocket)

@@ -24,7 +24,7 @@ from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import DeviceRow
 from dwd.placement.core.layout import encode_layout
 from dwd.placement.core.placement import plan_layout
-from dwd.placement.layouts import is_automatic
+from dwd.placement.settings import AUTOMATIC_LAYOUT
 from dwd.placement.topology import DeviceHealth, DeviceView, layout_devices
 
 
@@ -86,7 +86,7 @@ class DeviceDrainKind:
         """
         survey = self._survey
         present = survey.layout()
-        if present is None or is_automatic(survey.meta.view.topology()):
+        if present is None or AUTOMATIC_LAYOUT.of(survey.meta.view.topology()):
             return
         if all(placed.device != device for placed in present.devices):
             return

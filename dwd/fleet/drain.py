@@ -18,7 +18,7 @@ from dwd.fleet.gather import Survey
 from dwd.fleet.moving import POLL_SECONDS, Mover
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.rows import NodeStanding
-from dwd.placement.layouts import is_automatic
+from dwd.placement.settings import AUTOMATIC_LAYOUT
 
 DRAINING, DRAINED = NodeStanding.DRAINING, NodeStanding.DRAINED
 
@@ -114,7 +114,7 @@ class UndrainKind:
 
     def _is_placed(self, details: Details) -> bool:
         """Or it is for operators to place it, or it has no device that takes data."""
-        if not is_automatic(self._survey.meta.view.topology()):
+        if not AUTOMATIC_LAYOUT.of(self._survey.meta.view.topology()):
             return True
         layout = self._survey.layout()
         placed = {device.device for device in layout.devices} if layout is not None else set()

@@ -22,7 +22,7 @@ from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.placement.core.layout import Layout, encode_layout
 from dwd.placement.core.profiles import COPIES_MAX
-from dwd.placement.layouts import is_automatic
+from dwd.placement.settings import AUTOMATIC_LAYOUT
 from dwd.placement.topology import DeviceHealth
 from dwd.raft.core.types import MemberRole
 
@@ -109,7 +109,7 @@ class Mover:
         present = self._survey.layout()
         if present is None or all(device.node != node for device in present.devices):
             return
-        if successor is None and is_automatic(topology):
+        if successor is None and AUTOMATIC_LAYOUT.of(topology):
             return
         facts = await self._survey.facts(node)
         row = topology.node(successor) if successor is not None else None

@@ -14,6 +14,8 @@ from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import parse_bytes
+from dwd.settings.declaration import Level, Setting
+from dwd.settings.kinds import Kind
 
 RATE_MIN, RATE_MAX = 100_000, 10**12
 """Bytes a second. Below the least, blocks would wait for their turn longer than a sender does."""
@@ -84,3 +86,24 @@ def _minute(text: str) -> int:
 
 def _malformed(message: str) -> InvalidArgument:
     return InvalidArgument("geo.schedule", message, hint="write it like 'Mon-Fri 08:00-18:00 50MB/s', or like 200MB/s")
+
+
+class _Schedule(Kind[str]):
+    @property
+    def allowed(self) -> str:
+        return "unlimited, a rate like 200MB/s, or rules like 'Mon-Fri 08:00-18:00 50MB/s; 200MB/s'"
+
+    def parse(self, text: str) -> str:
+        if not parse_schedule(text):
+            raise ValueError(text)
+        return " ".join(text.split())
+
+
+BANDWIDTH = Setting(
+    name="geo.bandwidth",
+    kind=_Schedule(),
+    default="unlimited",
+    per=Level.REGION,
+    affects="All nodes together send no more than this to one other region, at once. Times are in UTC.",
+    portable=False,
+)

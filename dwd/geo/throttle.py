@@ -13,7 +13,7 @@ from collections import defaultdict
 from dwd.base.clock import Clock
 from dwd.base.ids import RegionId
 from dwd.geo.lag_watch import LagWatch
-from dwd.geo.schedule import parse_schedule, rate_at
+from dwd.geo.schedule import BANDWIDTH, parse_schedule, rate_at
 from dwd.meta.client import MetaClient
 from dwd.observability.metrics import counter
 from dwd.runtime.pacing import TokenBucket
@@ -22,11 +22,6 @@ LOOK_SECONDS = 0.25
 """How soon those who wait notice another limit."""
 
 _WAITED = counter("dwd.geo.throttled", "Time that sending waited for a limit of bandwidth", "s")
-
-
-def setting_of(region: RegionId) -> str:
-    """Returns the name of the setting that holds the schedule for a destination."""
-    return f"geo.bandwidth.{region}"
 
 
 class Throttle:
@@ -39,7 +34,7 @@ class Throttle:
 
     def limit(self, region: RegionId) -> int:
         """Returns the bytes a second that all nodes together may send there now; 0 where there is no limit."""
-        return rate_at(parse_schedule(self._meta.view.topology().setting(setting_of(region))), self._clock.unix_ms())
+        return rate_at(parse_schedule(BANDWIDTH.of(self._meta.view.topology(), region=region)), self._clock.unix_ms())
 
     def share(self, region: RegionId) -> float:
         """Returns this node's part of the limit. One that is not known to send counts as one more shard."""

@@ -37,9 +37,10 @@ from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.usage import usage
 from dwd.placement.core.choice import Choice, validate
-from dwd.placement.policies import choice_on, layout_domains, tier_of
+from dwd.placement.policies import choice_on, layout_domains
 from dwd.placement.topology import Topology
 from dwd.runtime.pacing import TokenBucket
+from dwd.settings.declaration import TIER
 
 CALL_SECONDS = 20.0
 BLOCK_SECONDS = 60.0
@@ -102,7 +103,7 @@ class ProfileKind:
         row = await self._bucket(arguments.get("bucket", ""))
         policy, convert = wished(row.policy, arguments)
         layout, topology = self._topology.layout(), self._meta.view.topology()
-        domains, tier = layout_domains(layout), tier_of(topology)
+        domains, tier = layout_domains(layout), TIER.of(topology)
         before, after = choice_on(row.policy, layout, topology), validate(policy, domains, tier)
         total = 0
         for group in self._meta.holders(row.name) if convert else ():

@@ -9,7 +9,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
 from dwd.base.ids import GroupId
 from dwd.base.units import DAY_MS
-from dwd.lifecycle.core.days import DAY_SETTING, calendar_of
+from dwd.lifecycle.core.days import calendar_of
 from dwd.lifecycle.core.passes import PASSES_A_DAY, Pass, decode_pass
 from dwd.lifecycle.looking import Looker, Page
 from dwd.lifecycle.worker import CURSOR
@@ -79,7 +79,7 @@ async def plan_of(meta: MetaClient, bucket: str, *, deadline: float) -> Plan:
     return Plan(
         bucket=row,
         rules=decode_rules(document),
-        calendar=calendar_of(meta.view.topology().setting(DAY_SETTING)),
+        calendar=calendar_of(meta.view.topology()),
         standings=tuple(standings),
     )
 

@@ -17,13 +17,13 @@ from dwd.base.ids import GroupId
 from dwd.base.units import DAY_MS
 from dwd.base.work import Work
 from dwd.lifecycle.acting import CALL_SECONDS, Actor
-from dwd.lifecycle.core.days import DAY_SETTING, calendar_of
+from dwd.lifecycle.core.days import calendar_of
 from dwd.lifecycle.core.passes import PASSES_A_DAY, Pass, decode_pass, digest_of, pass_now
 from dwd.lifecycle.looking import Looker
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
-from dwd.objects.core.lifecycle_judge import Calendar
+from dwd.objects.core.lifecycle_judge import REAL_DAYS, Calendar
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
 from dwd.observability import metrics
 from dwd.runtime.turns import in_turns
@@ -179,7 +179,7 @@ class LifecycleWorker:
 
     def _calendar(self) -> Calendar:
         topology = self._meta.view.topology_or_none()
-        return calendar_of("" if topology is None else topology.setting(DAY_SETTING))
+        return REAL_DAYS if topology is None else calendar_of(topology)
 
     def _soon(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

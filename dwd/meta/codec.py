@@ -24,6 +24,7 @@ from dwd.meta.core.control import job_queries
 from dwd.meta.core.control import queries as control_queries
 from dwd.meta.core.control.events import commands as event_commands
 from dwd.meta.core.control.records import commands as record_commands
+from dwd.meta.core.control.settings import commands as setting_commands
 from dwd.meta.core.control.shared import commands as federation_commands
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.once import Once
@@ -51,6 +52,7 @@ from dwd.pb.meta.v1 import (
     meta_pb2,
     placing_pb2,
     records_pb2,
+    setting_changes_pb2,
     shard_pb2,
     shared_pb2,
     strong_pb2,
@@ -76,6 +78,7 @@ _MESSAGES = (
     rebuilds_pb2,
     bundles_pb2,
     records_pb2,
+    setting_changes_pb2,
     shard_pb2,
     shared_pb2,
     strong_pb2,
@@ -258,6 +261,7 @@ _QUERIES = _query_kinds(
     conflict_commands,
     restore_commands,
     shared_queries,
+    setting_commands,
     strong_commands,
     history_commands,
     placing_commands,

@@ -221,7 +221,7 @@ class Background:
             for worker in (*self._cluster_workers(addresses), *self._block_workers(), *objects, *recovery):
                 self.workers.add(worker, pace=PACES.get(worker.name, PACE_DEFAULT))
             self.healing.queue.on_offer = lambda: self.workers.wake(self.healing.worker.name)
-            follow_pace(view, self.storage)
+            follow_pace(view, self.storage, self.essentials.identity.node_id)
             for name in WOKEN_BY_CONTROL:
                 view.watch(lambda name=name: self.workers.wake(name))  # type: ignore[misc]
             view.watch(lambda: self.workers.wake(JobRunner.name), frozenset({Part.JOBS}))
@@ -327,7 +327,7 @@ class Background:
                 topology=self.topology,
                 fragments=self.router,
                 reports=self.store.reports,
-                period_days=partial(scrub_days, view),
+                period_days=partial(scrub_days, view, self.essentials.identity.node_id),
                 clock=clock,
                 rng=self.essentials.rng,
                 memory=self.store.background,

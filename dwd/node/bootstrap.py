@@ -20,7 +20,7 @@ from dwd.meta.core.control.rows import Domain, NodeAddresses
 from dwd.meta.core.versions import NEWEST
 from dwd.node.initialise import Bootstrap
 from dwd.node.paths import Paths
-from dwd.placement.layouts import DEFAULT_PROFILE_SETTING
+from dwd.placement.settings import DEFAULT_PROFILE
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.raft.host.host import Host
 from dwd.security.identity import Identity
@@ -113,7 +113,8 @@ async def propose_cluster(
         ),
         deadline=deadline,
     )
-    await meta.control(SetSetting(name=DEFAULT_PROFILE_SETTING, value=bootstrap.default_profile), deadline=deadline)
+    if bootstrap.default_profile != DEFAULT_PROFILE.default:
+        await meta.control(SetSetting(name=DEFAULT_PROFILE.name, value=bootstrap.default_profile), deadline=deadline)
     for command in (
         CreateUser(name=bootstrap.user, admin=True),
         CreateAccessKey(access_key=bootstrap.access_key, user=bootstrap.user, sealed_secret=bootstrap.sealed_secret),

@@ -7,12 +7,13 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from dwd.base.clock import Clock
+from dwd.base.ids import NodeId
 from dwd.blocks.store import ErasureBlockStore
-from dwd.devices.core.scrubbing import PERIOD_DAYS_DEFAULT, PERIOD_SETTING, period_days
+from dwd.devices.core.scrubbing import PERIOD_DAYS
 from dwd.devices.findings import Findings
 from dwd.devices.fragments import FragmentRouter, Purpose
 from dwd.devices.scrub_worker import ScrubWorker
-from dwd.healing.core.heal_settings import PACE_SETTING, parse_pace
+from dwd.healing.core.heal_settings import PACE
 from dwd.healing.heal_queue import HealQueue
 from dwd.healing.healing import HealParts
 from dwd.healing.ledger import Ledger
@@ -30,7 +31,6 @@ from dwd.node.essentials import Essentials
 from dwd.node.network import Network
 from dwd.node.storage import Storage
 from dwd.observability import metrics
-from dwd.placement.policies import tier_of
 from dwd.placement.topology import Topology
 
 
@@ -107,25 +107,23 @@ def _measure(walker: Walker, queue: HealQueue, clock: Clock) -> None:
     metrics.gauge("dwd.blocks.heal.parked", "Blocks that could not be healed", "{block}", lambda: len(queue.parked))
 
 
-def follow_pace(view: ControlView, storage: Storage) -> None:
+def follow_pace(view: ControlView, storage: Storage, node: NodeId) -> None:
     """Apply the pace that operators set to this node's devices, now and whenever it changes."""
 
     def follow() -> None:
         topology = view.topology_or_none()
         if topology is not None:
-            storage.fragments.pacing.fixed = parse_pace(topology.setting(PACE_SETTING))
+            storage.fragments.pacing.fixed = PACE.of(topology, node=node)
 
     view.watch(follow)
     follow()
 
 
 def scrub_worker(essentials: Essentials, storage: Storage, view: ControlView, findings: Findings) -> ScrubWorker:
-    period_days = partial(scrub_days, view)
+    period_days = partial(scrub_days, view, essentials.identity.node_id)
     return ScrubWorker(local=storage.fragments, findings=findings, period_days=period_days, clock=essentials.clock)
 
 
-def scrub_days(view: ControlView) -> float:
+def scrub_days(view: ControlView, node: NodeId) -> float:
     topology = view.topology_or_none()
-    if topology is None:
-        return PERIOD_DAYS_DEFAULT
-    return period_days(topology.setting(PERIOD_SETTING), tier_of(topology))
+    return PERIOD_DAYS.default if topology is None else PERIOD_DAYS.of(topology, node=node)

@@ -27,7 +27,8 @@ from dwd.meta.core.shard.commands import FenceLayouts
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.placement.core.layout import Layout, LayoutDevice, decode_layout, encode_layout
 from dwd.placement.core.placement import plan_layout
-from dwd.placement.layouts import is_automatic, widths_in_use
+from dwd.placement.layouts import widths_in_use
+from dwd.placement.settings import AUTOMATIC_LAYOUT
 from dwd.placement.topology import Topology, layout_devices
 from dwd.runtime.worker import Progress
 
@@ -73,7 +74,7 @@ class LayoutWorker:
             return await self._drop() if stale else Progress.IDLE
         if previous is not None and not self._settled(wanted):
             return Progress.IDLE
-        if not is_automatic(topology) and previous is not None:
+        if not AUTOMATIC_LAYOUT.of(topology) and previous is not None:
             return Progress.IDLE if staged is not None and not stale else await self._stage(wanted, previous)
         return await self._apply(wanted, previous)
 

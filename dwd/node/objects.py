@@ -19,9 +19,9 @@ from dwd.objects.bundler import Bundler
 from dwd.objects.context import Context
 from dwd.objects.quotas import Quotas
 from dwd.objects.rooms import Rooms
-from dwd.placement.policies import tier_of
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.threads import started_pool
+from dwd.settings.declaration import TIER
 from dwd.transfer.depots import RemoteDepots
 
 HASH_THREADS = 2
@@ -40,7 +40,7 @@ def block_store(
         options=StoreOptions(
             small_block_bytes=basics.settings.blocks.small_block_bytes,
             read_balance=basics.settings.blocks.read_balance,
-            tier=lambda: tier_of(meta.view.topology()),
+            tier=lambda: TIER.of(meta.view.topology()),
         ),
         depots=depots,
     )

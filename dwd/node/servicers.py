@@ -10,6 +10,7 @@ from dwd.admin.context import AdminContext
 from dwd.admin.rpc.bucket_access import BucketAccessServicer
 from dwd.admin.rpc.bucket_regions import BucketRegionsServicer
 from dwd.admin.rpc.bulk import BulkServicer
+from dwd.admin.rpc.cluster_settings.servicer import ClusterSettingsServicer
 from dwd.admin.rpc.conflicts import ConflictsServicer
 from dwd.admin.rpc.consensus import ConsensusServicer
 from dwd.admin.rpc.devices import DevicesServicer
@@ -47,6 +48,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         AdminServicer(context),
         BucketAccessServicer(context),
         BulkServicer(context),
+        ClusterSettingsServicer(context),
         ConflictsServicer(context),
         ConsensusServicer(context),
         DevicesServicer(context),

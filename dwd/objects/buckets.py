@@ -16,19 +16,14 @@ from dwd.meta.core.control.queries import ListBuckets
 from dwd.objects.at_rest import at_rest_of, encryption_of
 from dwd.objects.authorisation import bucket_for
 from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket, require_member, require_open_region
-from dwd.objects.core.frames import LEVEL_MAX
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.documents import keep_document
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.new_buckets import access_documents
+from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
-from dwd.placement.layouts import DEFAULT_PROFILE_SETTING
+from dwd.placement.settings import DEFAULT_PROFILE
 
-DEFAULT_COMPRESSION_SETTING = "objects.default_compression"
-"""Control setting: the zstd level of buckets that name none."""
-DEFAULT_ENCRYPTION_SETTING = "objects.default_encryption"
-"""Control setting: "on" for buckets that are not told."""
-COMPRESSION_LEVEL_MAX = LEVEL_MAX
 PAGE = 1_000
 
 
@@ -54,10 +49,10 @@ async def create_bucket(
     documents = await access_documents(context, caller.user, ownership, acl, deadline=deadline)
     if policy.profile not in {"", AUTO}:
         context.blocks.validate(policy)
-    default = context.meta.view.topology().setting(DEFAULT_PROFILE_SETTING) or AUTO
-    policy = replace(policy, profile=policy.profile or default)
+    topology = context.meta.view.topology()
+    policy = replace(policy, profile=policy.profile or DEFAULT_PROFILE.of(topology))
     at_rest = at_rest_of(
-        default_compression(context) if compression is None else compression,
+        DEFAULT_COMPRESSION.of(topology) if compression is None else compression,
         default_encryption(context) if encryption is None else encryption,
     )
     command = CreateBucket(
@@ -83,16 +78,10 @@ async def create_bucket(
     )
 
 
-def default_compression(context: Context) -> int:
-    """Of buckets that are told nothing: the cluster's setting, else none."""
-    text = context.meta.view.topology().setting(DEFAULT_COMPRESSION_SETTING)
-    return int(text) if text else 0
-
-
 def default_encryption(context: Context) -> Encryption:
     """Of buckets that are told nothing: the cluster's setting, else none."""
-    text = context.meta.view.topology().setting(DEFAULT_ENCRYPTION_SETTING)
-    return Encryption(mode=EncryptionMode.CLUSTER) if text == "on" else NOT_ENCRYPTED
+    encrypted = DEFAULT_ENCRYPTION.of(context.meta.view.topology())
+    return Encryption(mode=EncryptionMode.CLUSTER) if encrypted else NOT_ENCRYPTED
 
 
 async def set_bucket_at_rest(

@@ -14,25 +14,16 @@ from dwd.access.ownership import Ownership
 from dwd.access.public import ALL_BLOCKED, NOTHING_BLOCKED
 from dwd.access.wishes import AclWish
 from dwd.base.errors import InvalidArgument
-from dwd.meta.core.control.queries import Topology
 from dwd.objects.context import Context
 from dwd.objects.grantees import list_wanted
-
-NEW_BUCKETS_SETTING = "objects.new_buckets"
-"""Control setting: CLASSIC, or nothing."""
-CLASSIC = "classic"
-"""Buckets as S3 made them before April 2023: who writes an object owns it, lists count, nothing is blocked."""
-
-
-def are_classic(topology: Topology) -> bool:
-    return topology.setting(NEW_BUCKETS_SETTING) == CLASSIC
+from dwd.objects.settings import CLASSIC_BUCKETS
 
 
 async def access_documents(
     context: Context, owner: str, ownership: Ownership | None, wish: AclWish | None, *, deadline: float
 ) -> dict[str, bytes]:
     """By kind. Raises InvalidArgument objects.acl_in_the_way, objects.acl_blocked, and as `list_wanted` does."""
-    classic = are_classic(context.meta.view.topology())
+    classic = CLASSIC_BUCKETS.of(context.meta.view.topology())
     documents: dict[str, bytes] = {}
     if classic:
         documents[BLOCK] = REMOVED

@@ -1,24 +1,12 @@
-"""What layouts and their workers share with those who show them: the setting that leaves layouts to operators, and
-which prefixes of the lists hold data.
-"""
+"""Tells which prefixes of a layout's lists hold data."""
 
 from __future__ import annotations
 
 from dwd.base.policy import Policy
-from dwd.meta.core.control.queries import Topology
 from dwd.meta.view import ControlView
 from dwd.placement.core.layout import Layout
 from dwd.placement.policies import choice_on
-
-AUTOMATIC_SETTING = "layout.automatic"
-"""Control setting. Not set: layouts follow the members. "off": a new one is staged, and waits for an operator."""
-DEFAULT_PROFILE_SETTING = "blocks.default_profile"
-"""Control setting: the profile of buckets that name none."""
-_OFF = "off"
-
-
-def is_automatic(topology: Topology) -> bool:
-    return topology.setting(AUTOMATIC_SETTING) != _OFF
+from dwd.placement.settings import DEFAULT_PROFILE
 
 
 def widths_in_use(view: ControlView, layout: Layout | None) -> tuple[int, ...]:
@@ -28,5 +16,5 @@ def widths_in_use(view: ControlView, layout: Layout | None) -> tuple[int, ...]:
     if layout is None:
         return ()
     topology = view.topology()
-    policies = {row.policy for row in view.buckets()} | {Policy(profile=topology.setting(DEFAULT_PROFILE_SETTING))}
+    policies = {row.policy for row in view.buckets()} | {Policy(profile=DEFAULT_PROFILE.of(topology))}
     return tuple(sorted({choice_on(policy, layout, topology).profile.fragments for policy in policies}))

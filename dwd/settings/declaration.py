@@ -1,10 +1,4 @@
-"""Declares a setting, and resolves it: default < tier < cluster < bucket or node.
-
-Control keeps what operators set as text, under a key:
-
-    heal.pace                    for the cluster
-    heal.pace@node/1f03…         for one node, by its id
-    survival.goal@bucket/photos  for one bucket
+"""Declares a setting, and resolves it: default < tier < cluster < bucket, node or region.
 
 Invariants: resolving never fails. A value that cannot be read, perhaps a newer daemon's, counts as not set.
 """
@@ -13,13 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from enum import StrEnum
 from typing import Any, Generic, Protocol, TypeVar
 
 from dwd.base.errors import InvalidArgument, InvariantViolation
-from dwd.base.ids import NodeId, hex_id
+from dwd.base.ids import NodeId, RegionId
 from dwd.base.policy import TIERS, Tier
-from dwd.settings.kinds import UNREADABLE, Kind, OneOf
+from dwd.settings.keys import CLUSTER, Scope
+from dwd.settings.keys import Level as Level  # noqa: PLC0414 - a declaration names it
+from dwd.settings.kinds import Kind, OneOf
 
 T = TypeVar("T")
 
@@ -32,16 +27,6 @@ class Stored(Protocol):
         ...
 
 
-class Level(StrEnum):
-    """Where a value comes from. A later one overrides an earlier one."""
-
-    DEFAULT = "default"
-    TIER = "tier"
-    CLUSTER = "cluster"
-    BUCKET = "bucket"
-    NODE = "node"
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Layer(Generic[T]):
     """The value that one level gives. `key` is empty for the default and the tier, which control does not keep."""
@@ -51,20 +36,19 @@ class Layer(Generic[T]):
     key: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class Values:
-    """Resolves any setting for one node or bucket, or for the cluster. Rules between settings look through it."""
+    """Resolves any setting for one scope. Rules between settings look through it."""
 
     stored: Stored
-    node: NodeId | None = None
-    bucket: str = ""
+    scope: Scope = CLUSTER
 
     def __getitem__(self, setting: Setting[T]) -> T:
-        return setting.of(self.stored, node=self.node, bucket=self.bucket)
+        return setting.resolve(self.stored, self.scope).value
 
 
 Rule = Callable[[Values], str]
-"""Returns a sentence that says what is wrong, or nothing."""
+"""Returns a clause that says what is wrong, or nothing."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -79,68 +63,76 @@ class Setting(Generic[T]):
     tiers: Mapping[Tier, T] = field(default_factory=dict)
     """The tiers that call for something else than the default."""
     per: Level | None = None
-    """NODE or BUCKET, where one of those may have a value of its own."""
+    """NODE, BUCKET or REGION, where one of those may have a value of its own."""
     contradiction: Rule | None = None
     """Says why the value does not fit other settings. No change that brings this about is accepted."""
     ineffective: Rule | None = None
     """Says why the value does nothing while other settings are as they are. Setting it then is refused."""
+    danger: Rule | None = None
+    """Says what the value does that no rollback takes back. An operator is asked before it comes to hold."""
+    portable: bool = True
+    """The cluster's value means the same in another cluster, so backups hold it."""
 
     def __post_init__(self) -> None:
         for value in (self.default, *self.tiers.values()):
-            if self.read(self.kind.store(value)) != (value,):
+            if self._read(self.kind.store(value)) != (value,):
                 raise InvariantViolation(f"{self.name} does not allow its own default {value!r}")
 
-    def of(self, stored: Stored, *, node: NodeId | None = None, bucket: str = "") -> T:
-        """Returns the value that holds for the node or the bucket; without one, for the cluster."""
-        return next(self.layers(stored, node=node, bucket=bucket)).value
+    def of(self, stored: Stored, *, node: NodeId | None = None, bucket: str = "", region: RegionId | None = None) -> T:
+        """Returns the value that holds for the node, the bucket or the region; without one, for the cluster."""
+        return self.resolve(stored, Scope(node=node, bucket=bucket, region=region) if self.per else CLUSTER).value
 
-    def layers(self, stored: Stored, *, node: NodeId | None = None, bucket: str = "") -> Iterator[Layer[T]]:
+    def resolve(self, stored: Stored, scope: Scope = CLUSTER) -> Layer[T]:
+        """Returns the value that holds, and where it comes from."""
+        return next(self.layers(stored, scope))
+
+    def layers(self, stored: Stored, scope: Scope = CLUSTER) -> Iterator[Layer[T]]:
         """Yields every level that gives a value, the one that holds first."""
-        own = self.key(node=node, bucket=bucket)
-        keys = {own: self.per} if self.per and own != self.name else {}
-        for key, level in (keys | {self.name: Level.CLUSTER}).items():
-            for value in self.read(stored.setting(key)):
-                yield Layer(level=level, value=value, key=key)
+        if self.per and (own := scope.suffix(self.per)):
+            for value in self._read(stored.setting(self.name + own)):
+                yield Layer(level=self.per, value=value, key=self.name + own)
+        for value in self._read(stored.setting(self.name)):
+            yield Layer(level=Level.CLUSTER, value=value, key=self.name)
         if self.tiers and (tier := TIER.of(stored)) in self.tiers:
             yield Layer(level=Level.TIER, value=self.tiers[tier])
         yield Layer(level=Level.DEFAULT, value=self.default)
 
-    def key(self, *, node: NodeId | None = None, bucket: str = "") -> str:
-        """Returns the key of the most specific value that this setting can have for the node or the bucket."""
-        if self.per is Level.NODE and node is not None:
-            return self.name + owner_suffix(Level.NODE, hex_id(node))
-        if self.per is Level.BUCKET and bucket:
-            return self.name + owner_suffix(Level.BUCKET, bucket)
-        return self.name
+    def key(self, *, node: NodeId | None = None, bucket: str = "", region: RegionId | None = None) -> str:
+        """Returns the key of the value of the node, the bucket or the region; without one, of the cluster."""
+        return self.key_in(Scope(node=node, bucket=bucket, region=region))
+
+    def key_in(self, scope: Scope) -> str:
+        """Does what `key` does, for a scope."""
+        return self.name + scope.suffix(self.per)
 
     def parse(self, text: str) -> T:
         """Reads what an operator wrote. Raises InvalidArgument settings.bad_value."""
-        for value in self.read(text.strip()):
-            return value
-        raise InvalidArgument(
-            "settings.bad_value", f"{text[:40]!r} is no value of {self.name}", hint=f"it takes {self.kind.allowed}"
-        )
+        try:
+            return self.kind.parse(text.strip())
+        except (InvalidArgument, ValueError) as error:
+            message = f"{text[:40]!r} is no value of {self.name}"
+            if isinstance(error, InvalidArgument):
+                message += f": {error.message}"
+            raise InvalidArgument("settings.bad_value", message, hint=f"it takes {self.kind.allowed}") from None
 
-    def read(self, text: str) -> tuple[T, ...]:
+    def shown(self, text: str) -> str:
+        """Returns a stored text as people read it, or as it is where it cannot be read."""
+        return next((self.kind.show(value) for value in self._read(text)), text)
+
+    def _read(self, text: str) -> tuple[T, ...]:
         """Returns the value alone in a tuple, or an empty tuple where there is none: None can be a value."""
         try:
             return (self.kind.parse(text),) if text else ()
-        except UNREADABLE:
+        except (InvalidArgument, ValueError):
             return ()
 
 
 AnySetting = Setting[Any]
-
-
-def owner_suffix(level: Level, owner: str) -> str:
-    """Returns how the keys of one node's or one bucket's own values end."""
-    return f"@{level}/{owner}"
-
 
 TIER = Setting(
     name="blocks.tier",
     kind=OneOf(TIERS),
     default=Tier.SMB,
     affects="The customer tier gives other settings their defaults. It also decides how many losses new objects "
-    "survive in buckets whose profile is auto and that name no tier. Stored objects stay as they are.",
+    "survive in buckets whose profile is auto and that name no tier. Stored objects are not converted.",
 )

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_SECONDS, format_bytes, parse_bytes, parse_duration
 
@@ -167,5 +166,3 @@ class OrWord(Kind[T | None]):
 
 
 SWITCH = OneOf({"on": True, "off": False})
-UNREADABLE = (InvalidArgument, ValueError)
-"""What `Kind.parse` raises."""

@@ -76,7 +76,10 @@ def test_one_node_is_looked_after(tmp_path: Path) -> None:
         cluster.dwctl("job", "cancel", job, "--yes").good()
         assert "steps undone: 1" in cluster.dwctl("runbook", "status", job, "--follow").err
         assert executed(cluster, "configuration-rollback", ALONE)["apply"]["state"] == "done"
-        cluster.dwctl("layout", "auto", "on").good()
+        version = cluster.dwctl("settings", "set", "layout.automatic=on", "scrub.period=14").good().json["version"]
+        cluster.dwctl("settings", "set", "scrub.period=2").good()
+        executed(cluster, "configuration-rollback", f"settings={version}", "layout=false", ALONE)
+        assert cluster.dwctl("settings", "get", "scrub.period").good().json["value"] == "14"
         executed(cluster, "array-rebuild", f"device={device}", ALONE)
         executed(cluster, "certificate-renewal", "operators_minutes=1", ALONE)
         assert s3.get_object(Bucket="photos", Key="cat")["Body"].read() == BODY

@@ -22,7 +22,7 @@ from dwd.objects.service import ObjectService
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Caller, ListRequest
 from dwd.placement.core.depots import Depot
-from dwd.placement.policies import class_setting
+from dwd.placement.settings import CLASS_PLACES
 from dwd.runtime.worker import Progress, Worker
 from dwd.s3client.ports import RemoteBucket, RemoteObject, Undeleted
 from dwd.transfer.depots import RemoteDepots
@@ -134,7 +134,7 @@ async def depot_node(root: Path, clock: Clock = CLOCK) -> AsyncIterator[DepotNod
         )
         fragments = cluster.router(NodeId(1))
         store = ErasureBlockStore(topology=topology, fragments=fragments, clock=clock, rng=cluster.rng, depots=depots)
-        for name, value in ((DEPOT.scheme, str(DEPOT)), (class_setting("GLACIER"), DEPOT.scheme)):
+        for name, value in ((DEPOT.scheme, str(DEPOT)), (CLASS_PLACES["GLACIER"].name, DEPOT.scheme)):
             await node.meta.control(SetSetting(name=name, value=value), deadline=soon())
         catalogue = ClientCatalogue(node.meta)
         bundler = Bundler(store, node.context.tasks, node.context.bundler.object_bytes_max)

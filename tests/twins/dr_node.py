@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from dwd.admin.settings.catalogue import PORTABLE
 from dwd.base.ids import ClusterId, JobId, NodeId
 from dwd.dr.parts import DrParts
 from dwd.jobs.book import JobBook
@@ -63,6 +64,7 @@ async def dr_node(
     ):
         meta, rng = node.meta, SystemRng()
         parts = DrParts(
+            portable=PORTABLE,
             cluster=cluster,
             node=NodeId(1),
             objects=node.context,

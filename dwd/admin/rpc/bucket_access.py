@@ -11,13 +11,14 @@ from dwd.access.actions import actions_like
 from dwd.access.keys import is_known_key
 from dwd.access.public import BLOCK_NAMES
 from dwd.admin.context import OPERATOR, AdminContext
+from dwd.admin.settings.changing import change, wish
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import GetUser
-from dwd.objects.new_buckets import CLASSIC, NEW_BUCKETS_SETTING, are_classic
+from dwd.objects.settings import CLASSIC_BUCKETS
 from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import access_pb2 as pb
 from dwd.pb.admin.v1 import access_pb2_grpc
+from dwd.rpc.guard import peer_of
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -79,11 +80,11 @@ class BucketAccessServicer(access_pb2_grpc.BucketAccessServicer):
         return reply
 
     async def GetNewBuckets(self, request: pb.GetNewBucketsRequest, context: Context) -> pb.NewBuckets:
-        return pb.NewBuckets(classic=are_classic(self._context.meta.view.topology()))
+        return pb.NewBuckets(classic=CLASSIC_BUCKETS.of(self._context.meta.view.topology()))
 
     async def SetNewBuckets(self, request: pb.NewBuckets, context: Context) -> pb.NewBuckets:
-        command = SetSetting(name=NEW_BUCKETS_SETTING, value=CLASSIC if request.classic else "")
-        await self._context.meta.control(command, deadline=self._context.deadline())
+        wished = wish(CLASSIC_BUCKETS, "classic" if request.classic else None)
+        await change(self._context, [wished], by=str(peer_of(context)))
         return request
 
     async def _caller(self, name: str) -> Caller:

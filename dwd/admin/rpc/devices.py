@@ -9,24 +9,21 @@ import grpc
 
 from dwd.admin.context import PEER_SECONDS, AdminContext, DeviceReport
 from dwd.admin.rpc.device_state import full_since_unix_ms, state_of
-from dwd.base.errors import DwError, InvalidArgument
+from dwd.admin.settings.changing import change, wish
+from dwd.base.errors import DwError
 from dwd.base.ids import DeviceId, NodeId, hex_id, parse_hex_id
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.core.breaker import BreakerState
 from dwd.devices.core.scrubbing import (
-    PERIOD_DAYS_MAX,
-    PERIOD_DAYS_MIN,
-    PERIOD_SETTING,
+    PERIOD_DAYS,
     ScrubState,
-    period_days,
 )
-from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState
 from dwd.pb.admin.v1 import devices_pb2 as pb
 from dwd.pb.admin.v1 import devices_pb2_grpc
-from dwd.placement.policies import tier_of
 from dwd.rpc.calls import call
+from dwd.rpc.guard import peer_of
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -47,13 +44,9 @@ class DevicesServicer(devices_pb2_grpc.DevicesServicer):
         return await _everywhere(self._context)
 
     async def SetScrubPeriod(self, request: pb.SetScrubPeriodRequest, context: Context) -> pb.SetScrubPeriodReply:
-        if request.days and not PERIOD_DAYS_MIN <= request.days <= PERIOD_DAYS_MAX:
-            raise InvalidArgument("scrub.bad_period", f"{PERIOD_DAYS_MIN:g} to {PERIOD_DAYS_MAX:g} days")
-        value = f"{request.days:g}" if request.days else ""
-        command = SetSetting(name=PERIOD_SETTING, value=value)
-        await self._context.meta.control(command, deadline=self._context.deadline())
-        tier = tier_of(self._context.meta.view.topology())
-        return pb.SetScrubPeriodReply(days=period_days(value, tier))
+        wished = wish(PERIOD_DAYS, str(request.days) if request.days else None)
+        await change(self._context, [wished], by=str(peer_of(context)))
+        return pb.SetScrubPeriodReply(days=PERIOD_DAYS.of(self._context.meta.view.topology()))
 
     async def OrderScrub(self, request: pb.OrderScrubRequest, context: Context) -> pb.ListDevicesReply:
         scrub = self._context.scrub

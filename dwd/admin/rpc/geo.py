@@ -10,6 +10,7 @@ import grpc
 
 from dwd.admin.context import AdminContext
 from dwd.admin.geo import chosen, link_state
+from dwd.admin.settings.changing import change, wish
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.ids import GroupId, Stamp, stamp_ms
 from dwd.base.regions import Region
@@ -20,16 +21,17 @@ from dwd.geo import dead_letters
 from dwd.geo.anti_entropy import Bookmark
 from dwd.geo.comparison import Cause, Findings
 from dwd.geo.lag import backlogs, lag_of, shard_backlogs
-from dwd.geo.schedule import parse_schedule, rate_at
-from dwd.geo.throttle import setting_of
-from dwd.meta.core.control.commands import SetSetting
+from dwd.geo.schedule import BANDWIDTH, parse_schedule, rate_at
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.shard.shared.rows import Backlog
 from dwd.meta.core.shard.shared.survey_queries import Delivery, Sighting, SurveyKey
 from dwd.objects.core.version_names import version_name
 from dwd.pb.admin.v1 import geo_pb2 as pb
 from dwd.pb.admin.v1 import geo_pb2_grpc
+from dwd.rpc.guard import peer_of
 from dwd.runtime.abreast import abreast
+from dwd.settings.declaration import Stored
+from dwd.settings.keys import Scope
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -122,15 +124,14 @@ class GeoServicer(geo_pb2_grpc.GeoServicer):
     async def GetBandwidth(self, request: pb.GetBandwidthRequest, context: Context) -> pb.BandwidthReply:
         _, peers = await chosen(self._context, region=request.region)
         topology = await self._context.meta.read(GetTopology(), deadline=self._context.deadline())
-        return pb.BandwidthReply(limits=[self._limit(one, topology.setting(setting_of(one.number))) for one in peers])
+        return pb.BandwidthReply(limits=[self._limit(one, topology) for one in peers])
 
     async def SetBandwidth(self, request: pb.SetBandwidthRequest, context: Context) -> pb.BandwidthReply:
         federation, _ = await chosen(self._context, region=request.region)
         region = federation.charter.named(request.region)
-        limit = self._limit(region, " ".join(request.schedule.split()))
-        command = SetSetting(name=setting_of(region.number), value=limit.schedule)
-        await self._context.meta.control(command, deadline=self._context.deadline())
-        return pb.BandwidthReply(limits=[limit])
+        wished = wish(BANDWIDTH, request.schedule.strip() or None, region=region.number)
+        await change(self._context, [wished], by=str(peer_of(context)))
+        return pb.BandwidthReply(limits=[self._limit(region, self._context.meta.view.topology())])
 
     async def _refusing(self, which: pb.GeoSelection) -> list[tuple[str, Region]]:
         if which.key and not which.bucket:
@@ -216,7 +217,9 @@ class GeoServicer(geo_pb2_grpc.GeoServicer):
             seconds=lag.seconds, operations=lag.operations, bytes=lag.bytes, dead_letters=lag.parked
         )
 
-    def _limit(self, region: Region, schedule: str) -> pb.BandwidthLimit:
+    def _limit(self, region: Region, stored: Stored) -> pb.BandwidthLimit:
+        found = BANDWIDTH.resolve(stored, Scope(region=region.number))
+        schedule = found.value if found.key else ""
         rate = rate_at(parse_schedule(schedule), self._context.clock.unix_ms())
         return pb.BandwidthLimit(region=region.name, schedule=schedule, bytes_per_second=rate)
 

@@ -12,26 +12,22 @@ from dwd.admin.context import PEER_SECONDS, AdminContext
 from dwd.admin.holding import bucket_holding
 from dwd.admin.rpc.holdings import encode_holding, holding_here, survival
 from dwd.admin.rpc.judging import shards_named
+from dwd.admin.settings.changing import change, wish
 from dwd.admin.why.explanation import RECOVER
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id
 from dwd.healing.core.heal_settings import (
-    EXPOSURE_MINUTES_MAX,
-    EXPOSURE_SETTING,
-    PACE_BYTES_MAX,
-    PACE_BYTES_MIN,
-    PACE_SETTING,
-    parse_exposure_minutes,
-    parse_pace,
+    EXPOSURE_MINUTES,
+    PACE,
 )
 from dwd.healing.core.needs import Cause, Urgency
 from dwd.healing.heal_queue import Parked
 from dwd.healing.ledger import LIMIT_MAX, Entry, RepairState, Wanted
-from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.rows import NodeRow
 from dwd.pb.admin.v1 import heal_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2_grpc
 from dwd.rpc.calls import call
+from dwd.rpc.guard import peer_of
 
 Context = grpc.aio.ServicerContext[Any, Any]
 Reply = TypeVar("Reply")
@@ -99,24 +95,16 @@ class HealingServicer(heal_pb2_grpc.HealingServicer):
         return reply
 
     async def SetHealing(self, request: pb.SetHealingRequest, context: Context) -> pb.SetHealingReply:
-        changes = []
+        wishes = []
         if request.HasField("pace"):
-            if request.pace != AUTO and parse_pace(request.pace) is None:
-                raise InvalidArgument(
-                    "heal.bad_pace", f"a pace is {AUTO!r} or {PACE_BYTES_MIN} to {PACE_BYTES_MAX} bytes a second"
-                )
-            changes.append((PACE_SETTING, "" if request.pace == AUTO else request.pace))
+            wishes.append(wish(PACE, None if request.pace == AUTO else request.pace))
         if request.HasField("exposure_minutes"):
-            if not 0 < request.exposure_minutes <= EXPOSURE_MINUTES_MAX:
-                raise InvalidArgument("heal.bad_objective", f"1 to {EXPOSURE_MINUTES_MAX} minutes")
-            changes.append((EXPOSURE_SETTING, str(request.exposure_minutes)))
-        for name, value in changes:
-            command = SetSetting(name=name, value=value)
-            await self._context.meta.control(command, deadline=self._context.deadline())
-        settings = {**dict.fromkeys((PACE_SETTING, EXPOSURE_SETTING)), **dict(changes)}
+            wishes.append(wish(EXPOSURE_MINUTES, str(request.exposure_minutes)))
+        await change(self._context, wishes, by=str(peer_of(context)))
         topology = self._context.meta.view.topology()
-        pace, minutes = (topology.setting(name) if value is None else value for name, value in settings.items())
-        return pb.SetHealingReply(pace=pace or AUTO, exposure_minutes=parse_exposure_minutes(minutes))
+        return pb.SetHealingReply(
+            pace=PACE.kind.store(PACE.of(topology)), exposure_minutes=EXPOSURE_MINUTES.of(topology)
+        )
 
 
 async def cluster_healing(context: AdminContext) -> pb.HealStatusReply:
@@ -188,8 +176,8 @@ def whole_status(
     topology = context.meta.view.topology()
     total = pb.HealStatusReply(
         answered_by=hex_id(context.node),
-        objective_minutes=parse_exposure_minutes(topology.setting(EXPOSURE_SETTING)),
-        pace=topology.setting(PACE_SETTING) or AUTO,
+        objective_minutes=EXPOSURE_MINUTES.of(topology),
+        pace=PACE.kind.store(PACE.of(topology)),
         by_shard=True,
     )
     classes = {urgency.name.lower(): pb.HealClass(name=urgency.name.lower()) for urgency in Urgency}

@@ -12,6 +12,7 @@ from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import NamedKeyRow, Standing
 from dwd.pb.admin.v1 import keys_pb2 as pb
 from dwd.pb.admin.v1 import keys_pb2_grpc
+from dwd.rpc.guard import peer_of
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -62,7 +63,8 @@ class KeysServicer(keys_pb2_grpc.KeysServicer):
 
     async def SetDefaults(self, request: pb.SetDefaultsRequest, context: Context) -> pb.Defaults:
         compression = request.compression if request.HasField("compression") else None
-        return _defaults(await keys.set_defaults(self._context, compression=compression, encryption=request.encryption))
+        encryption, by = request.encryption, str(peer_of(context))
+        return _defaults(await keys.set_defaults(self._context, compression=compression, encryption=encryption, by=by))
 
 
 def _named_key(row: NamedKeyRow) -> pb.NamedKey:

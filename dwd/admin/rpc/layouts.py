@@ -9,6 +9,7 @@ import grpc
 
 from dwd.admin import layouts
 from dwd.admin.context import AdminContext
+from dwd.admin.settings.changing import change, wish
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId, hex_id, stamp_ms
 from dwd.meta.core.control.naming import device_named, node_named
@@ -17,8 +18,9 @@ from dwd.pb.admin.v1 import layout_pb2_grpc
 from dwd.placement.core.layout import Layout, LayoutDevice
 from dwd.placement.core.members import AddedNode, WhatIf
 from dwd.placement.core.movement import Losses, Survival
-from dwd.placement.layouts import is_automatic
+from dwd.placement.settings import AUTOMATIC_LAYOUT
 from dwd.placement.topology import DeviceHealth, DeviceView
+from dwd.rpc.guard import peer_of
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -58,7 +60,8 @@ class LayoutsServicer(layout_pb2_grpc.LayoutsServicer):
     async def SetLayoutAutomatic(
         self, request: pb.SetLayoutAutomaticRequest, context: Context
     ) -> pb.SetLayoutAutomaticReply:
-        await layouts.set_automatic(self._context, automatic=request.automatic)
+        wished = wish(AUTOMATIC_LAYOUT, None if request.automatic else "off")
+        await change(self._context, [wished], by=str(peer_of(context)))
         return pb.SetLayoutAutomaticReply(automatic=request.automatic)
 
 
@@ -77,7 +80,7 @@ def _what_if(context: AdminContext, request: pb.PlanLayoutRequest) -> WhatIf:
 
 async def _view(context: AdminContext, profile_name: str) -> pb.LayoutView:
     topology, layout = context.meta.view.topology(), layouts.newest(context)
-    view = pb.LayoutView(automatic=is_automatic(topology))
+    view = pb.LayoutView(automatic=AUTOMATIC_LAYOUT.of(topology))
     if topology.staged_layout is not None:
         staged = topology.staged_layout
         view.staged.epoch, view.staged.staged_unix_ms = staged.epoch, stamp_ms(staged.staged)

@@ -8,16 +8,16 @@ import grpc
 
 from dwd.admin import quotas
 from dwd.admin.context import AdminContext
+from dwd.admin.settings.changing import change, wish
 from dwd.admin.storage_classes import ClassView, set_depot, set_storage_class, storage_classes
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import DAY_SECONDS
-from dwd.lifecycle.core.days import DAY_SETTING
+from dwd.lifecycle.core.days import DAY
 from dwd.lifecycle.core.words import words_of
 from dwd.lifecycle.preview import Coming, Standing, plan_of, preview
-from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.quota_commands import Holder, Quota
 from dwd.pb.admin.v1 import lifecycle_pb2 as pb
 from dwd.pb.admin.v1 import lifecycle_pb2_grpc
+from dwd.rpc.guard import peer_of
 
 Context = grpc.aio.ServicerContext[Any, Any]
 COMING_MAX = 1_000
@@ -52,11 +52,8 @@ class LifecycleServicer(lifecycle_pb2_grpc.LifecycleServicer):
         return reply
 
     async def SetLifecycleDay(self, request: pb.SetLifecycleDayRequest, context: Context) -> pb.SetLifecycleDayReply:
-        if request.seconds >= DAY_SECONDS:
-            raise InvalidArgument("lifecycle.day", f"a day is shortened to less than {DAY_SECONDS} seconds")
-        value = str(request.seconds) if request.seconds else ""
-        command = SetSetting(name=DAY_SETTING, value=value)
-        await self._context.meta.control(command, deadline=self._context.deadline())
+        wished = wish(DAY, str(request.seconds) if request.seconds else None)
+        await change(self._context, [wished], by=str(peer_of(context)))
         return pb.SetLifecycleDayReply()
 
     async def ListStorageClasses(
@@ -68,9 +65,9 @@ class LifecycleServicer(lifecycle_pb2_grpc.LifecycleServicer):
         if request.depot and request.profile:
             raise InvalidArgument("storage_class.both", "a class has a profile or a depot, not both")
         if request.depot:
-            await set_depot(self._context, request.name, request.depot)
+            await set_depot(self._context, request.name, request.depot, by=str(peer_of(context)))
         else:
-            await set_storage_class(self._context, request.name, request.profile)
+            await set_storage_class(self._context, request.name, request.profile, by=str(peer_of(context)))
         return await self.ListStorageClasses(pb.ListStorageClassesRequest(), context)
 
     async def ShowQuota(self, request: pb.ShowQuotaRequest, context: Context) -> pb.QuotaInfo:

@@ -8,6 +8,7 @@ import grpc
 
 from dwd.admin import profiles
 from dwd.admin.context import AdminContext
+from dwd.admin.settings.changing import change, wish
 from dwd.base.limits import SMALL_BLOCK_BYTES
 from dwd.base.policy import AUTO, tier_name
 from dwd.pb.admin.v1 import profiles_pb2 as pb
@@ -15,6 +16,8 @@ from dwd.pb.admin.v1 import profiles_pb2_grpc
 from dwd.placement.core.choice import fallbacks, shortfall, stand_ins
 from dwd.placement.core.domains import Domains
 from dwd.placement.core.profiles import Profile, scheme_for
+from dwd.rpc.guard import peer_of
+from dwd.settings.declaration import TIER
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -67,9 +70,11 @@ class ProfilesServicer(profiles_pb2_grpc.ProfilesServicer):
         )
 
     async def SetTier(self, request: pb.SetTierRequest, context: Context) -> pb.SetTierReply:
-        changed = bool(request.tier) and await profiles.set_tier(self._context, request.tier)
-        tier = profiles.parse_tier(request.tier) if request.tier else profiles.tier(self._context)
-        return pb.SetTierReply(tier=tier_name(tier), changed=changed)
+        before = profiles.tier(self._context)
+        if request.tier:
+            await change(self._context, [wish(TIER, request.tier)], by=str(peer_of(context)))
+        after = profiles.tier(self._context)
+        return pb.SetTierReply(tier=tier_name(after), changed=after is not before)
 
 
 def _view(profile: Profile, domains: Domains) -> pb.ProfileView:

@@ -2,11 +2,31 @@
 
 from __future__ import annotations
 
+from dwd.devices.core.scrubbing import PERIOD_DAYS
+from dwd.geo.schedule import BANDWIDTH
+from dwd.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
+from dwd.lifecycle.core.days import DAY
+from dwd.meta.workers.version import VERSION_MAX
+from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
+from dwd.placement.settings import AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
 from dwd.settings.declaration import TIER, AnySetting
 from dwd.sharding.core.rules import SETTINGS as SHARD_SETTINGS
 
 _DECLARED: tuple[AnySetting, ...] = (
-    TIER,
+    AUTOMATIC_LAYOUT,
+    BANDWIDTH,
+    *CLASS_PLACES.values(),
+    CLASSIC_BUCKETS,
+    DAY,
+    DEFAULT_COMPRESSION,
+    DEFAULT_ENCRYPTION,
+    DEFAULT_PROFILE,
+    EXPOSURE_MINUTES,
+    PACE,
+    PERIOD_DAYS,
     *SHARD_SETTINGS,
+    TIER,
+    VERSION_MAX,
 )
 CATALOGUE = {setting.name: setting for setting in sorted(_DECLARED, key=lambda setting: setting.name)}
+PORTABLE = frozenset(name for name, setting in CATALOGUE.items() if setting.portable)

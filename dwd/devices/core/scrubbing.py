@@ -10,26 +10,19 @@ from dataclasses import dataclass, replace
 
 from dwd.base.policy import Tier
 from dwd.base.units import DAY_SECONDS
+from dwd.settings.declaration import Level, Setting
+from dwd.settings.kinds import Real
 
-PERIOD_SETTING = "scrub.period"
-"""Days; a setting of control. Empty: what the cluster's tier calls for."""
-PERIOD_DAYS_MIN = 0.01
-PERIOD_DAYS_DEFAULT = 7.0
-PERIOD_DAYS_MAX = 365.0
-TIER_DAYS = {Tier.HIGH_STAKES: 1.0, Tier.HYPERSCALE: 3.0}
-"""What tiers call for; any other tier has the default."""
+PERIOD_DAYS = Setting(
+    name="scrub.period",
+    kind=Real(least=0.01, most=365.0, unit="days"),
+    default=7.0,
+    tiers={Tier.HIGH_STAKES: 1.0, Tier.HYPERSCALE: 3.0},
+    per=Level.NODE,
+    affects="Every fragment is read and verified once in so many days. Passes under way adapt their rate at once.",
+)
 HURRY_MAX = 20.0
 """How many times its usual rate a pass goes at most when it is late: late is better than all at once."""
-
-
-def period_days(setting: str, tier: Tier) -> float:
-    """`setting` as operators left it, empty for what the cluster's tier calls for; so is what cannot be read."""
-    for_tier = TIER_DAYS.get(tier, PERIOD_DAYS_DEFAULT)
-    try:
-        days = float(setting) if setting else for_tier
-    except ValueError:
-        return for_tier
-    return days if PERIOD_DAYS_MIN <= days <= PERIOD_DAYS_MAX else for_tier
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from dwd.access.keeping import ACL, BLOCK, OWNERSHIP, POLICY
 from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import AUTO, Policy
 from dwd.base.replication import REPLICATION
 from dwd.dr.core.saved_control import SavedBucket, SavedControl, SavedRemote, SavedUser
@@ -24,7 +25,6 @@ from dwd.meta.core.control.commands import (
     CreateBucket,
     CreateUser,
     SetAccessKeyState,
-    SetSetting,
     SetUserState,
 )
 from dwd.meta.core.control.document_commands import SetBucketDocument
@@ -33,11 +33,12 @@ from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, SetQuota
 from dwd.meta.core.control.remote_commands import SetRemote
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, Standing, UserRow
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.meta.core.control.settings.compatible import commands_for
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
 from dwd.objects.documents import FENCED
 from dwd.placement.core.depots import is_depot
-from dwd.placement.layouts import DEFAULT_PROFILE_SETTING
-from dwd.placement.policies import class_setting
+from dwd.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.security import access_keys, remote_keys
 from dwd.security.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 
@@ -148,16 +149,18 @@ class Settings:
         return policy.profile
 
     def _settings(self, control: SavedControl) -> Iterator[ControlCommand]:
+        edits, classes = [], {setting.name for setting in CLASS_PLACES.values()}
         for name, value in control.settings:
-            of_class = name.startswith(class_setting(""))
-            if of_class and self._view.topology().setting(name):
+            if name in classes and self._view.topology().setting(name):
                 continue
-            if of_class and is_depot(value):
+            if name in classes and is_depot(value):
                 self.notes.append(f"{name} falls back to this cluster's devices: its depot is the original's")
-            elif of_class or name == DEFAULT_PROFILE_SETTING:
-                yield SetSetting(name=name, value=self._fitting(Policy(profile=value), name))
+            elif name in classes or name == DEFAULT_PROFILE.name:
+                edits.append(SettingEdit(key=name, value=self._fitting(Policy(profile=value), name)))
             else:
-                yield SetSetting(name=name, value=value)
+                edits.append(SettingEdit(key=name, value=value))
+        change = ChangeSettings(edits=tuple(edits), by="restore", reason=f"restored from repository {self._wish.repo}")
+        yield from commands_for(change, self._parts.meta.version(CONTROL_GROUP))
 
     def _user(self, user: SavedUser) -> Iterator[ControlCommand]:
         row, ring = self._view.user(user.name), self._parts.ring.for_purpose(access_keys.PURPOSE)

@@ -1,24 +1,22 @@
-"""What operators say to healing, cluster-wide: settings of control."""
+"""The settings of the cluster that steer healing."""
 
 from __future__ import annotations
 
-from dwd.base.numbers import parse_number
+from dwd.base.units import KIB, TIB
+from dwd.settings.declaration import Level, Setting
+from dwd.settings.kinds import OrWord, Size, Whole
 
-PACE_SETTING = "heal.pace"
-"""Bytes a second and device; empty: by feedback."""
-EXPOSURE_SETTING = "heal.exposure_minutes"
-EXPOSURE_MINUTES_DEFAULT = 30
-EXPOSURE_MINUTES_MAX = 7 * 24 * 60
-PACE_BYTES_MIN = 64 * 1024
-PACE_BYTES_MAX = 1 << 40
-
-
-def parse_pace(value: str) -> float | None:
-    """None: by feedback; so is what cannot be read."""
-    pace = parse_number(value)
-    return float(pace) if pace is not None and PACE_BYTES_MIN <= pace <= PACE_BYTES_MAX else None
-
-
-def parse_exposure_minutes(value: str) -> int:
-    minutes = parse_number(value)
-    return minutes if minutes is not None and 0 < minutes <= EXPOSURE_MINUTES_MAX else EXPOSURE_MINUTES_DEFAULT
+PACE = Setting(
+    name="heal.pace",
+    kind=OrWord(Size(least=64 * KIB, most=TIB), "auto"),
+    default=None,
+    per=Level.NODE,
+    affects="Repair and rebalancing may use so many bytes a second of each device, at once. With auto they take what "
+    "clients leave. Urgent repairs go faster than a fixed pace.",
+)
+EXPOSURE_MINUTES = Setting(
+    name="heal.exposure_minutes",
+    kind=Whole(least=1, most=7 * 24 * 60, unit="minutes"),
+    default=30,
+    affects="A block may be one loss from unreadable for so long. After that, `dwctl heal status` raises an alarm.",
+)

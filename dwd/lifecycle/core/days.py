@@ -1,18 +1,30 @@
-"""How long a day is: a setting of control shortens it, so that drills and tests need not wait."""
+"""How long a day is: a setting shortens it, so that drills and tests need not wait."""
 
 from __future__ import annotations
 
-from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_SECONDS
 from dwd.objects.core.lifecycle_judge import REAL_DAYS, Calendar
+from dwd.settings.declaration import Setting, Stored, Values
+from dwd.settings.kinds import OrWord, Whole
 
-DAY_SETTING = "lifecycle.day_seconds"
-"""Empty: a real day. What clients are told of expiry goes by the calendar in any case."""
+
+def _expires_sooner(values: Values) -> str:
+    seconds = values[DAY]
+    return f"Objects of all buckets expire as if a day lasted {seconds} s." if seconds else ""
 
 
-def calendar_of(setting: str) -> Calendar:
-    """What cannot be read counts as a real day: nothing expires too soon."""
-    seconds = parse_number(setting)
-    if seconds is None or not 0 < seconds < DAY_SECONDS:
-        return REAL_DAYS
-    return Calendar(day_ms=seconds * 1_000)
+DAY: Setting[int | None] = Setting(
+    name="lifecycle.day_seconds",
+    kind=OrWord(Whole(least=1, most=DAY_SECONDS - 1, unit="seconds"), "real"),
+    default=None,
+    affects="A day of all lifecycle rules lasts so long, for drills. Objects expire that much sooner. "
+    "Clients are still told the dates of the calendar.",
+    danger=_expires_sooner,
+    portable=False,
+)
+
+
+def calendar_of(stored: Stored) -> Calendar:
+    """Returns the calendar that lifecycle rules go by."""
+    seconds = DAY.of(stored)
+    return REAL_DAYS if seconds is None else Calendar(day_ms=seconds * 1_000)

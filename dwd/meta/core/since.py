@@ -22,6 +22,8 @@ from dwd.meta.core.control.quota_commands import SetQuota
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.remote_commands import RemoteCommand
+from dwd.meta.core.control.settings import table as settings
+from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.shared.commands import FederationCommand
 from dwd.meta.core.shard import classes, cursors, extents, versions
 from dwd.meta.core.shard.aging_commands import AgingCommand
@@ -60,6 +62,7 @@ SINCE: Mapping[type[object], int] = {
     **dict.fromkeys(typing.get_args(PlacingCommand), vigils.VERSION),
     SetRecord: records.VERSION,
     RecordEvent: events.VERSION,
+    ChangeSettings: settings.VERSION,
     MoveMembers: bundles.VERSION,
     DeleteVersions: DELETE_VERSIONS_VERSION,
     SharePart: extents.VERSION,

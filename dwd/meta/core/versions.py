@@ -18,6 +18,7 @@ from dwd.meta.core.control import api_tokens, authorities, documents, operators,
 from dwd.meta.core.control.events import seed as first_events
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.records import table as records
+from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.shared import schema as shared_control
 from dwd.meta.core.shard import classes, completed, cursors, holdings, part_checksums, versions
 from dwd.meta.core.shard.bundles import schema as bundles
@@ -76,6 +77,7 @@ def _recovery(tx: Tx) -> None:
 def _operations(tx: Tx) -> None:
     """Version 15 gives groups what operating a cluster needs."""
     first_events.upgrade(tx)
+    settings.upgrade(tx)
 
 
 UPGRADES: Mapping[int, Upgrade] = {

@@ -1,9 +1,7 @@
 """Raises the active version of the groups led here, one step at a time, once every node of the cluster knows the next.
 
 Nodes say in their row of control what they know (`node.announce`), down ones too: a node that is to come back no more
-has to be removed first. An operator holds back with a setting of control, and tries the new binaries that long:
-
-    version_max = "1"      no group goes above; empty: as far as all nodes know
+has to be removed first. An operator holds back with `version_max`, and tries the new binaries that long.
 
 No step goes back. Everything it looks at is here in memory, so a look wakes no group that rests.
 """
@@ -13,16 +11,24 @@ from __future__ import annotations
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, DwError, InvalidArgument
+from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import GroupId
-from dwd.base.numbers import parse_number
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.versions import NEWEST
 from dwd.meta.local import Consensus
 from dwd.runtime.worker import Progress
+from dwd.settings.declaration import Setting
+from dwd.settings.kinds import OrWord, Whole
 
-SETTING = "version_max"
+VERSION_MAX = Setting(
+    name="version_max",
+    kind=OrWord(Whole(least=0, most=1_000), "none"),
+    default=None,
+    affects="The metadata is not upgraded past this version, even when every node knows a later one. "
+    "Until then you can go back to the earlier daemons.",
+    portable=False,
+)
 PROPOSE_SECONDS = 10.0
 
 _log = structlog.get_logger("dwd.meta")
@@ -66,12 +72,7 @@ class VersionWorker:
 
 
 def allowed_version(topology: Topology) -> int:
-    """The highest version that groups may have: 0 while no node is known. Raises InvalidArgument."""
+    """The highest version that groups may have: 0 while no node is known."""
     known = min((row.version_newest for row in topology.nodes), default=0)
-    limit = topology.setting(SETTING)
-    if not limit:
-        return known
-    number = parse_number(limit)
-    if number is None:
-        raise InvalidArgument("meta.version_max", f"the setting {SETTING} is no number: {limit!r}")
-    return min(known, number)
+    limit = VERSION_MAX.of(topology)
+    return known if limit is None else min(known, limit)

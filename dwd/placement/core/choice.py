@@ -47,8 +47,9 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.policy import AUTO, Criticality, Policy, Tier, tier_name
 from dwd.placement.core.domains import Domains, Survived, spread, survived
 from dwd.placement.core.profiles import COPIES_MAX, Kind, Profile, parse_profile
+from dwd.settings.declaration import TIER
 
-TIER_DEFAULT = Tier.SMB
+TIER_DEFAULT = TIER.default
 
 _BY_CRITICALITY = (Criticality.LOW, Criticality.NORMAL, Criticality.HIGH, Criticality.CRITICAL)
 LOSSES: dict[Tier, dict[Criticality, int]] = {

@@ -15,8 +15,10 @@ from dwd.base.errors import DwError
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import access_pb2 as pb
-from tests.twins.meta_nodes import soon
+from dwd.rpc.guard import calling
+from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.object_node import object_node
+from tests.unit.admin.settings.desk import operator
 
 NOBODY: Any = None
 ANN = Caller(user="ann", access_key="", admin=False)
@@ -37,7 +39,7 @@ async def test_access_is_explained_shown_and_set_for_new_buckets(tmp_path: Path)
     async with object_node(tmp_path) as node:
         for name in ("ann", "bob"):
             await node.meta.control(CreateUser(name=name), deadline=soon())
-        context: Any = SimpleNamespace(meta=node.meta, objects=node.service, deadline=soon)
+        context: Any = SimpleNamespace(meta=node.meta, objects=node.service, clock=CLOCK, deadline=soon)
         service = BucketAccessServicer(context)
         await node.service.create_bucket(ANN, "data", deadline=soon())
         await node.service.access.set_policy(OPERATOR, "data", json.dumps(POLICY).encode(), deadline=soon())
@@ -66,7 +68,8 @@ async def test_access_is_explained_shown_and_set_for_new_buckets(tmp_path: Path)
         assert [(one.grantee, one.permission) for one in shown.granted] == [("ann", "FULL_CONTROL")]
 
         assert not (await service.GetNewBuckets(pb.GetNewBucketsRequest(), NOBODY)).classic
-        await service.SetNewBuckets(pb.NewBuckets(classic=True), NOBODY)
+        with calling(operator("ann")):
+            await service.SetNewBuckets(pb.NewBuckets(classic=True), NOBODY)
         assert (await service.GetNewBuckets(pb.GetNewBucketsRequest(), NOBODY)).classic
         await node.service.create_bucket(ANN, "open", deadline=soon())
         shown = await service.ShowAccess(pb.ShowAccessRequest(bucket="open"), NOBODY)

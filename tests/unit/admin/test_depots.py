@@ -44,7 +44,7 @@ async def test_remote_is_kept_while_a_class_or_a_block_needs_it(tiered: DepotNod
     await tiered.settle()
     with pytest.raises(Conflict, match="GLACIER"):
         await storage_classes.check_unused(later, "far")
-    await storage_classes.set_storage_class(later, "GLACIER", "")
+    await storage_classes.set_storage_class(later, "GLACIER", "", by="ann")
     with pytest.raises(Conflict, match="1 blocks"):
         await storage_classes.check_unused(later, "far")
     await tiered.service.delete(ADMIN, "bkt", "k", deadline=soon())
@@ -71,7 +71,7 @@ async def test_remote_with_blocks_gets_new_keys_and_no_other_endpoint(tiered: De
     assert (await remotes.set_remote(found, wish("far.example:443"), by="ann")).endpoint == "https://far.example"
     with pytest.raises(Conflict, match="GLACIER"):
         await remotes.set_remote(found, wish("https://other.example"), by="ann")
-    await storage_classes.set_storage_class(found, "GLACIER", "")
+    await storage_classes.set_storage_class(found, "GLACIER", "", by="ann")
     moved = await remotes.set_remote(found, wish("https://other.example"), by="ann")
     assert moved.endpoint == "https://other.example"
 
@@ -80,15 +80,15 @@ async def test_depot_is_tried_before_a_class_is_kept_there(tiered: DepotNode) ->
     found = context(tiered, SystemClock())
     for text in ("far", "far/Cold", "far/cold/with space", "/cold"):
         with pytest.raises(InvalidArgument):
-            await storage_classes.set_depot(found, "DEEP_ARCHIVE", text)
+            await storage_classes.set_depot(found, "DEEP_ARCHIVE", text, by="ann")
     with pytest.raises(InvalidArgument, match="standard class"):
-        await storage_classes.set_depot(found, "STANDARD", "far/cold")
+        await storage_classes.set_depot(found, "STANDARD", "far/cold", by="ann")
     tiered.far.failure = Unavailable("remote.unreachable", "the server cannot be reached")
     with pytest.raises(Unavailable, match="cannot be reached"):
-        await storage_classes.set_depot(found, "DEEP_ARCHIVE", "far/cold/other")
+        await storage_classes.set_depot(found, "DEEP_ARCHIVE", "far/cold/other", by="ann")
     assert tiered.node.meta.view.topology().setting("storage_class.DEEP_ARCHIVE") == ""
     tiered.far.failure = None
-    await storage_classes.set_depot(found, "DEEP_ARCHIVE", "far/cold/other")
+    await storage_classes.set_depot(found, "DEEP_ARCHIVE", "far/cold/other", by="ann")
     assert await tiered.keys_there() == ()
     data = b"y" * 50_000
     headers = ObjectHeaders(storage_class="DEEP_ARCHIVE")
@@ -102,4 +102,4 @@ async def test_class_waits_for_nodes_that_could_not_read_there(tiered: DepotNode
     found = context(tiered, SystemClock())
     monkeypatch.setattr(type(tiered.node.meta), "version", lambda _meta, _group: 10)
     with pytest.raises(Conflict, match="some node"):
-        await storage_classes.set_depot(found, "DEEP_ARCHIVE", "far/cold")
+        await storage_classes.set_depot(found, "DEEP_ARCHIVE", "far/cold", by="ann")

@@ -9,11 +9,10 @@ import pytest
 
 from dwd.admin.context import DeviceReport
 from dwd.admin.rpc.devices import DevicesServicer
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import NotFound
 from dwd.base.ids import DeviceId, NodeId, hex_id
 from dwd.blocks.core.breaker import BreakerState
-from dwd.devices.core.scrubbing import PERIOD_DAYS_MAX, PERIOD_DAYS_MIN, Pass, ScrubState
-from dwd.meta.core.control.commands import SetSetting
+from dwd.devices.core.scrubbing import Pass, ScrubState
 from dwd.meta.core.control.rows import DeviceState
 from dwd.pb.admin.v1 import devices_pb2 as pb
 from tests.unit.node.rows import device_row, node_row, topology
@@ -31,7 +30,6 @@ class Here:
         self.reports = reports
         self.found: dict[DeviceId, Any] = {}
         self.standings: dict[DeviceId, Any] = {}
-        self.sent: list[Any] = []
         self.ordered: list[Any] = []
         self.period_days = 7.0
         self.view = SimpleNamespace(topology=lambda: self.rows)
@@ -49,12 +47,6 @@ class Here:
 
     def to(self, node: NodeId) -> Any:
         raise NotFound("node.unknown", f"no node {node}")
-
-    def deadline(self) -> float:
-        return 0.0
-
-    async def control(self, command: SetSetting, *, deadline: float) -> None:
-        self.sent.append(command)
 
     async def order(self, order: str, devices: list[DeviceId], *, full_speed: bool) -> None:
         self.ordered.append((order, devices, full_speed))
@@ -135,22 +127,6 @@ async def test_a_pass_says_when_it_ends_by_its_rate_when_it_was_ordered_else_by_
     scrub = (await listed(here))[hex_id(DeviceId(1))].scrub
     assert (scrub.running, scrub.order, scrub.last_ended_unix_ms, scrub.last_found) == (True, order, 9, 4)
     assert scrub.ends_unix_ms == ends_ms
-
-
-@pytest.mark.parametrize("days", [PERIOD_DAYS_MIN / 2, PERIOD_DAYS_MAX + 1, -1.0, float("nan")])
-async def test_a_period_is_refused_when_it_is_out_of_bounds(days: float) -> None:
-    here = Here()
-    with pytest.raises(InvalidArgument) as refused:
-        await service(here).SetScrubPeriod(pb.SetScrubPeriodRequest(days=days), None)
-    assert refused.value.code == "scrub.bad_period"
-    assert here.sent == []
-
-
-async def test_a_period_is_kept_and_zero_gives_back_what_the_tier_wants() -> None:
-    here = Here()
-    assert (await service(here).SetScrubPeriod(pb.SetScrubPeriodRequest(days=2.5), None)).days == 2.5
-    assert (await service(here).SetScrubPeriod(pb.SetScrubPeriodRequest(), None)).days == 7.0
-    assert [command.value for command in here.sent] == ["2.5", ""]
 
 
 async def test_orders_reach_the_scrub_worker_and_are_taken_back() -> None:

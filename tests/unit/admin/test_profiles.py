@@ -12,7 +12,6 @@ from dwd.admin.rpc.profiles import ProfilesServicer
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.base.ids import DeviceId, NodeId, Stamp
 from dwd.base.policy import Policy, Tier
-from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.pb.admin.v1 import profiles_pb2 as pb
 from dwd.placement.topology import DeviceHealth, DeviceView
@@ -42,9 +41,6 @@ class Cluster:
 
     async def read(self, query: Any, *, deadline: float) -> Any:
         return SimpleNamespace(bucket=self.buckets.get(query.name))
-
-    async def control(self, command: SetSetting, *, deadline: float) -> None:
-        self.settings[command.name] = command.value
 
 
 def bucket(name: str, policy: Policy) -> BucketRow:
@@ -103,10 +99,8 @@ async def test_auto_is_explained_for_a_cluster_that_is_imagined() -> None:
 async def test_the_clusters_tier_decides_for_buckets_that_name_none() -> None:
     cluster = Cluster(bucket("b", Policy()), devices=9)
     asked = service(cluster)
-    assert (await asked.SetTier(pb.SetTierRequest(), None)).tier == "smb"
     assert profiles.stored_as(cluster, Policy()) == "rs-4-2"  # type: ignore[arg-type]
-    assert (await asked.SetTier(pb.SetTierRequest(tier="high-stakes"), None)).changed
-    assert not (await asked.SetTier(pb.SetTierRequest(tier="high-stakes"), None)).changed
+    cluster.settings["blocks.tier"] = "high-stakes"
     assert profiles.stored_as(cluster, Policy()) == "rs-6-3"  # type: ignore[arg-type]
     assert profiles.stored_as(cluster, Policy(tier=Tier.INDIVIDUAL)) == "rs-4-1"  # type: ignore[arg-type]
     told = await asked.ExplainProfile(pb.ExplainProfileRequest(what="b"), None)

@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 
 from dwd.base.numbers import NUMBER_MAX, parse_hex, parse_number
 from dwd.config.values import Address
-from dwd.healing.core.heal_settings import EXPOSURE_MINUTES_DEFAULT, parse_exposure_minutes, parse_pace
+from dwd.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
+from dwd.settings.proposal import Texts
 
 HUGE = "9" * 5_000
 """More digits than Python itself would read."""
@@ -27,8 +28,8 @@ def test_text_is_no_number_when_anything_but_digits_is_in_it(text: str) -> None:
 
 
 def test_settings_and_addresses_do_not_stumble_when_a_number_is_long() -> None:
-    assert parse_pace(HUGE) is None
-    assert parse_exposure_minutes(HUGE) == EXPOSURE_MINUTES_DEFAULT
+    assert PACE.of(Texts({PACE.name: HUGE})) is None
+    assert EXPOSURE_MINUTES.of(Texts({EXPOSURE_MINUTES.name: HUGE})) == EXPOSURE_MINUTES.default
     assert Address.parse("h:000000007400").port == 7_400
     with pytest.raises(ValueError, match="65535"):
         Address.parse(f"h:{HUGE}")

@@ -13,12 +13,12 @@ import pytest
 from dwd.base.blocks import StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.ids import BlockId, DeviceId, GroupId, NodeId
-from dwd.base.policy import Tier
+from dwd.base.policy import Tier, tier_name
 from dwd.base.units import DAY_MS
 from dwd.blocks.codec import encode
 from dwd.blocks.reading import locations
 from dwd.blocks.reports import Reports
-from dwd.devices.core.scrubbing import Pass, ScrubState, period_days, rate_of
+from dwd.devices.core.scrubbing import PERIOD_DAYS, Pass, ScrubState, rate_of
 from dwd.devices.device import Device
 from dwd.devices.device_facts import DeviceState
 from dwd.devices.findings import Findings
@@ -32,6 +32,8 @@ from dwd.meta.core.shard.queries import BlockPageAnswer, FindBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.placement.core.profiles import parse_profile
 from dwd.runtime.clock import SystemClock
+from dwd.settings.declaration import TIER
+from dwd.settings.proposal import Texts
 from tests.twins.memory_blocks import MemoryCluster
 from tests.unit.devices.test_device import fragment, key, only_device
 
@@ -169,7 +171,7 @@ def test_a_pass_is_due_a_period_after_the_last_began_and_where_something_is_held
     ],
 )
 def test_the_period_is_what_was_set_else_what_the_tier_calls_for(setting: str, tier: Tier, days: float) -> None:
-    assert period_days(setting, tier) == days
+    assert PERIOD_DAYS.of(Texts({PERIOD_DAYS.name: setting, TIER.name: tier_name(tier)})) == days
 
 
 class Rows:

@@ -39,6 +39,7 @@ from dwd.pb.admin.v1 import (
     repositories_pb2,
     restores_pb2,
     runbooks_pb2,
+    settings_pb2,
     shards_pb2,
     tokens_pb2,
     validation_pb2,
@@ -67,6 +68,7 @@ class Node:
     heal_pb = heal_pb2
     operators_pb = operators_pb2
     runbooks_pb = runbooks_pb2
+    settings_pb = settings_pb2
     drills_pb = drills_pb2
     events_pb = events_pb2
     shards_pb = shards_pb2
@@ -121,6 +123,10 @@ class Node:
 
     @property
     def runbooks(self) -> Node:
+        return self
+
+    @property
+    def settings(self) -> Node:
         return self
 
     @property

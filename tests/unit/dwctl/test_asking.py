@@ -18,6 +18,7 @@ from dwd.pb.admin.v1 import (
     jobs_pb2,
     layout_pb2,
     runbooks_pb2,
+    settings_pb2,
 )
 from tests.unit.dwctl.conftest import Node, Ran
 
@@ -41,6 +42,7 @@ READ = """
     shard forecast; shard history; shard hot; shard list; shard mode explain; shard show;
     backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
+    cluster tier show; settings explain; settings get; settings history; settings list;
     bucket mirrors; object neighbours
 """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
@@ -55,7 +57,7 @@ ADD_OR_TUNE = """
     dev link cut; dev link delay; dev link heal; dev link one-way; dev link rate;
     failover auto; geo bandwidth; geo consistency; geo sync; region invite; region resume; region set; region undrain;
     heal retry; job pause; job resume; key create; key enable; keyring create; keyring defaults; keyring enable;
-    layout auto; layout drop; node join-token; object put; operator add; operator renew; profile tier; raft compact;
+    layout auto; layout drop; node join-token; object put; operator add; operator renew; raft compact;
     runbook answer; runbook test;
     raft transfer; remote add; scrub period; storage-class set; token create; user create; user enable; user quota;
     worker set
@@ -70,6 +72,7 @@ SAMPLES = {
     ("object cp", "target"): "dwd://there",
     ("geo conflict resolve", "keep"): "loser",
     ("lifecycle set-day", "seconds"): "60",
+    ("settings set", "values"): "lifecycle.day_seconds=60",
     ("region believe", "fingerprint"): "0" * 32,
 }
 RISKY_OPTIONS = {
@@ -131,6 +134,7 @@ def test_nothing_is_changed_without_yes_when_nobody_can_be_asked(
         "ListConflictDecisions": conflicts_pb2.ListConflictDecisionsReply(decisions=[decided]),
         "GetBucketRegions": bucket_regions_pb2.BucketRegionsInfo(regions=["eu", "us"]),
         "PlanLayout": plan,
+        "PlanSettings": settings_pb2.SettingsChange(changes=True, dangers=["Objects expire."]),
         "RehearseRunbook": runbooks_pb2.RunbookRun(),
         "GetRunbookRun": runbooks_pb2.RunbookRun(steps=[runbooks_pb2.RunbookStep(step="go", wants="approval")]),
         "ChangeMembers": consensus_pb2.ChangeMembersReply(group=1, membership="pinned"),

@@ -76,14 +76,6 @@ def test_an_explanation_names_reasons_price_and_what_is_written_meanwhile(dwctl:
     assert "rs-4-2 needs 6 devices, the cluster has 3; until then replica-3 is written, and upgraded" in out
 
 
-def test_the_tier_is_shown_or_set(dwctl: Dwctl, node: Node) -> None:
-    node.answers["SetTier"] = profiles_pb2.SetTierReply(tier="enterprise", changed=True)
-    assert dwctl("profile", "tier", "enterprise").out == "tier enterprise from now on\n"
-    assert node.asked[-1][1].tier == "enterprise"
-    node.answers["SetTier"] = profiles_pb2.SetTierReply(tier="smb")
-    assert dwctl("profile", "tier").out == "tier smb\n"
-
-
 def test_buckets_say_what_their_profile_means_today(dwctl: Dwctl, node: Node) -> None:
     made = admin_pb2.Bucket(name="b", owner="o", profile="auto", stored_as="replica-3", objects=3)
     node.answers["ListBuckets"] = admin_pb2.ListBucketsReply(buckets=[made])

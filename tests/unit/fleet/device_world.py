@@ -39,7 +39,7 @@ from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.node.control_topology import ControlTopology
 from dwd.placement.core.layout import Layout, encode_layout
 from dwd.placement.core.placement import plan_layout
-from dwd.placement.layouts import AUTOMATIC_SETTING, is_automatic
+from dwd.placement.settings import AUTOMATIC_LAYOUT
 from dwd.placement.topology import layout_devices
 from tests.twins.job_cluster import JobCluster, JobNode
 
@@ -141,7 +141,7 @@ class DeviceWorld:
 
     def _tick(self) -> None:
         """The workers of layouts and of healing."""
-        if is_automatic(self.topology()):
+        if AUTOMATIC_LAYOUT.of(self.topology()):
             self.place()
         if not self.stuck:
             self.move(1)
@@ -170,7 +170,7 @@ class DeviceWorld:
         self.apply(SetDeviceState(device=device_on(node), state=DeviceState.LOST, reason="test"))
 
     def leave_layouts_to_operators(self) -> None:
-        self.apply(SetSetting(name=AUTOMATIC_SETTING, value="off"))
+        self.apply(SetSetting(name=AUTOMATIC_LAYOUT.name, value="off"))
 
 
 class WorldFleet:

@@ -12,7 +12,7 @@ from lxml import etree
 
 from dwd.gateway.options import GatewayOptions
 from dwd.meta.core.control.commands import CreateUser, SetSetting
-from dwd.objects.new_buckets import CLASSIC, NEW_BUCKETS_SETTING
+from dwd.objects.settings import CLASSIC_BUCKETS
 from tests.twins.gateway import OTHER_ACCESS_KEY, OTHER_SECRET_KEY, Answer, Gateway, gateway
 from tests.twins.meta_nodes import soon
 from tests.twins.object_node import ObjectNode, object_node
@@ -49,7 +49,7 @@ class Door:
 
     async def classic(self) -> None:
         """Have new buckets be as S3 made them before 2023."""
-        setting = SetSetting(name=NEW_BUCKETS_SETTING, value=CLASSIC)
+        setting = SetSetting(name=CLASSIC_BUCKETS.name, value="classic")
         await self.node.meta.control(setting, deadline=soon())
 
     async def allow(self, bucket: str, effect: str = "Allow", **changed: object) -> Answer:

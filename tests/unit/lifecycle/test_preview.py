@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from dwd.admin.rpc.lifecycle import LifecycleServicer
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import NotFound
 from dwd.lifecycle.core.words import words_of
 from dwd.lifecycle.worker import LifecycleWorker
 from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Tag, When
@@ -53,17 +53,6 @@ async def test_preview_lists_what_the_next_pass_does_and_does_nothing(tmp_path: 
         assert await keys(node) == ["other"]
         with pytest.raises(NotFound):
             await service.ShowLifecycle(pb.ShowLifecycleRequest(bucket="none"), served)
-
-
-async def test_day_is_kept_as_a_setting(tmp_path: Path) -> None:
-    async with with_bucket(tmp_path) as node:
-        served: Any = SimpleNamespace(meta=node.meta, clock=LaterClock(), deadline=soon)
-        service = LifecycleServicer(served)
-        for seconds, shown in ((60, 60), (0, 86_400)):
-            await service.SetLifecycleDay(pb.SetLifecycleDayRequest(seconds=seconds), served)
-            assert (await service.ShowLifecycle(pb.ShowLifecycleRequest(bucket="bkt"), served)).day_seconds == shown
-        with pytest.raises(InvalidArgument):
-            await service.SetLifecycleDay(pb.SetLifecycleDayRequest(seconds=86_400), served)
 
 
 def test_rule_is_told_in_a_sentence() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import Conflict, InvalidArgument, Unavailable
+from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp
 from dwd.meta.core.control.rows import SettingRow
 from dwd.meta.workers.version import VersionWorker
@@ -90,9 +90,3 @@ async def test_worker_rests_when_another_leader_raised_the_group() -> None:
     cluster = Cluster(2)
     cluster.failing = {group: Conflict("meta.version_active", "it is") for group in (CONTROL_GROUP, SHARD)}
     assert await cluster.worker.work() is Progress.IDLE
-
-
-@pytest.mark.parametrize("limit", ["two", "-1", "1.0"])
-async def test_setting_is_refused_when_it_is_no_number(limit: str) -> None:
-    with pytest.raises(InvalidArgument):
-        await Cluster(2, limit=limit).worker.work()

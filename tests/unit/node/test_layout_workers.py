@@ -17,7 +17,7 @@ from dwd.meta.core.shard.commands import FenceLayouts
 from dwd.meta.core.shard.rows import EpochUse, ShardCounts
 from dwd.node.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.placement.core.layout import decode_layout
-from dwd.placement.layouts import AUTOMATIC_SETTING
+from dwd.placement.settings import AUTOMATIC_LAYOUT
 from dwd.placement.topology import DeviceHealth, DeviceView
 from dwd.runtime.worker import Progress
 from tests.twins.manual_clock import ManualClock
@@ -25,7 +25,7 @@ from tests.unit.node.rows import topology
 
 UP, DOWN, LOST = DeviceHealth.UP, DeviceHealth.DOWN, DeviceHealth.LOST
 SETTLE = 5.0
-MANUAL = (SettingRow(name=AUTOMATIC_SETTING, value="off", changed=Stamp(0)),)
+MANUAL = (SettingRow(name=AUTOMATIC_LAYOUT.name, value="off", changed=Stamp(0)),)
 
 
 class Control:

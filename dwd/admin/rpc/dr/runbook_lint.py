@@ -25,6 +25,7 @@ WITHHELD = ("Runbooks/", "Jobs/StartJob", "Operators/RenewOperator")
 """A run neither starts nor approves runs, starts jobs only so that it finds them again, and holds nobody's key."""
 READING = frozenset(
     {
+        "ClusterSettings/PlanSettings",
         "Admin/ListNeighbours",
         "Admin/ListObjects",
         "Admin/StatObject",

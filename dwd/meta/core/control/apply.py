@@ -33,6 +33,8 @@ from dwd.meta.core.control.quota_commands import QuotaCommand
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.remote_commands import RemoteCommand
+from dwd.meta.core.control.settings import table as settings
+from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.shared import apply as shared
 from dwd.meta.core.control.shared import tracking
 from dwd.meta.core.control.shared.commands import FederationCommand
@@ -110,6 +112,8 @@ def _apply_here(  # noqa: C901, PLR0911, PLR0912 - a table
             return buckets.finish_delete_bucket(control, command, at)
         case commands.SetBucketPolicy():
             return buckets.set_bucket_policy(control, command, at)
+        case ChangeSettings():
+            return settings.change_settings(control, command, at)
         case commands.SetSetting():
             return cluster.set_setting(control, command, at)
         case SetRecord():

@@ -15,9 +15,11 @@ from dwd.meta.core.control.commands import (
 from dwd.meta.core.control.quota_commands import Holder
 from dwd.meta.core.control.rows import AtRest, BucketState, Encryption
 from dwd.meta.core.control.sealed import require_present
+from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.state import Control, Part, check_name
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
+from dwd.settings.keys import Scope
 
 BUCKETS_MAX = 100_000
 COMPRESSION_LEVEL_MAX = 19
@@ -148,6 +150,7 @@ def finish_delete_bucket(control: Control, command: FinishDeleteBucket, at: At) 
     _require_deleting(control, command.name, command.epoch)
     control.tx.run("DELETE FROM buckets WHERE name = ?", (command.name,))
     documents.forget(control, command.name)
+    settings.forget(control, Scope(bucket=command.name))
     quotas.forget(control, Holder.BUCKET, command.name)
     control.touched |= {Part.BUCKETS, Part.QUOTAS}
     return Receipt(index=at.index, stamp=at.stamp, existed=True)

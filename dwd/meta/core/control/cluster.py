@@ -6,14 +6,14 @@ import re
 from collections.abc import Sequence
 from itertools import pairwise
 
-from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
 from dwd.meta.core.control.commands import InitialiseCluster, SetSetting, SetShardMap
 from dwd.meta.core.control.rows import ShardRange
+from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
 
-SETTINGS_MAX = 10_000
 SHARDS_MAX = 100_000
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 
@@ -73,16 +73,9 @@ def _write_ranges(control: Control, epoch: int, ranges: Sequence[ShardRange]) ->
 def set_setting(control: Control, command: SetSetting, at: At) -> Receipt:
     check_name(command.name, "a setting's name")
     check_text(command.value)
-    old = control.tx.row("SELECT value FROM settings WHERE name = ?", (command.name,))
-    present = "" if old is None else old[0]
+    present = settings.stored_text(control.tx, command.name)
     if command.expected is not None and present not in {command.expected, command.value}:
         raise Conflict("meta.setting_changed", f"the setting {command.name} was changed meanwhile")
-    count = control.tx.row("SELECT count(*) FROM settings") or (0,)
-    if old is None and command.value and count[0] >= SETTINGS_MAX:
-        raise Busy("meta.settings", f"there may be {SETTINGS_MAX} settings")
-    if command.value:
-        control.tx.run("INSERT OR REPLACE INTO settings VALUES (?, ?, ?)", (command.name, command.value, at.stamp))
-    else:
-        control.tx.run("DELETE FROM settings WHERE name = ?", (command.name,))
-    control.touched.add(Part.TOPOLOGY)
-    return Receipt(index=at.index, stamp=at.stamp, existed=old is not None)
+    settings.require_room(control.tx, bool(command.value) - bool(present))
+    settings.store_text(control, command.name, command.value, at)
+    return Receipt(index=at.index, stamp=at.stamp, existed=bool(present))

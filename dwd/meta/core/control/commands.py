@@ -30,6 +30,7 @@ from dwd.meta.core.control.rows import (
     ShardRange,
     Standing,
 )
+from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.shared.commands import FederationCommand
 
 
@@ -307,7 +308,9 @@ class UseJoinToken:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetSetting:
-    """An empty value removes it. Refused: Busy (too many); Conflict meta.setting_changed."""
+    """Keeps a text without history: what operators set goes by `ChangeSettings`. An empty value removes it.
+    Refused: Busy (too many); Conflict meta.setting_changed.
+    """
 
     name: str
     value: str
@@ -363,6 +366,7 @@ ClusterCommand = (
     | SetRecord
     | RemoteCommand
     | SetSetting
+    | ChangeSettings
     | SetShardMap
     | JobCommand
 )

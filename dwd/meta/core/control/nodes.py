@@ -18,10 +18,12 @@ from dwd.meta.core.control.commands import (
 )
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
 from dwd.meta.core.control.sealed import require_keyring
+from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
 from dwd.meta.core.versions import OLDEST
+from dwd.settings.keys import Scope
 
 NODES_MAX = 1_000
 DEVICES_PER_NODE_MAX = 256
@@ -125,6 +127,7 @@ def remove_node(control: Control, command: RemoveNode, at: At) -> Receipt:
     if found is not None:
         _remember_removed(control, command.node, found[0], at)
     control.tx.run("DELETE FROM nodes WHERE node = ?", (command.node,))
+    settings.forget(control, Scope(node=command.node))
     existed = found is not None
     control.tx.run("DELETE FROM devices WHERE node = ?", (command.node,))
     control.touched.add(Part.TOPOLOGY)

@@ -45,6 +45,8 @@ from dwd.meta.core.control.rows import (
     Standing,
     UserRow,
 )
+from dwd.meta.core.control.settings import table as settings
+from dwd.meta.core.control.settings.commands import GetSettingsHistory
 from dwd.meta.core.control.shared import apply as shared
 from dwd.meta.core.control.shared.commands import FederationQuery
 from dwd.meta.core.query import Query
@@ -58,6 +60,8 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
     match query:
         case queries.GetTopology():
             return topology(reader)
+        case GetSettingsHistory():
+            return settings.history(reader, query)
         case queries.GetBucket():
             return queries.BucketAnswer(bucket=bucket(reader, query.name))
         case queries.ListBuckets():

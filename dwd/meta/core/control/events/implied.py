@@ -16,6 +16,7 @@ from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.events import of_buckets, of_cluster, of_jobs, of_nodes, table
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.quota_commands import SetQuota
+from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.tx import At, Reader
 
 _IMPLIED: Mapping[type[object], Callable[[Reader, Any], Iterator[RecordEvent]]] = {
@@ -30,6 +31,7 @@ _IMPLIED: Mapping[type[object], Callable[[Reader, Any], Iterator[RecordEvent]]] 
     commands.StageLayout: of_cluster.stage_layout,
     commands.ApplyLayout: of_cluster.apply_layout,
     commands.RetireLayouts: of_cluster.retire_layouts,
+    ChangeSettings: of_cluster.change_settings,
     commands.SetSetting: of_cluster.set_setting,
     commands.SetShardMap: of_cluster.set_shard_map,
     commands.CreateBucket: of_buckets.create_bucket,

@@ -5,13 +5,17 @@ from __future__ import annotations
 import re
 from bisect import bisect_right
 from collections.abc import Iterator
+from dataclasses import replace
 
 from dwd.base import subjects
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.events.of_nodes import node_name
+from dwd.meta.core.control.settings.commands import ChangeSettings
+from dwd.meta.core.control.settings.table import stored_text
 from dwd.meta.core.tx import Reader
+from dwd.settings.keys import split_key
 
 LAYOUT_CAUSES = (
     *(f"device.{what}" for what in ("added", "reweighted", "draining", "undrained", "read_only", "lost", "retired")),
@@ -20,7 +24,7 @@ LAYOUT_CAUSES = (
 VALUE_CHARACTERS_MAX = 120
 SHARD_EVENTS_MAX = 64
 """A map that changes more shards at once gets one event for all."""
-_SETTING = re.compile(r"(?P<name>[^@]*)(@node/(?P<node>[0-7][0-9a-f]{15})|@bucket/(?P<bucket>.+))?")
+
 _MEMBERS = re.compile(r"raft\.(members|voters)\.(?P<group>[0-9]{1,19})")
 _RECOVERY = "recovery."
 
@@ -42,7 +46,7 @@ def retire_layouts(reader: Reader, command: commands.RetireLayouts) -> Iterator[
 
 
 def set_setting(reader: Reader, command: commands.SetSetting) -> Iterator[RecordEvent]:
-    before = (reader.row("SELECT value FROM settings WHERE name = ?", (command.name,)) or ("",))[0]
+    before = stored_text(reader, command.name)
     if before == command.value:
         return
     if command.name.startswith(_RECOVERY):
@@ -55,18 +59,24 @@ def set_setting(reader: Reader, command: commands.SetSetting) -> Iterator[Record
             kind="group.pinned", text=f"The members of group {group} {words}", about=(subjects.group(group),)
         )
     else:
-        yield setting_changed(reader, command.name, before, command.value)
+        yield _setting_changed(reader, command.name, before, command.value)
 
 
-def setting_changed(reader: Reader, key: str, before: str, after: str) -> RecordEvent:
-    name, about = key, [subjects.setting(key)]
-    parts = _SETTING.fullmatch(key)
-    if parts is not None and parts["node"]:
-        node = node_name(reader, int(parts["node"], 16))
-        name, about = f"{parts['name']} of {node}", [subjects.setting(parts["name"]), subjects.node(node)]
-    elif parts is not None and parts["bucket"]:
-        name = f"{parts['name']} of bucket {parts['bucket']}"
-        about = [subjects.setting(parts["name"]), subjects.bucket(parts["bucket"])]
+def change_settings(reader: Reader, command: ChangeSettings) -> Iterator[RecordEvent]:
+    for edit in command.edits:
+        if (before := stored_text(reader, edit.key)) != edit.value:
+            event = _setting_changed(reader, edit.key, before, edit.value)
+            yield replace(event, text=event.text + (f" ({command.reason})" if command.reason else ""), by=command.by)
+
+
+def _setting_changed(reader: Reader, key: str, before: str, after: str) -> RecordEvent:
+    setting, scope = split_key(key)
+    name, about = key, [subjects.setting(setting)]
+    if scope.node is not None:
+        node = node_name(reader, scope.node)
+        name, about = f"{setting} of {node}", [*about, subjects.node(node)]
+    elif scope.bucket:
+        name, about = f"{setting} of bucket {scope.bucket}", [*about, subjects.bucket(scope.bucket)]
     words = f"was set to {after[:VALUE_CHARACTERS_MAX]}" if after else "was unset"
     text = f"{name} {words}; it was {before[:VALUE_CHARACTERS_MAX]}" if before else f"{name} {words}"
     return RecordEvent(kind="setting.changed", text=text, about=tuple(about))

@@ -1,0 +1,1 @@
+"""dwctl settings and dwctl cluster tier."""

@@ -1,0 +1,156 @@
+"""The one way in which operators change settings: judge against a version, then commit if it still is the newest.
+
+Invariants: no change is committed on top of a version that it was not judged against. So two operators cannot
+bring about a contradiction that either of them alone would have been refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass
+
+from dwd.admin.context import AdminContext
+from dwd.admin.settings.catalogue import CATALOGUE
+from dwd.admin.settings.checks import CHECKS
+from dwd.admin.settings.naming import key_words, text_words
+from dwd.admin.settings.snapshot import Snapshot, read_snapshot
+from dwd.admin.versioned import reach
+from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
+from dwd.base.units import format_time
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.settings import table
+from dwd.meta.core.control.settings.commands import ChangeSettings, GetSettingsHistory, SettingChangeRow, SettingEdit
+from dwd.meta.core.control.settings.compatible import commands_for
+from dwd.placement.core.depots import is_depot
+from dwd.settings.declaration import AnySetting, Values
+from dwd.settings.keys import split_key
+from dwd.settings.proposal import Proposal
+
+ATTEMPTS = 10
+"""How often a change is judged anew because others changed other settings meanwhile."""
+CHANGES_TOLD = 5
+REASON_CHARACTERS_MAX = 200
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """A change that was judged against `version`."""
+
+    version: int
+    proposal: Proposal
+    reason: str = ""
+    notes: tuple[str, ...] = ()
+    pinned: bool = False
+    """It would mean something else on a later version, so any change that comes between refuses it."""
+
+
+Planner = Callable[[Snapshot], Plan]
+
+
+def wish(
+    setting: AnySetting,
+    text: str | None,
+    *,
+    node: NodeId | None = None,
+    bucket: str = "",
+    region: RegionId | None = None,
+) -> SettingEdit:
+    """Returns the edit that gives a setting what an operator wrote; None unsets it. Raises InvalidArgument."""
+    value = "" if text is None else setting.kind.store(setting.parse(text))
+    return SettingEdit(key=setting.key(node=node, bucket=bucket, region=region), value=value)
+
+
+async def change(context: AdminContext, wishes: Collection[SettingEdit], *, by: str) -> None:
+    """Makes all of the edits or none. Raises what `plan_wishes` and `carry_out` raise."""
+    await carry_out(context, lambda snapshot: plan_wishes(context, wishes, snapshot), by=by)
+
+
+def plan_wishes(context: AdminContext, wishes: Collection[SettingEdit], snapshot: Snapshot) -> Plan:
+    """Raises InvalidArgument settings.twice, settings.ineffective, and what `judged` raises."""
+    edits = {edit.key: edit.value for edit in wishes}
+    if twice := [edit.key for edit in wishes if edits[edit.key] != edit.value]:
+        message = f"{key_words(context, twice[0])} is given two values"
+        raise InvalidArgument("settings.twice", message, hint="name it once")
+    proposal = judged(context, edits, snapshot)
+    proposal.require_effective()
+    return Plan(version=snapshot.version, proposal=proposal)
+
+
+def judged(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot) -> Proposal:
+    """Raises InvalidArgument settings.contradiction, and what the check of a value against the cluster raises."""
+    proposal = Proposal(CATALOGUE, snapshot.texts(), edits)
+    proposal.require_consistent()
+    for key, text in proposal.edits.items():
+        name, scope = split_key(key)
+        if text and name in CATALOGUE and (check := CHECKS.get(CATALOGUE[name])):
+            check(context, Values(proposal.after, scope))
+    return proposal
+
+
+async def planned(context: AdminContext, planner: Planner, *, expected: int | None = None) -> Plan:
+    """Changes nothing. Raises Conflict settings.changed unless the settings stand at the `expected` version."""
+    snapshot = await read_snapshot(context)
+    if expected is not None and expected != snapshot.version:
+        raise _changed(context, snapshot, snapshot.after(expected))
+    return planner(snapshot)
+
+
+async def carry_out(
+    context: AdminContext, planner: Planner, *, by: str, reason: str = "", expected: int | None = None
+) -> tuple[Plan, int]:
+    """Returns what was done, and the version afterwards. This node's copy of control has it by then.
+
+    Raises Conflict settings.changed where somebody else changed one of the same values meanwhile, or any value since
+    the `expected` version.
+    """
+    if len(reason) > REASON_CHARACTERS_MAX or not reason.isprintable():
+        message = f"a reason is one line of at most {REASON_CHARACTERS_MAX} characters"
+        raise InvalidArgument("settings.reason", message, hint="shorten it")
+    await reach(context, table.VERSION)
+    for _ in range(ATTEMPTS):
+        plan = await planned(context, planner, expected=expected)
+        try:
+            return plan, await _commit(context, plan, by=by, reason=reason or plan.reason)
+        except Conflict as error:
+            if error.code != "meta.settings_changed":
+                raise
+        snapshot = await read_snapshot(context)
+        if same := [row for row in snapshot.after(plan.version) if plan.pinned or row.key in plan.proposal.edits]:
+            raise _changed(context, snapshot, same)
+    raise Busy("settings.contended", "others keep changing the settings; nothing was changed", hint="try again")
+
+
+async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) -> int:
+    meta, proposal = context.meta, plan.proposal
+    if not proposal.edits:
+        return plan.version
+    edits = tuple(SettingEdit(key=key, value=text) for key, text in proposal.edits.items())
+    whole = ChangeSettings(edits=edits, by=by, reason=reason, expected=plan.version)
+    commands = (*commands_for(whole, meta.version(CONTROL_GROUP)), *_depots_left(proposal))
+    receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
+    await meta.read(GetSettingsHistory(version_only=True), deadline=context.deadline())
+    return receipts[0].count
+
+
+def _depots_left(proposal: Proposal) -> Iterable[SetSetting]:
+    """Writes the row of a depot again when a class ceases to use it: its remote is kept for a while from then on."""
+    left = filter(is_depot, map(proposal.before.setting, proposal.edits))
+    return [SetSetting(name=scheme, value=proposal.before.setting(scheme)) for scheme in left]
+
+
+def _changed(context: AdminContext, snapshot: Snapshot, changes: Collection[SettingChangeRow]) -> Conflict:
+    lines = [
+        f"  version {row.version}, {format_time(stamp_ms(row.changed))}, {row.by}: {key_words(context, row.key)} "
+        f"from {text_words(row.key, row.before) or 'unset'} to {text_words(row.key, row.after) or 'unset'}"
+        for row in list(changes)[:CHANGES_TOLD]
+    ]
+    if len(changes) > CHANGES_TOLD:
+        lines.append(f"  and {len(changes) - CHANGES_TOLD} more")
+    said = "were changed meanwhile, so nothing was done:" if lines else f"stand at version {snapshot.version}"
+    return Conflict(
+        "settings.changed",
+        "\n".join((f"the settings {said}", *lines)),
+        hint="look at `dwctl settings history`, then run the command again if you still want it",
+        version=snapshot.version,
+    )

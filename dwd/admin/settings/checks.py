@@ -1,0 +1,71 @@
+"""Checks values against the cluster as it is: what a declaration alone cannot tell."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+
+from dwd.admin import profiles
+from dwd.admin.context import AdminContext
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.policy import AUTO, Policy
+from dwd.devices.core.scrubbing import PERIOD_DAYS
+from dwd.geo.schedule import BANDWIDTH
+from dwd.healing.core.heal_settings import PACE
+from dwd.meta.core.control.naming import node_name
+from dwd.meta.workers.version import VERSION_MAX
+from dwd.placement.core.choice import validate
+from dwd.placement.core.depots import is_depot
+from dwd.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
+from dwd.settings.declaration import TIER, AnySetting, Values
+from dwd.settings.proposal import without_effect
+
+Check = Callable[[AdminContext, Values], None]
+"""Raises a DwError. It is given the values as they would be, in the scope for which one is being set."""
+
+
+def _can_be_stored(setting: AnySetting, context: AdminContext, values: Values) -> None:
+    place = values[setting]
+    if place in {None, AUTO}:
+        return
+    if not is_depot(place):
+        validate(Policy(profile=place), profiles.domains(context), values[TIER])
+    elif not values.stored.setting(place):
+        raise InvalidArgument(
+            "settings.no_such_depot",
+            f"{setting.name} would name a depot that this cluster does not have, or has no more",
+            hint="`dwctl storage-class set CLASS --remote REMOTE/BUCKET` makes one",
+        )
+
+
+def _has_devices(setting: AnySetting, context: AdminContext, values: Values) -> None:
+    node, topology = values.scope.node, context.meta.view.topology()
+    if node is not None and not any(row.node == node for row in topology.devices):
+        raise without_effect(setting, f"{node_name(topology, node)} has no devices", hint="see `dwctl device list`")
+
+
+def _is_sent_to(context: AdminContext, values: Values) -> None:
+    federation = context.meta.view.federation()
+    if federation is None:
+        raise without_effect(BANDWIDTH, "this cluster knows no other region", hint="see `dwctl region --help`")
+    if values.scope.region == federation.own.number:
+        raise without_effect(BANDWIDTH, "a region sends nothing to itself", hint="name the region that receives")
+
+
+def _is_not_past(context: AdminContext, values: Values) -> None:
+    limit, active = values[VERSION_MAX], context.meta.version(CONTROL_GROUP)
+    if limit is not None and limit < active:
+        raise without_effect(
+            VERSION_MAX, f"version {active} is active, and no upgrade goes back", hint=f"give {active} or more"
+        )
+
+
+CHECKS: Mapping[AnySetting, Check] = {
+    **{setting: partial(_can_be_stored, setting) for setting in CLASS_PLACES.values()},
+    BANDWIDTH: _is_sent_to,
+    DEFAULT_PROFILE: partial(_can_be_stored, DEFAULT_PROFILE),
+    PACE: partial(_has_devices, PACE),
+    PERIOD_DAYS: partial(_has_devices, PERIOD_DAYS),
+    VERSION_MAX: _is_not_past,
+}

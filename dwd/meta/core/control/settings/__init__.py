@@ -1,0 +1,1 @@
+"""Changes of the settings that operators make, and their history."""

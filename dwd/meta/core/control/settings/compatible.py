@@ -1,0 +1,14 @@
+"""Changes settings in a cluster that is being upgraded, where control keeps no history of them yet."""
+
+from __future__ import annotations
+
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.settings.commands import ChangeSettings
+from dwd.meta.core.control.settings.table import VERSION
+
+
+def commands_for(change: ChangeSettings, active_version: int) -> tuple[ChangeSettings | SetSetting, ...]:
+    """Returns the change itself, or for an earlier version of control one command for each of its edits."""
+    if active_version >= VERSION:
+        return (change,)
+    return tuple(SetSetting(name=edit.key, value=edit.value) for edit in change.edits)

@@ -1,0 +1,129 @@
+"""Keeps every change of settings as a version: from version 15 of control on.
+
+    setting_changes   version, key | before, after, changed, by, reason
+
+Invariants: versions count up by one. The oldest are dropped whole, and the newest never is.
+"""
+
+from __future__ import annotations
+
+from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.ids import Stamp, hex_id
+from dwd.meta.core.control.settings.commands import (
+    ChangeSettings,
+    GetSettingsHistory,
+    SettingChangeRow,
+    SettingsHistory,
+)
+from dwd.meta.core.control.state import Control, Part, check_name, check_text
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
+from dwd.settings.keys import Scope, split_key
+
+VERSION = 15
+SETTINGS_MAX = 10_000
+CHANGES_KEPT = 1_000
+"""Rows. So few fit into one answer, however long their texts are."""
+EDITS_MAX = CHANGES_KEPT // 2
+_TABLE = """
+CREATE TABLE setting_changes (
+    version INTEGER NOT NULL,
+    key TEXT NOT NULL,                 -- a name in the table settings
+    before TEXT NOT NULL,              -- empty: not set
+    after TEXT NOT NULL,
+    changed INTEGER NOT NULL,
+    by TEXT NOT NULL,
+    reason TEXT NOT NULL,
+    PRIMARY KEY (version, key)
+) STRICT, WITHOUT ROWID
+"""
+
+
+def upgrade(tx: Tx) -> None:
+    """Makes the table of control; shards have none."""
+    if has_table(tx, "settings"):
+        tx.run(_TABLE)
+
+
+def change_settings(control: Control, command: ChangeSettings, at: At) -> Receipt:
+    """Raises the DwError the command earned, before its first write. Edits that change nothing make no version."""
+    tx, wanted = control.tx, {edit.key: edit.value for edit in command.edits}
+    check_text(command.by, command.reason, *wanted.values())
+    if len(wanted) > EDITS_MAX:
+        raise InvalidArgument("meta.settings_edits", f"one change has at most {EDITS_MAX} values", hint="make several")
+    version = _newest(tx)
+    if command.expected not in {None, version}:
+        raise Conflict("meta.settings_changed", f"the settings stand at version {version}", version=version)
+    for key, value in wanted.items():
+        check_name(key, "a setting's name")
+        if value:
+            _require_owner(tx, split_key(key)[1])
+    changes = [(key, before, after) for key, after in wanted.items() if (before := stored_text(tx, key)) != after]
+    require_room(tx, sum(bool(after) - bool(before) for _, before, after in changes))
+    if not changes:
+        return Receipt(index=at.index, stamp=at.stamp, count=version)
+
+    for key, before, after in changes:
+        store_text(control, key, after, at)
+        row = (version + 1, key, before, after, at.stamp, command.by, command.reason)
+        tx.run("INSERT INTO setting_changes VALUES (?, ?, ?, ?, ?, ?, ?)", row)
+    tx.run(
+        "DELETE FROM setting_changes WHERE version <="
+        " (SELECT version FROM setting_changes ORDER BY version DESC LIMIT 1 OFFSET ?)",
+        (CHANGES_KEPT,),
+    )
+    return Receipt(index=at.index, stamp=at.stamp, count=version + 1)
+
+
+def history(reader: Reader, query: GetSettingsHistory) -> SettingsHistory:
+    """Answers GetSettingsHistory."""
+    if not has_version(reader, VERSION):
+        return SettingsHistory(version=0)
+    rows = () if query.version_only else reader.rows("SELECT * FROM setting_changes ORDER BY version DESC, key")
+    changes = tuple(
+        SettingChangeRow(version=version, key=key, before=before, after=after, changed=Stamp(at), by=by, reason=reason)
+        for version, key, before, after, at, by, reason in rows
+    )
+    return SettingsHistory(version=_newest(reader), changes=changes)
+
+
+def forget(control: Control, scope: Scope) -> None:
+    """Removes the own values of a node or bucket that is gone, so that the next bucket of its name inherits none."""
+    if not has_version(control.tx, VERSION):
+        return
+    suffix = scope.suffix(scope.level)
+    if names := list(control.tx.rows("SELECT name FROM settings WHERE substr(name, ?) = ?", (-len(suffix), suffix))):
+        control.tx.run_many("DELETE FROM settings WHERE name = ?", names)
+        control.touched.add(Part.TOPOLOGY)
+
+
+def stored_text(reader: Reader, key: str) -> str:
+    """Returns the text under a key; it is empty where nothing is set."""
+    row = reader.row("SELECT value FROM settings WHERE name = ?", (key,))
+    return "" if row is None else str(row[0])
+
+
+def store_text(control: Control, key: str, text: str, at: At) -> None:
+    """Keeps the text under a key; an empty one removes the key."""
+    if text:
+        control.tx.run("INSERT OR REPLACE INTO settings VALUES (?, ?, ?)", (key, text, at.stamp))
+    else:
+        control.tx.run("DELETE FROM settings WHERE name = ?", (key,))
+    control.touched.add(Part.TOPOLOGY)
+
+
+def require_room(reader: Reader, more: int) -> None:
+    """Raises Busy unless there is room for so many more keys."""
+    if more > 0 and (reader.row("SELECT count(*) FROM settings") or (0,))[0] + more > SETTINGS_MAX:
+        raise Busy("meta.settings", f"there may be {SETTINGS_MAX} settings")
+
+
+def _newest(reader: Reader) -> int:
+    return int((reader.row("SELECT coalesce(max(version), 0) FROM setting_changes") or (0,))[0])
+
+
+def _require_owner(reader: Reader, scope: Scope) -> None:
+    if scope.node is not None and reader.row("SELECT 1 FROM nodes WHERE node = ?", (scope.node,)) is None:
+        raise NotFound("meta.no_such_node", f"node {hex_id(scope.node)} is not of this cluster")
+    if scope.bucket and reader.row("SELECT 1 FROM buckets WHERE name = ?", (scope.bucket,)) is None:
+        raise NotFound("objects.no_such_bucket", f"there is no bucket {scope.bucket}")
