@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 from dwd.config.document import document
+from tools import settings
 from tools.commands import reference
 from tools.pages import found
 
@@ -17,7 +18,11 @@ ROOT = Path(__file__).resolve().parent.parent
 
 def documents() -> dict[Path, str]:
     """Every generated document with its text."""
-    return {ROOT / "deploy" / "dwd.toml": document(), ROOT / "docs" / "commands.md": reference()}
+    return {
+        ROOT / "deploy" / "dwd.toml": document(),
+        ROOT / "docs" / "commands.md": reference(),
+        ROOT / "docs" / "settings.md": settings.reference(),
+    }
 
 
 def main() -> None:

@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 
 LINE_COLUMNS_MAX = 120
-GENERATED = {"docs/commands.md"}
+GENERATED = {"docs/commands.md", "docs/settings.md"}
 TOP = ("dwd", "dwctl", "tests", "tools", "perf", "proto", "deploy", "docs", "examples")
 
 _PATH = re.compile(rf"(?<![\w/.-])(?:{'|'.join(TOP)})/[\w./{{}},*-]+")

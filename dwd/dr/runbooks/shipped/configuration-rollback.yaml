@@ -1,9 +1,9 @@
 name: configuration-rollback
 summary: Go back to earlier settings, an earlier layout, or both.
 description: |
-  The cluster keeps earlier versions of its settings and of its layout. The settings go back first. Automatic layouts
-  stay off after the layout went back, or the cluster would leave it at once. Each node's `dwd.toml` is yours to
-  roll back.
+  The settings go back first. They stay so if the layout fails: an undo could take back later changes of others.
+  Automatic layouts stay off after the layout went back, or the cluster would leave it at once.
+  Each node's `dwd.toml` is yours to roll back.
 parameters:
   settings: {type: integer, default: -1, description: The version of the settings to go back to; -1 leaves them.}
   layout: {type: boolean, default: true, description: Whether to go back to an earlier layout.}
@@ -37,13 +37,6 @@ steps:
         to: ${{ params.settings }}
       if_version: ${{ steps.planned.base }}
     keep: result.version
-    undo:
-      - id: settings_again
-        do: ClusterSettings/ChangeSettings
-        with:
-          rollback:
-            to: ${{ steps.planned.base }}
-        idempotent: true
   - id: automatic
     title: An earlier layout is kept
     if: params.layout
