@@ -109,3 +109,20 @@ def test_planning_again_finds_nothing_after_everything_moved(data: st.DataObject
     for node, groups in led.items():
         for voters in groups.values():
             assert all(len(groups) - len(led[v]) < GAP for v in voters), node
+
+
+@pytest.mark.parametrize(
+    ("others", "moved"),
+    [({3: (1, 2)}, [(1, 1, 2)]), ({3: (1, 2), 4: (1, 2)}, [(1, 1, 2), (3, 2, 1)]), ({3: (2,), 4: (2,)}, [])],
+)
+def test_busy_shards_get_different_leaders_while_counts_stay_even(
+    others: dict[int, tuple[int, ...]], moved: list[tuple[int, int, int]]
+) -> None:
+    led, loads = leading({1: {1: (1, 2), 2: (1, 2)}, 2: others}), {GroupId(1): 500.0, GroupId(2): 400.0}
+    moves = plan_moves(led, takers=[NodeId(1), NodeId(2)], loads=loads, moves_max=MOVES)
+    assert [(move.group, move.source, move.target) for move in moves] == moved
+
+
+def test_lone_busy_shard_keeps_its_leader() -> None:
+    led = leading({1: {1: (1, 2), 2: (1, 2)}, 2: {3: (1, 2)}})
+    assert plan_moves(led, takers=[NodeId(1), NodeId(2)], loads={GroupId(1): 500.0}, moves_max=MOVES) == ()
