@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands.settings.changes import change_settings
+from dwctl.jobs import DryRunFlag
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Table, table
 from dwd.base.units import counted, format_duration
@@ -27,6 +29,32 @@ def explain(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     output(as_json).page(_lines(found), [criteria_table(found.criteria)], as_document(found))
 
 
+@app.command("set", epilog="Example: dwctl shard mode set predictive; dwctl shard mode set aggressive --advise")
+def set_(
+    mode: Annotated[str, typer.Argument(help=MODES)],
+    advise: Annotated[
+        bool, typer.Option("--advise", help="Only write decisions into `dwctl shard history`, and start no job.")
+    ] = False,
+    dry_run: DryRunFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Choose the mode. It holds from the next window on."""
+    _change({"shards.mode": mode, "shards.dry_run": "on" if advise else None}, dry_run, context, as_json)
+
+
+@app.command(epilog="Example: dwctl shard mode pause")
+def pause(dry_run: DryRunFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Stop the cluster's own decisions until `resume`. Measuring, and jobs under way, go on."""
+    _change({"shards.paused": "on"}, dry_run, context, as_json)
+
+
+@app.command(epilog="Example: dwctl shard mode resume")
+def resume(dry_run: DryRunFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Let the cluster decide about its shards again."""
+    _change({"shards.paused": None}, dry_run, context, as_json)
+
+
 def criteria_table(criteria: Iterable[shards_pb2.ShardModeCriteria]) -> Table:
     rows = (
         (
@@ -40,6 +68,14 @@ def criteria_table(criteria: Iterable[shards_pb2.ShardModeCriteria]) -> Table:
         for one in criteria
     )
     return table("modes", ("mode", "nodes", "splits at", "merges below", "moves", "forecasts"), rows)
+
+
+def _change(values: dict[str, str | None], dry_run: bool, context: str | None, as_json: bool) -> None:
+    with admin(context) as client:
+        request = client.settings_pb.SettingsChangeRequest()
+        for name, value in values.items():
+            request.wishes.add(name=name, value=value)
+        change_settings(client, request, dry_run=dry_run, as_json=as_json)
 
 
 def _lines(found: shards_pb2.ExplainShardModeReply) -> Iterator[str]:

@@ -1,7 +1,8 @@
 """Chooses the replica that should move to another node, so that nodes added later get shards and busy ones relief.
 
 Invariants:
-* a move leaves the voters where the cluster itself would keep them, so it never spreads a shard worse over zones;
+* a move leaves the voters where the cluster itself would keep them, so it never spreads a shard worse over zones
+  or racks;
 * the voter with the highest priority stays, and so do the members that an operator pinned;
 * every move brings two nodes nearer to each other, by their replicas or by their load, so moves come to an end.
 """
@@ -15,7 +16,7 @@ from itertools import islice
 
 from dwd.base.ids import GroupId, NodeId, stamp_ms
 from dwd.meta.core.control.queries import Topology
-from dwd.meta.core.control.rows import Liveness, NodeStanding
+from dwd.meta.core.control.rows import Domain, Liveness, NodeStanding
 from dwd.meta.core.membership import pin_of, wanted
 from dwd.sharding.core.facts import ShardFacts
 
@@ -82,13 +83,18 @@ def _share(shard: ShardFacts) -> float:
     return shard.load.writes + shard.load.reads / len(shard.voters)
 
 
+def _company(domain: Domain, others: Sequence[Domain]) -> tuple[int, int]:
+    """Returns how many of the others share its zone, and how many its rack."""
+    return sum(other.zone == domain.zone for other in others), others.count(domain)
+
+
 class _Nodes:
     """The nodes that are up and take part, with what they carry."""
 
     def __init__(self, topology: Topology, shards: Sequence[ShardFacts]) -> None:
         rows = [row for row in topology.nodes if row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP]
         self._topology = topology
-        self._zones = {row.node: row.domain.zone for row in rows}
+        self._domains = {row.node: row.domain for row in rows}
         self.up_since_ms = {row.node: stamp_ms(row.liveness_since) for row in rows}
         self._held: dict[NodeId, list[tuple[float, ShardFacts]]] = {row.node: [] for row in rows}
         for shard in shards:
@@ -103,7 +109,7 @@ class _Nodes:
     def at_rest(self, shard: ShardFacts) -> bool:
         voters = shard.voters
         settled = not shard.members.is_joint and len(voters) == len(shard.members.members)
-        return settled and all(node in self._zones for node in voters)
+        return settled and all(node in self._domains for node in voters)
 
     def suits(self, move: Move) -> bool:
         """Makes the cheap checks, which spare most calls of `would_stay`."""
@@ -111,8 +117,8 @@ class _Nodes:
         priorities = {member.node: member.priority for member in shard.members.members}
         if target in priorities or priorities[source] == max(priorities.values()) > min(priorities.values()):
             return False
-        zones = [self._zones[node] for node in priorities if node != source]
-        as_spread = zones.count(self._zones[target]) <= zones.count(self._zones[source])
+        others = [self._domains[node] for node in priorities if node != source]
+        as_spread = _company(self._domains[target], others) <= _company(self._domains[source], others)
         return as_spread and pin_of(self._topology, shard.group) is None
 
     def fillings(self, targets: Sequence[Holding]) -> Iterator[Move]:
@@ -143,7 +149,8 @@ class _Nodes:
         taken: Counter[str] = Counter()
         few = []
         for one in ordered:
-            taken[self._zones[one.node]] += 1
-            if taken[self._zones[one.node]] <= NODES_A_ZONE:
+            zone = self._domains[one.node].zone
+            taken[zone] += 1
+            if taken[zone] <= NODES_A_ZONE:
                 few.append(one)
         return few

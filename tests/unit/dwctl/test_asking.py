@@ -60,6 +60,7 @@ ADD_OR_TUNE = """
     layout auto; layout drop; node join-token; object put; operator add; operator renew; raft compact;
     runbook answer; runbook test;
     raft transfer; remote add; scrub period; storage-class set; token create; user create; user enable; user quota;
+    shard mode pause; shard mode resume; shard mode set;
     worker set
 """
 """Verbs that make something, or set what the same verb sets back: nothing stored, nobody's access is lost by them."""

@@ -54,7 +54,11 @@ def test_rising_names_a_single_key_and_a_trickle_have_no_median() -> None:
     assert median_after(range(1_000), range(1_000, 2_000)).spread is Spread.MOVING
     assert median_after(range(20)).spread is Spread.IDLE
     single = median_after([7] * 900 + list(range(100, 200)))
-    assert (single.spread, key_text(single.hottest), round(single.hottest_share, 3)) == (Spread.SINGLE_KEY, "b/00007", 0.9)
+    assert (single.spread, key_text(single.hottest), round(single.hottest_share, 3)) == (
+        Spread.SINGLE_KEY,
+        "b/00007",
+        0.9,
+    )
 
 
 def test_replica_that_does_not_list_a_key_adds_its_bound_to_the_error() -> None:
