@@ -1,7 +1,8 @@
-"""Check the pages people read: every module, function, file and link they name exists, and their lines fit.
+"""Check the pages people read: every module, function, file, link and command exists, and their lines fit.
 
-Looked at are the pages directly below `docs/` and those in `docs/design/`. Decisions (`docs/adr`) and history
-(`docs/history`) tell what was, and are left alone; generated pages are checked where they are made.
+Looked at are the pages directly below `docs/`, in `docs/design/` and in `docs/how-to/`. Decisions
+(`docs/adr`) and history (`docs/history`) tell what was, and are left alone; generated pages are checked where they are
+made. Of README.md only the commands are checked.
 """
 
 from __future__ import annotations
@@ -11,6 +12,8 @@ import re
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
+
+from tools import command_lines
 
 LINE_COLUMNS_MAX = 120
 GENERATED = {"docs/commands.md", "docs/settings.md"}
@@ -28,13 +31,16 @@ _FILES = {"toml", "service", "log"}
 def found(root: Path) -> Iterator[str]:
     """Everything wrong in the pages below `root`, as `page:line: what`."""
     metrics = metric_names(root)
-    for page in sorted([*root.glob("docs/*.md"), *root.glob("docs/design/*.md")]):
+    for page in sorted([*root.glob("docs/*.md"), *root.glob("docs/design/*.md"), *root.glob("docs/how-to/*.md")]):
         name = page.relative_to(root).as_posix()
         if name in GENERATED:
             continue
         for number, line in enumerate(page.read_text().splitlines(), 1):
             for breach in breaches_in(root, page, line, metrics):
                 yield f"{name}:{number}: {breach}"
+        yield from (f"{name}:{number}: {breach}" for number, breach in command_lines.breaches(page.read_text()))
+    for page in root.glob("README.md"):
+        yield from (f"{page.name}:{number}: {breach}" for number, breach in command_lines.breaches(page.read_text()))
 
 
 def breaches_in(root: Path, page: Path, line: str, metrics: set[str]) -> Iterator[str]:

@@ -26,13 +26,13 @@ from dwd.rpc.guard import peer_of
 from tests.twins.rest import Answer, Rest, rest
 
 NOT_OFFERED = {
-    *(name.removeprefix(PREFIX) for name in METHODS if name.startswith(PREFIX + "Bulk/")),
     "Admin/PutObject",  # /api/v1/blobs does these
     "Admin/GetObject",
     "Admin/StatObject",
     "Admin/DeleteObject",
     "Admin/ListNeighbours",
     "Admin/ListObjects",
+    *(name.removeprefix(PREFIX) for name in METHODS if name.startswith(f"{PREFIX}Bulk/")),
     "Conflicts/GetConflictSide",  # a stream of bytes
     "Consensus/TellEpoch",  # what dwctl asks before it believes a node
     "Consensus/Inspect",  # documents that nodes alone read

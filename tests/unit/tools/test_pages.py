@@ -81,3 +81,32 @@ def test_page_is_found_when_it_names_what_is_not_there(tree: Path, text: str, wh
     (breach,) = faults(tree, text, page)
     assert breach.startswith(f"{page}:1: ")
     assert breach.endswith(what) or what in breach
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Say `dwctl bucket\ncreate`, `dwctl job list|show`, `dwctl raft status GROUP` or `dwctl NOUN VERB`.",
+        "```console\n$ dwctl node join-token | dwd join - --config 'a (b).toml' 2> log\ndwctl printed this\n```",
+        "```sh\nID=$(dwctl job list --json)   # dwctl nothing\ndwctl raft status $GROUP \\\n  --watch\n```",
+    ],
+)
+def test_command_lines_pass_when_they_parse(tree: Path, text: str) -> None:
+    assert faults(tree, text) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "fault"),
+    [
+        ("Say `dwctl bucket\nmake`.", "no command make"),
+        ("`dwctl job list|erase`", "no command erase"),
+        ("`dwd run --fast`", "no option --fast"),
+        ("```console\nn2$ sudo -u dwd dwd join\n```", "Missing argument"),
+        ("```console\n$ true && dwctl raft status one\n```", "Invalid value"),
+        ("Do this:\n\n    dwctl bucket show a b", "extra argument"),
+        ("```\ndwctl bucket list \\\n  --all\n```", "no option --all"),
+    ],
+)
+def test_command_line_is_named_when_it_does_not_parse(tree: Path, text: str, fault: str) -> None:
+    (found,) = faults(tree, text, "docs/how-to/page.md")
+    assert fault in found

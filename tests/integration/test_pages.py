@@ -1,0 +1,136 @@
+"""The tutorial and the how-to pages, typed as they stand. What a page leaves to its reader's hands is done here."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import signal
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.integration.harness import until
+from tests.integration.reader import Machines, Reader
+
+pytestmark = pytest.mark.campaign
+PICTURES = "mkdir -p pictures/a && for n in 1 2 3 4; do head -c 300000 /dev/urandom > pictures/a/$n.jpg; done"
+
+
+@pytest.fixture
+def machines(tmp_path: Path) -> Iterator[Machines]:
+    with closing(Machines(tmp_path)) as made:
+        yield made
+
+
+@pytest.fixture
+def three(machines: Machines) -> Machines:
+    """A cluster of three nodes whose bucket `photos` holds the directory `pictures`."""
+    machines.found(3)
+    settle(machines, devices=3)
+    machines.run(f"{PICTURES} && dwctl bucket create photos && dwctl object cp -r pictures dwd://photos/2019")
+    return machines
+
+
+def ask(machines: Machines, words: str) -> Any:
+    return json.loads(machines.run(f"dwctl {words} --json | cat"))
+
+
+def settle(machines: Machines, *, devices: int) -> None:
+    def look() -> bool:
+        placed = [one for one in ask(machines, "layout show")["devices"] if one["state"] != "waiting"]
+        groups = ask(machines, "status")["groups"]
+        return len(placed) >= devices and all(sum(m["role"] == "voter" for m in g["members"]) >= 3 for g in groups)
+
+    until("the layout has the devices, and the groups their voters", look)
+    machines.run("dwctl wait cluster=healthy heal=done")
+
+
+def how_to(machines: Machines, name: str) -> Reader:
+    return Reader(machines, f"how-to/{name}.md")
+
+
+def require_pictures(machines: Machines) -> None:
+    machines.run("rm -rf back && dwctl object cp -r dwd://photos/2019 back && diff -r pictures back")
+
+
+def test_tutorial_works_as_it_is_written(machines: Machines) -> None:
+    Reader(machines, "tutorial.md").through()
+
+
+def test_pages_about_buckets_work_as_they_are_written(three: Machines) -> None:
+    for name in (
+        *("give-an-application-access", "set-quotas", "size-a-cluster", "choose-a-profile", "encrypt-a-bucket"),
+        *("scrub", "copy-a-directory", "empty-a-bucket"),
+    ):
+        how_to(three, name).through()
+
+
+def test_pages_about_keys_and_certificates_work_as_they_are_written(three: Machines) -> None:
+    how_to(three, "add-an-operator").through()
+    page = how_to(three, "rotate-keys")
+    three.run("dwctl user create ann")
+    page.values["DWAKEXAMPLE"] = ask(three, "key create ann")["id"]
+    page.through()
+    page = how_to(three, "rotate-the-authority")
+    page.values = {
+        "within 60": "within 0",
+        "0123456789abcdef": ask(three, "cluster authority show")["authorities"][0]["name"],
+    }
+    page.through()
+    page = how_to(three, "recover-expired-certificates")
+    page.skip_to("operator-issue")  # the rest takes a certificate that has expired, as in test_identities.py
+    page.through()
+    page = how_to(three, "put-behind-a-load-balancer")
+    three.configure("n2", page.settings)
+    how_to(three, "upgrade-a-cluster").through()  # it checks the settings of n2, and restarts it
+    page.through()
+    page = how_to(three, "serve-s3-over-tls")
+    three.configure("n1", page.settings)
+    page.through()
+    require_pictures(three)
+
+
+def test_pages_about_disks_work_as_they_are_written(three: Machines) -> None:
+    page = how_to(three, "add-a-disk")
+    three.configure("n2", page.settings)
+    page.through()
+    settle(three, devices=4)
+    page = how_to(three, "replace-a-disk")
+    page.values["5f0c1d2e"] = next(one["id"] for one in ask(three, "device list")["devices"] if "disk2" in one["path"])
+    page.through("systemctl stop")
+    shutil.rmtree(three.path("n2", "/srv/disk2"))
+    page.through()
+    require_pictures(three)
+
+
+def test_pages_about_nodes_work_as_they_are_written(three: Machines) -> None:
+    page = how_to(three, "add-a-node")
+    three.configure("n4", page.settings)
+    page.values["TOKEN"] = page.through("join-token").split()[0]
+    page.through()
+    settle(three, devices=4)
+    three.run("dwctl bucket set-profile photos replica-3")
+    how_to(three, "remove-a-node").through()
+    three.daemons.pop("n3").end(signal.SIGKILL)
+    page = how_to(three, "replace-a-dead-node")
+    page.through("heal status")
+    three.add(5)
+    page.through()
+    require_pictures(three)
+
+
+def test_page_about_a_lost_quorum_works_as_it_is_written(three: Machines) -> None:
+    for name in ("n2", "n3"):
+        three.daemons.pop(name).end(signal.SIGKILL)
+    until(
+        "both groups have lost their quorum",
+        lambda: "2 groups without" in three.run("dwctl cluster recover plan || true"),
+    )
+    page = how_to(three, "recover-a-lost-quorum")
+    page.values["3f0c9a7e"] = re.findall(r"--hash (\w+)", page.through("recover plan"))[0]
+    page.through()
+    assert len(ask(three, "object list photos")["objects"]) == 4
