@@ -61,7 +61,7 @@ def hot(
     """List the keys that were used most in the last window or two. A true rate may be lower by the error."""
     with admin(context) as client:
         found = client.ask(client.shards.ListHotKeys, client.shards_pb.ListHotKeysRequest(shard=shard, limit=limit))
-    columns = ("key", SHARD, *(Column(name=name, is_number=True) for name in ("ops/s", "error", "of shard")))
+    columns = (Column(name="key"), SHARD, *(Column(name=n, is_number=True) for n in ("ops/s", "error", "of shard")))
     rows = ((k.key, str(k.shard), rate(k.operations), rate(k.error), f"{k.share:.0%}") for k in found.keys)
     sink = output(as_json)
     sink.table(table("keys were used lately", columns, rows), as_document(found))

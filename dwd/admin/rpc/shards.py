@@ -48,7 +48,7 @@ class ShardsServicer(shards_pb2_grpc.ShardsServicer):
     async def ShowShard(self, request: pb.ShowShardRequest, context: Context) -> pb.ShowShardReply:
         survey, rules = self._context.shards.survey, self._rules()
         shard = await survey.shard(request.shard)
-        median = load_median(await survey.keys(shard), shard.start, shard.end)
+        median = load_median(await survey.keys(shard), shard.start, shard.end, trickle=rules.trickle)
         return pb.ShowShardReply(
             shard=self._infos((shard,), rules)[0],
             pressure=str(rules.pressure(shard)),
@@ -71,7 +71,7 @@ class ShardsServicer(shards_pb2_grpc.ShardsServicer):
                 share = (one.operations - one.error) / keys.operations
                 figures = {"operations": one.operations, "error": one.error, "share": share}
                 found.append(pb.HotKeyInfo(key=key_text(one.key), shard=shard.group, **figures))
-            median = load_median(keys, shard.start, shard.end)
+            median = load_median(keys, shard.start, shard.end, trickle=self._rules().trickle)
             if median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
                 remarks.append(f"shard {shard.group}: {describe(median)}")
         found.sort(key=lambda one: -one.operations)

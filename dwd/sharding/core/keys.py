@@ -104,10 +104,10 @@ def summed(parts: Sequence[KeyLoad]) -> KeyLoad:
     )
 
 
-def load_median(load: KeyLoad, start: bytes, end: bytes) -> Median:
-    """Finds the key within a shard's bounds that divides its load most evenly."""
+def load_median(load: KeyLoad, start: bytes, end: bytes, *, trickle: float) -> Median:
+    """Finds the key within a shard's bounds that divides its load most evenly. Below a `trickle` it is idle."""
     sample, earlier = (tuple(one for one in drawn if start <= one[0] < end) for drawn in (load.sample, load.earlier))
-    if len(sample) < SAMPLES_MIN:
+    if len(sample) < SAMPLES_MIN or load.operations < trickle:
         return Median(spread=Spread.IDLE)
     hottest = max(load.hot, key=lambda one: one.operations - one.error, default=HotKey(key=b"", operations=0, error=0))
     share = (hottest.operations - hottest.error) / load.operations

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from dwd.base.policy import Tier
@@ -12,6 +13,7 @@ from dwd.settings.kinds import SWITCH, Duration, OneOf, Real, Size, Whole
 from dwd.sharding.core.criteria import CRITERIA, Criteria, Mode, effective
 from dwd.sharding.core.facts import ShardFacts
 
+TRICKLE_SHARE = 0.01
 _SCALED = "The mode says at which multiple of it a shard is split: see `dwctl shard mode explain`."
 
 MODE = Setting(
@@ -88,7 +90,7 @@ DAILY_BUDGET = Setting(
 THRESHOLDS = (OPERATIONS, LOG_BYTES, PROCESSOR, OBJECTS, BYTES)
 SETTINGS: tuple[AnySetting, ...] = (MODE, PAUSED, DRY_RUN, WINDOW, *THRESHOLDS, MINIMUM_GAP, DAILY_BUDGET)
 
-_WORDS = (
+_WORDS: tuple[Callable[[float], str], ...] = (
     lambda figure: f"{figure:,.0f} operations/s",
     lambda figure: f"{format_bytes(round(figure))}/s of log",
     lambda figure: f"{figure:.2f} cores",
@@ -135,6 +137,11 @@ class Rules:
     @property
     def operations_limit(self) -> float:
         return self.thresholds[0] * self.split_at
+
+    @property
+    def trickle(self) -> float:
+        """Fewer operations a second than this are no load to split by."""
+        return self.thresholds[0] * TRICKLE_SHARE
 
     def load_pressure(self, *shards: ShardFacts) -> Pressure:
         """Returns how near the shards together are to being too busy."""

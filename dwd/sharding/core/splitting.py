@@ -32,7 +32,7 @@ def split_of(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rules, crite
         aim="split",
         keys=shard.objects // 2,
     )
-    median = load_median(keys, shard.start, shard.end)
+    median = load_median(keys, shard.start, shard.end, trickle=rules.trickle)
     if watch.busy >= criteria.hot_windows:
         pressure = rules.load_pressure(shard)
         wish = _by_load(replace(wish, seen=f"{pressure}; {watch.busy} windows above it"), median, pressure.share)

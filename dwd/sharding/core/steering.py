@@ -11,7 +11,7 @@ Invariants:
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise, zip_longest
 
@@ -35,7 +35,8 @@ SHARDS_A_NODE_MAX = 64
 REST_WINDOWS = 10
 """A shard is left alone so long after a job was started for it or refused. A job that fails is not tried at once."""
 LOOK_AGAIN_WINDOWS = 3
-"""A shard that no split helps is passed over so long, which gives other shards their turn."""
+"""A shard that no split helps is passed over so long, which gives other shards their turn. So is one after a job
+has worked on it, while the load of that work fades."""
 _OWN_HOLDS = frozenset({Hold.SINGLE_KEY, Hold.MOVING_LOAD, Hold.NO_KEYS})
 
 
@@ -49,6 +50,8 @@ class Situation:
     shards: Sequence[ShardFacts]
     ledger: Ledger
     job: str = ""
+    concerned: Collection[GroupId] = ()
+    """The shards that live jobs work on. Their load is in part that work's."""
 
 
 class Steering:
@@ -75,6 +78,8 @@ class Steering:
             self.watches[shard.group] = watch
             if shard.leader:
                 watch.observe(shard, right, seen.rules, seen.now_ms)
+            if shard.group in seen.concerned:
+                watch.rest = max(watch.rest, LOOK_AGAIN_WINDOWS)
         self._windows += 1
 
     def keys_wanted(self, seen: Situation) -> tuple[ShardFacts, ...]:
@@ -90,7 +95,7 @@ class Steering:
         criteria = seen.rules.criteria
         if criteria is None or seen.rules.paused:
             return ()
-        decisions = []
+        decisions: list[Decision] = []
         for wish in self._wishes(seen, keys, criteria):
             decision, watch = _checked(wish, seen), self.watches[wish.shard]
             if decision.held is None:

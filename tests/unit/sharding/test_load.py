@@ -21,7 +21,7 @@ from tests.unit.sharding.world import voters, with_hot_key
 SHARD = GroupId(1)
 
 
-def median_after(*windows: Iterable[int]) -> Median:
+def median_after(*windows: Iterable[int], trickle: float = 0.0) -> Median:
     """Reads these keys, one minute for each list."""
     meter, replica, now = Meter(), Windows(0.0), 0.0
     for now, keys in zip(range(60, 10_000, 60), windows, strict=False):
@@ -29,7 +29,7 @@ def median_after(*windows: Iterable[int]) -> Median:
             meter.answered(SHARD, HeadObject(bucket="b", key=f"{key:05}"), 0.0)
         replica.add(meter.take()[SHARD])
         replica.close(now, 60)
-    return load_median(replica.keys(now, with_writes=True), b"", LAST)
+    return load_median(replica.keys(now, with_writes=True), b"", LAST, trickle=trickle)
 
 
 def test_load_is_true_at_once_and_then_fades_by_half_a_window() -> None:
@@ -53,6 +53,7 @@ def test_median_is_that_of_the_load_and_not_of_the_keys() -> None:
 def test_rising_names_a_single_key_and_a_trickle_have_no_median() -> None:
     assert median_after(range(1_000), range(1_000, 2_000)).spread is Spread.MOVING
     assert median_after(range(20)).spread is Spread.IDLE
+    assert median_after([7] * 500, trickle=10).spread is Spread.IDLE
     single = median_after([7] * 900 + list(range(100, 200)))
     assert (single.spread, key_text(single.hottest), round(single.hottest_share, 3)) == (
         Spread.SINGLE_KEY,

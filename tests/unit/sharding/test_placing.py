@@ -10,7 +10,7 @@ from dwd.meta.core import pins
 from dwd.meta.core.control.rows import Liveness, SettingRow
 from dwd.sharding.core.facts import Load
 from tests.twins.manual_clock import EPOCH_MS
-from tests.unit.sharding.world import World, nodes_in, shards
+from tests.unit.sharding.world import World, nodes_in, shards, with_hot_key
 
 FIVE = (1, 2, 3, 4, 5)
 
@@ -37,8 +37,10 @@ def test_no_shard_is_spread_worse_over_zones_for_an_even_count() -> None:
     assert [replicas(world)[node] for node in (1, 2, 6, 7, 8, 9)] == [2] * 6
 
 
-def test_lone_shard_stays_where_it_is() -> None:
-    assert world_of("a" * 9, 1).run(30, lambda _: 1_400) == []
+def test_lone_busy_shard_stays_where_it_is() -> None:
+    world = world_of("a" * 9, 1)
+    world.shards, world.keys = [replace(world.shards[0], load=Load(writes=2_000))], with_hot_key(0.9)
+    assert [decision.action for _, decision in world.run(30)] == ["split"]
 
 
 def test_new_node_takes_the_replica_that_evens_out_the_load() -> None:

@@ -130,6 +130,14 @@ def test_dry_run_and_a_live_job_are_told_once_each() -> None:
     assert world.ledger == Ledger()
 
 
+def test_work_of_a_job_on_a_shard_is_no_reason_to_split_it() -> None:
+    world = aggressive()
+    world.job, world.concerned = "j7", {world.shards[0].group}
+    assert world.run(9, lambda _: 4_000) == []
+    world.job, world.concerned = "", set()
+    assert world.run(9, lambda window: 4_000 * 0.5 ** (window - 9)) == []
+
+
 def test_no_split_is_made_when_nodes_have_their_fill_of_shards() -> None:
     world = World(nodes_in("a", mode="aggressive"), shards(64, on=(1,)))
     assert [decision.held for _, decision in world.run(3, lambda _: 5_000)] == [Hold.TOO_MANY]

@@ -63,6 +63,7 @@ class World:
         self.topology, self.shards = cluster, list(found)
         self.steering, self.ledger, self.now_ms = Steering(), Ledger(), EPOCH_MS
         self.keys, self.job = EVEN, ""
+        self.concerned: set[GroupId] = set()
         self.windows = 0
 
     def run(self, windows: int, load: Callable[[int], float] | None = None) -> list[tuple[int, Decision]]:
@@ -85,6 +86,7 @@ class World:
             shards=tuple(self.shards),
             ledger=self.ledger,
             job=self.job,
+            concerned=self.concerned,
         )
         self.steering.observe(seen)
         decisions = self.steering.decide(seen, {one.group: self.keys for one in self.steering.keys_wanted(seen)})
