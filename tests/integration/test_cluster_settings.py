@@ -15,7 +15,7 @@ def test_change_is_proven_on_every_node_and_rolled_back(cluster: Cluster) -> Non
     done = cluster.dwctl("settings", "set", "heal.pace=900MiB", "scrub.period=9", "--node", "n2").good().json
     try:
         told = cluster.dwctl("settings", "explain", "heal.pace").good().json
-        assert [node["node"] for node in told["nodes"]] == cluster.names()
+        assert [node["node"] for node in told["nodes"]] == cluster.names
         assert [node["node"] for node in told["nodes"] if node["uses"] == "900MiB"] == ["n2"]
         stale = cluster.dwctl("settings", "set", "heal.pace", "1MiB", "--if-version", str(done["base_version"]))
         assert (stale.code, "scrub.period of node n2 from unset to 9" in stale.err) == (8, True)
