@@ -9,8 +9,9 @@ from dwd.base.ids import GroupId, Stamp, stamp_of
 from dwd.meta.core import pins
 from dwd.meta.core.control.rows import Liveness, SettingRow
 from dwd.sharding.core.facts import Load
+from dwd.sharding.core.placing import next_move
 from tests.twins.manual_clock import EPOCH_MS
-from tests.unit.sharding.world import World, nodes_in, shards, with_hot_key
+from tests.unit.sharding.world import World, nodes_in, shards
 
 FIVE = (1, 2, 3, 4, 5)
 
@@ -38,9 +39,8 @@ def test_no_shard_is_spread_worse_over_zones_for_an_even_count() -> None:
 
 
 def test_lone_busy_shard_stays_where_it_is() -> None:
-    world = world_of("a" * 9, 1)
-    world.shards, world.keys = [replace(world.shards[0], load=Load(writes=2_000))], with_hot_key(0.9)
-    assert [decision.action for _, decision in world.run(30)] == ["split"]
+    lone = shards(1, on=FIVE, load=Load(writes=2_000))
+    assert next_move(nodes_in("a" * 9), lone, busy=1_000, up_before_ms=EPOCH_MS, resting=()) is None
 
 
 def test_new_node_takes_the_replica_that_evens_out_the_load() -> None:
