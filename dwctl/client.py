@@ -17,67 +17,10 @@ from dwctl.dry_run import withhold
 from dwctl.output import chosen_output
 from dwctl.papers import load_papers, read_authority, read_token
 from dwctl.releases import mismatch, unknown_call
+from dwctl.services import Services
 from dwctl.trust import learn_authorities
 from dwd.base import limits, wire
 from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, SafetyRefused, Unavailable
-from dwd.pb.admin.v1 import (
-    access_pb2,
-    access_pb2_grpc,
-    admin_pb2,
-    admin_pb2_grpc,
-    backups_pb2,
-    backups_pb2_grpc,
-    bucket_regions_pb2,
-    bucket_regions_pb2_grpc,
-    bulk_pb2,
-    bulk_pb2_grpc,
-    conflicts_pb2,
-    conflicts_pb2_grpc,
-    consensus_pb2,
-    consensus_pb2_grpc,
-    devices_pb2,
-    devices_pb2_grpc,
-    drills_pb2,
-    drills_pb2_grpc,
-    events_pb2,
-    events_pb2_grpc,
-    failover_pb2,
-    failover_pb2_grpc,
-    geo_pb2,
-    geo_pb2_grpc,
-    heal_pb2,
-    heal_pb2_grpc,
-    jobs_pb2,
-    jobs_pb2_grpc,
-    keys_pb2,
-    keys_pb2_grpc,
-    layout_pb2,
-    layout_pb2_grpc,
-    lifecycle_pb2,
-    lifecycle_pb2_grpc,
-    operators_pb2,
-    operators_pb2_grpc,
-    profiles_pb2,
-    profiles_pb2_grpc,
-    regions_pb2,
-    regions_pb2_grpc,
-    remotes_pb2,
-    remotes_pb2_grpc,
-    repositories_pb2,
-    repositories_pb2_grpc,
-    restores_pb2,
-    restores_pb2_grpc,
-    runbooks_pb2,
-    runbooks_pb2_grpc,
-    settings_pb2,
-    settings_pb2_grpc,
-    shards_pb2,
-    shards_pb2_grpc,
-    tokens_pb2,
-    tokens_pb2_grpc,
-    validation_pb2,
-    validation_pb2_grpc,
-)
 
 SERVER_NAME = "node.dwd"
 """A DNS name every node's certificate carries: operators accept any node of their cluster."""
@@ -88,71 +31,16 @@ TRUST_SECONDS = 5.0
 Answer = TypeVar("Answer")
 
 
-class AdminClient:
+class AdminClient(Services):
     """Calls on the first node that answers. Only connecting is retried elsewhere: a call that was sent is not."""
 
     def __init__(
         self, channel: grpc.Channel, address: str, cluster: ClusterContext | None = None, version: str = ""
     ) -> None:
+        super().__init__(channel)
         self.address = address
         self.version = version
         self.cluster = cluster
-        self.pb = admin_pb2
-        self.stub = admin_pb2_grpc.AdminStub(channel)
-        self.raft_pb = consensus_pb2
-        self.raft = consensus_pb2_grpc.ConsensusStub(channel)
-        self.geo_pb = geo_pb2
-        self.geo = geo_pb2_grpc.GeoStub(channel)
-        self.bulk_pb = bulk_pb2
-        self.bulk = bulk_pb2_grpc.BulkStub(channel)
-        self.conflicts_pb = conflicts_pb2
-        self.conflicts = conflicts_pb2_grpc.ConflictsStub(channel)
-        self.heal_pb = heal_pb2
-        self.healing = heal_pb2_grpc.HealingStub(channel)
-        self.layout_pb = layout_pb2
-        self.layouts = layout_pb2_grpc.LayoutsStub(channel)
-        self.keys_pb = keys_pb2
-        self.keys = keys_pb2_grpc.KeysStub(channel)
-        self.profiles_pb = profiles_pb2
-        self.profiles = profiles_pb2_grpc.ProfilesStub(channel)
-        self.validation_pb = validation_pb2
-        self.validation = validation_pb2_grpc.ValidationStub(channel)
-        self.access_pb = access_pb2
-        self.access = access_pb2_grpc.BucketAccessStub(channel)
-        self.devices_pb = devices_pb2
-        self.devices = devices_pb2_grpc.DevicesStub(channel)
-        self.operators_pb = operators_pb2
-        self.operators = operators_pb2_grpc.OperatorsStub(channel)
-        self.runbooks_pb = runbooks_pb2
-        self.runbooks = runbooks_pb2_grpc.RunbooksStub(channel)
-        self.settings_pb = settings_pb2
-        self.settings = settings_pb2_grpc.ClusterSettingsStub(channel)
-        self.drills_pb = drills_pb2
-        self.drills = drills_pb2_grpc.DrillsStub(channel)
-        self.events_pb = events_pb2
-        self.events = events_pb2_grpc.EventsStub(channel)
-        self.tokens_pb = tokens_pb2
-        self.tokens = tokens_pb2_grpc.TokensStub(channel)
-        self.shards_pb = shards_pb2
-        self.shards = shards_pb2_grpc.ShardsStub(channel)
-        self.failover_pb = failover_pb2
-        self.failovers = failover_pb2_grpc.FailoversStub(channel)
-        self.restores_pb = restores_pb2
-        self.restores = restores_pb2_grpc.RestoresStub(channel)
-        self.lifecycle_pb = lifecycle_pb2
-        self.lifecycle = lifecycle_pb2_grpc.LifecycleStub(channel)
-        self.bucket_regions_pb = bucket_regions_pb2
-        self.bucket_regions = bucket_regions_pb2_grpc.BucketRegionsStub(channel)
-        self.regions_pb = regions_pb2
-        self.regions = regions_pb2_grpc.RegionsStub(channel)
-        self.repositories_pb = repositories_pb2
-        self.repositories = repositories_pb2_grpc.RepositoriesStub(channel)
-        self.remotes_pb = remotes_pb2
-        self.remotes = remotes_pb2_grpc.RemotesStub(channel)
-        self.backups_pb = backups_pb2
-        self.backups = backups_pb2_grpc.BackupsStub(channel)
-        self.jobs_pb = jobs_pb2
-        self.jobs = jobs_pb2_grpc.JobsStub(channel)
 
     def ask(self, method: Callable[..., Answer], request: object, *, seconds: float = CALL_SECONDS) -> Answer:
         """One unary call that changes nothing. Raises DwError."""

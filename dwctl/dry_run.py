@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from dwctl.invocation import current
 from dwd.base.documents import field_value
+from dwd.base.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -34,7 +35,12 @@ class Withheld(Exception):
 
 
 def withhold(request: Message | Iterator[Message]) -> None:
-    """Raises Withheld in a dry run. Of a stream it shows the first message, which names what is sent."""
+    """Raises Withheld in a dry run. Of a stream it shows the first message, which names what is sent.
+
+    Raises InvalidArgument if --plan was given and this use of the verb has planned nothing.
+    """
+    if current().plan and not current().plan_matched:
+        raise InvalidArgument("dwctl.no_plan", "this is no job, so it has no plan", hint="leave --plan out")
     if current().dry_run:
         first = next(request) if isinstance(request, Iterator) else request
         raise Withheld(f"send {first.DESCRIPTOR.name}", _told(first))

@@ -26,9 +26,9 @@ class Form(StrEnum):
     QUIET = "quiet"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True, eq=False)
 class Invocation:
-    """The shared options of one command line."""
+    """The shared options of one command line, and what has come of them so far."""
 
     form: Form = Form.PEOPLE
     dry_run: bool = False
@@ -36,6 +36,8 @@ class Invocation:
     plan: str = ""
     """The hash or the file of the only plan that may be started."""
     timeout_seconds: float = math.inf
+    plan_matched: bool = False
+    """A job's plan was found to be the one that `plan` names. Until then nothing may be changed."""
     csv_header: list[str] = field(default_factory=list)
     """The header that was printed last. A verb that prints row after row does not repeat it."""
 

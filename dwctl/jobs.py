@@ -104,6 +104,7 @@ def _named_plan(client: AdminClient, plan: jobs_pb2.JobPlanInfo) -> Agreed | Non
     named = read_agreed(current().plan)
     if not plan.hash.startswith(named.hash):
         raise changed(client, named, plan)
+    current().plan_matched = True
     return agreed_to(plan)
 
 

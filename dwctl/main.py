@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import re
 import sys
@@ -20,6 +21,8 @@ from dwd.base.version import VERSION
 INTERRUPTED = 130
 PIPE_CLOSED = 141
 """As shells say them: 128 and the number of SIGINT or SIGPIPE."""
+COLLECT_AFTER_OBJECTS = 100_000
+"""A start makes fewer objects than this and hardly any garbage, so the collector does not run in it."""
 GROUPS = {
     "cluster": ("dwctl.commands.cluster", "The cluster as a whole: status, tier, verify, recover."),
     "node": ("dwctl.commands.node", "Nodes: list, show, let in, drain, replace, remove."),
@@ -56,7 +59,16 @@ GROUPS = {
     "dev": ("dwctl.dev.commands", "A development cluster on this machine: run it, watch it, break it."),
 }
 """The module whose `app` is each group of verbs, and what the group is for, in the order of the help."""
-OVERVIEW = {"--help", "-h"}
+VERBS = {
+    "status": "dwctl.commands.cluster",
+    "events": "dwctl.commands.events",
+    "why": "dwctl.commands.why",
+    "wait": "dwctl.commands.wait",
+    "restore": "dwctl.commands.dr.restore",
+    "completion": "dwctl.commands.completion",
+}
+"""The verbs that have no noun. The module of each has a function of that name, and an EXAMPLE."""
+OVERVIEW = {"--help", "-h", "--version"}
 """These first words only list the groups. None is loaded for that."""
 VersionFlag = Annotated[
     bool,
@@ -90,26 +102,22 @@ def command_tree(first_word: str = "") -> typer.Typer:
         module, purpose = GROUPS[first_word]
         app.add_typer(import_module(module).app, name=first_word, help=purpose)
         return app
-    from dwctl.commands import cluster, events, wait, why
-    from dwctl.commands.dr import restore
-
-    named_only = first_word in {"events", "why", "wait", "restore", "status", "--version", *OVERVIEW}
-    for name, (module, purpose) in GROUPS.items():
-        group = typer.Typer() if named_only else import_module(module).app
-        app.add_typer(group, name=name, help=purpose, short_help=purpose)
-    app.command(epilog=events.EXAMPLE)(events.events)
-    app.command(epilog=why.EXAMPLE)(why.why)
-    app.command(epilog="Example: dwctl wait node/n3=up heal=done --timeout 1h")(wait.wait)
-    app.command(epilog=restore.EXAMPLE)(restore.restore)
-    app.command(epilog="Example: dwctl status --watch")(cluster.status)
-    app.command(epilog='Example: eval "$(dwctl completion bash)"')(completion.completion)
+    if first_word not in VERBS:
+        for name, (module, purpose) in GROUPS.items():
+            app.add_typer(
+                typer.Typer() if first_word in OVERVIEW else import_module(module).app, name=name, help=purpose
+            )
+    for name in [first_word] if first_word in VERBS else VERBS:
+        found = import_module(VERBS[name])
+        app.command(epilog=found.EXAMPLE)(getattr(found, name))
     return app
 
 
 def main() -> None:
     """Entry point: run the command, print errors with what to do next, exit with the code of their kind."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # read when grpc is imported; its core else prints to stderr
-    words = sys.argv[1:]
+    words, thresholds = sys.argv[1:], gc.get_threshold()
+    gc.set_threshold(COLLECT_AFTER_OBJECTS)
     try:
         sys.exit(_complete(words) if completion.VARIABLE in os.environ else _run(words))
     except BrokenPipeError:
@@ -118,6 +126,8 @@ def main() -> None:
         sys.exit(PIPE_CLOSED)
     except (KeyboardInterrupt, typer.Abort):
         sys.exit(INTERRUPTED)
+    finally:
+        gc.set_threshold(*thresholds)
 
 
 def _run(words: list[str]) -> int:

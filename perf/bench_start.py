@@ -1,10 +1,11 @@
-"""How long starts take: of a daemon in a cluster that runs, and of `dwctl --help`, beside a bare interpreter.
+"""How long starts take: of a daemon in a cluster that runs, and of verbs of dwctl, beside a bare interpreter.
 
     python -m perf.bench_start [--runs 7] [--against TREE]
 
 A daemon counts from the call that starts its process: until its admin listener takes connections, and until
-`/health/ready` says yes. The median of all runs is shown, with the processor seconds that the process has used by then,
-which say the same on a machine that is busy. Aims: 1.5 s until it is ready, 0.25 s for `dwctl --help`.
+`/health/ready` says yes. A verb counts until the first byte of its answer, on a terminal, against six nodes. The median
+of all runs is shown, with the processor seconds of the process, which vary less on a machine that is busy.
+Aims: 1.5 s until a daemon is ready, 0.25 s for `dwctl --help`, 0.3 s for a verb.
 """
 
 from __future__ import annotations
@@ -12,7 +13,9 @@ from __future__ import annotations
 import argparse
 import http.client
 import json
+import math
 import os
+import pty
 import resource
 import socket
 import statistics
@@ -21,18 +24,21 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from rich.console import Console
 from rich.table import Table
 
-from perf.cluster import Cluster, cpu_seconds, dwctl
+from perf.cluster import DWCTL, Cluster, cpu_seconds, dwctl
 
 READY_SECONDS_MAX = 1.5
 HELP_SECONDS_MAX = 0.25
 NODES = 3
+VERB_SECONDS_MAX = 0.3
+VERB_NODES = 6
+VERBS = ("status", "node list", "bucket list", "job list --all", "raft status", "shard list", "events", "status --json")
 PATIENCE_SECONDS = 60.0
 POLL_SECONDS = 0.002
 
@@ -53,6 +59,24 @@ def command(arguments: list[str], root: Path) -> Took:
     seconds = time.perf_counter() - began
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     return Took(seconds=seconds, processor=after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime)
+
+
+def first_output(verb: str, folder: Path, root: Path) -> Took:
+    """Runs a verb on a terminal. The seconds are those until its first byte, the processor's those of its whole run."""
+    reading, writing = pty.openpty()
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    began = time.perf_counter()
+    env = {**environment(root), "DWCTL_CLUSTER": str(folder)}
+    with subprocess.Popen([*DWCTL, *verb.split()], stdout=writing, stderr=subprocess.DEVNULL, env=env, cwd=root) as ran:
+        os.close(writing)
+        seconds = math.inf
+        with suppress(OSError):  # a terminal that is closed has no end of file
+            while os.read(reading, 65_536):
+                seconds = min(seconds, time.perf_counter() - began)
+    os.close(reading)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    processor = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+    return Took(seconds=math.inf if ran.returncode else seconds, processor=processor)
 
 
 def environment(root: Path) -> dict[str, str]:
@@ -110,11 +134,11 @@ class Restarts:
 
 
 @contextmanager
-def restarts(root: Path) -> Iterator[Restarts]:
+def running(root: Path, nodes: int) -> Iterator[tuple[Cluster, Path]]:
     with tempfile.TemporaryDirectory(prefix="dwd-start-") as name:
-        cluster = Cluster.up(Path(name), nodes=NODES, profile="auto", root=root)
+        cluster = Cluster.up(Path(name), nodes=nodes, profile="auto", root=root)
         try:
-            yield Restarts(cluster, Path(name), root)
+            yield cluster, Path(name)
         finally:
             cluster.down()
 
@@ -124,7 +148,11 @@ def measure(root: Path, runs: int) -> dict[str, list[Took]]:
     found: dict[str, list[Took]] = {}
     for what, arguments in (("python -c pass", ["-c", "pass"]), ("dwctl --help", ["-m", "dwctl.main", "--help"])):
         found[what] = [command(arguments, root) for _ in range(runs + 1)][1:]
-    with restarts(root) as daemon:
+    with running(root, VERB_NODES) as (_, folder):
+        for verb in VERBS:
+            found[f"dwctl {verb}"] = [first_output(verb, folder, root) for _ in range(runs + 1)][1:]
+    with running(root, NODES) as (cluster, folder):
+        daemon = Restarts(cluster, folder, root)
         starts = [daemon.once() for _ in range(runs + 1)][1:]
     found["dwd run until it listens"] = [listens for listens, _ in starts]
     found["dwd run until it is ready"] = [ready for _, ready in starts]
@@ -141,6 +169,7 @@ def main() -> None:
     here = Path(__file__).resolve().parent.parent
     table = Table("start", "tree", "median s", "least s", "processor s", "aim s")
     aims = {"dwctl --help": HELP_SECONDS_MAX, "dwd run until it is ready": READY_SECONDS_MAX}
+    aims |= {f"dwctl {verb}": VERB_SECONDS_MAX for verb in VERBS}
     late = False
     for root in [here, *([chosen.against.resolve()] if chosen.against else [])]:
         for what, took in measure(root, chosen.runs).items():

@@ -24,7 +24,7 @@ _DOTTED = re.compile(r"(?<![\w/.-])(?:dwd|dwctl)(?:\.\w+)+")
 _FILE = re.compile(r"`((?:\w+/)*\w+\.py)`")
 _LINK = re.compile(r"\]\(([^)#:]+)(?:#[^)]*)?\)")
 _METRIC = re.compile(r"\"(dwd(?:\.[a-z_0-9]+)+)\"")
-_FILES = {"toml", "service", "log"}
+_FILES = {"toml", "service", "log", "md", "json"}
 """Endings of files called `dwd.` something, which are no modules."""
 
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import typer
 
+from dwctl.cmdline.plain import read_plainly
 from dwctl.cmdline.shared import equip
 
 
@@ -24,8 +25,11 @@ class Found:
 def built(app: typer.Typer, words: Sequence[str] = ()) -> Any:
     """Returns the root command with equipped verbs. If `words` name a verb, the others are left out to save time."""
     root = typer.main.get_command(_only(app, words))
+    root.add_help_option = False  # `dwctl.cmdline.running` shows the help
     for verb, command in verbs(root):
+        command.add_help_option = False
         equip(verb, command)
+        read_plainly(command)
     return root
 
 

@@ -25,6 +25,7 @@ app.add_typer(recover.app)
 app.add_typer(authority.app)
 app.add_typer(tier.app)
 
+EXAMPLE = "Example: dwctl status --watch"
 CHECK_EXITS = {"healthy": Exit.DONE, "degraded": Exit.FAILED, "unavailable": Exit.UNAVAILABLE}
 """The exit codes of `status --check`. Where no node answers dwctl exits as UNAVAILABLE anyway."""
 

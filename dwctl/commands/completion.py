@@ -9,6 +9,7 @@ import typer
 
 from dwctl.output import print_exact
 
+EXAMPLE = 'Example: eval "$(dwctl completion bash)"'
 VARIABLE = "_DWCTL_COMPLETE"
 """The variable by which a script asks dwctl for what may follow."""
 

@@ -15,6 +15,8 @@ from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwd.base.errors import DwError
 from dwd.base.units import parse_duration
 
+EXAMPLE = "Example: dwctl wait node/n3=up heal=done --timeout 1h; dwctl wait job/j142=ended 'lag<5s'"
+
 
 def wait(
     conditions: Annotated[list[str], typer.Argument(metavar="CONDITION...", help=", ".join(FORMS) + ".")],

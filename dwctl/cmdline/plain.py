@@ -1,0 +1,53 @@
+"""Reads the plainest values of a command line without typer.
+
+typer imports pydantic to check any value, which costs more than importing grpc. Text, small numbers, choices and
+defaults need no such check. Everything else, and everything that is wrong, still goes to typer.
+
+Hazard: this sets a private attribute of typer's parameters. If typer drops it, dwctl only starts more slowly, and a
+test says so.
+"""
+
+from __future__ import annotations
+
+import re
+from enum import Enum, EnumType
+from typing import Any
+
+_NOT_PLAIN = object()
+
+
+class _Reader:
+    def coerce(self, value: Any, param: Any, ctx: Any) -> Any:
+        found = _plain(value, param)
+        if found is not _NOT_PLAIN:
+            return found
+        param._runtime_param = None  # noqa: SLF001 - typer then makes its own
+        return param.get_runtime_param().coerce(value, param=param, ctx=ctx)
+
+
+def read_plainly(command: Any) -> None:
+    for parameter in command.params:
+        if parameter.type_descriptor.parameter_info.parser is None:
+            parameter._runtime_param = _Reader()  # noqa: SLF001
+
+
+def _plain(value: Any, parameter: Any) -> Any:
+    """Returns what typer would make of the value, or _NOT_PLAIN."""
+    kind = parameter.type_descriptor.annotation
+    if value is None:
+        return () if parameter.multiple or parameter.nargs == -1 else None
+    if kind == list[str] and isinstance(value, list | tuple) and all(map(_is_text, value)):
+        return list(value)
+    if kind is str and _is_text(value):
+        return value
+    if isinstance(kind, EnumType):
+        members: list[Enum] = list(kind)
+        return next((one for one in members if value in (one, one.value)), _NOT_PLAIN)
+    if kind in (int, float) and re.fullmatch(r"(0|[1-9][0-9]{0,8})", str(value)):
+        low, high, number = parameter.min, parameter.max, kind(value)
+        return number if (low is None or low <= number) and (high is None or number <= high) else _NOT_PLAIN
+    return _NOT_PLAIN
+
+
+def _is_text(value: Any) -> bool:
+    return isinstance(value, str) and value.isprintable()

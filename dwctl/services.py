@@ -1,0 +1,118 @@
+"""The services of the admin API with their messages. Each is imported at its first use: a verb needs one or two."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from importlib import import_module
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
+
+import grpc
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import (
+        access_pb2_grpc,
+        admin_pb2_grpc,
+        backups_pb2_grpc,
+        bucket_regions_pb2_grpc,
+        bulk_pb2_grpc,
+        conflicts_pb2_grpc,
+        consensus_pb2_grpc,
+        devices_pb2_grpc,
+        drills_pb2_grpc,
+        events_pb2_grpc,
+        failover_pb2_grpc,
+        geo_pb2_grpc,
+        heal_pb2_grpc,
+        jobs_pb2_grpc,
+        keys_pb2_grpc,
+        layout_pb2_grpc,
+        lifecycle_pb2_grpc,
+        operators_pb2_grpc,
+        profiles_pb2_grpc,
+        regions_pb2_grpc,
+        remotes_pb2_grpc,
+        repositories_pb2_grpc,
+        restores_pb2_grpc,
+        runbooks_pb2_grpc,
+        settings_pb2_grpc,
+        shards_pb2_grpc,
+        tokens_pb2_grpc,
+        validation_pb2_grpc,
+    )
+
+PACKAGE = "dwd.pb.admin.v1"
+
+
+def _messages(file: str) -> cached_property[ModuleType]:
+    return cached_property(lambda _: import_module(f"{PACKAGE}.{file}_pb2"))
+
+
+def _stub(file: str, name: str) -> cached_property[Any]:
+    return cached_property(lambda self: getattr(import_module(f"{PACKAGE}.{file}_pb2_grpc"), name)(self.channel))
+
+
+class Services:
+    """Holds the messages and the stub of each service, by the name of its .proto file."""
+
+    def __init__(self, channel: grpc.Channel) -> None:
+        self.channel = channel
+
+    pb = _messages("admin")
+    stub: cached_property[admin_pb2_grpc.AdminStub] = _stub("admin", "AdminStub")
+    raft_pb = _messages("consensus")
+    raft: cached_property[consensus_pb2_grpc.ConsensusStub] = _stub("consensus", "ConsensusStub")
+    geo_pb = _messages("geo")
+    geo: cached_property[geo_pb2_grpc.GeoStub] = _stub("geo", "GeoStub")
+    bulk_pb = _messages("bulk")
+    bulk: cached_property[bulk_pb2_grpc.BulkStub] = _stub("bulk", "BulkStub")
+    conflicts_pb = _messages("conflicts")
+    conflicts: cached_property[conflicts_pb2_grpc.ConflictsStub] = _stub("conflicts", "ConflictsStub")
+    heal_pb = _messages("heal")
+    healing: cached_property[heal_pb2_grpc.HealingStub] = _stub("heal", "HealingStub")
+    layout_pb = _messages("layout")
+    layouts: cached_property[layout_pb2_grpc.LayoutsStub] = _stub("layout", "LayoutsStub")
+    keys_pb = _messages("keys")
+    keys: cached_property[keys_pb2_grpc.KeysStub] = _stub("keys", "KeysStub")
+    profiles_pb = _messages("profiles")
+    profiles: cached_property[profiles_pb2_grpc.ProfilesStub] = _stub("profiles", "ProfilesStub")
+    validation_pb = _messages("validation")
+    validation: cached_property[validation_pb2_grpc.ValidationStub] = _stub("validation", "ValidationStub")
+    access_pb = _messages("access")
+    access: cached_property[access_pb2_grpc.BucketAccessStub] = _stub("access", "BucketAccessStub")
+    devices_pb = _messages("devices")
+    devices: cached_property[devices_pb2_grpc.DevicesStub] = _stub("devices", "DevicesStub")
+    operators_pb = _messages("operators")
+    operators: cached_property[operators_pb2_grpc.OperatorsStub] = _stub("operators", "OperatorsStub")
+    runbooks_pb = _messages("runbooks")
+    runbooks: cached_property[runbooks_pb2_grpc.RunbooksStub] = _stub("runbooks", "RunbooksStub")
+    settings_pb = _messages("settings")
+    settings: cached_property[settings_pb2_grpc.ClusterSettingsStub] = _stub("settings", "ClusterSettingsStub")
+    drills_pb = _messages("drills")
+    drills: cached_property[drills_pb2_grpc.DrillsStub] = _stub("drills", "DrillsStub")
+    events_pb = _messages("events")
+    events: cached_property[events_pb2_grpc.EventsStub] = _stub("events", "EventsStub")
+    tokens_pb = _messages("tokens")
+    tokens: cached_property[tokens_pb2_grpc.TokensStub] = _stub("tokens", "TokensStub")
+    shards_pb = _messages("shards")
+    shards: cached_property[shards_pb2_grpc.ShardsStub] = _stub("shards", "ShardsStub")
+    failover_pb = _messages("failover")
+    failovers: cached_property[failover_pb2_grpc.FailoversStub] = _stub("failover", "FailoversStub")
+    restores_pb = _messages("restores")
+    restores: cached_property[restores_pb2_grpc.RestoresStub] = _stub("restores", "RestoresStub")
+    lifecycle_pb = _messages("lifecycle")
+    lifecycle: cached_property[lifecycle_pb2_grpc.LifecycleStub] = _stub("lifecycle", "LifecycleStub")
+    bucket_regions_pb = _messages("bucket_regions")
+    bucket_regions: cached_property[bucket_regions_pb2_grpc.BucketRegionsStub] = _stub(
+        "bucket_regions", "BucketRegionsStub"
+    )
+    regions_pb = _messages("regions")
+    regions: cached_property[regions_pb2_grpc.RegionsStub] = _stub("regions", "RegionsStub")
+    repositories_pb = _messages("repositories")
+    repositories: cached_property[repositories_pb2_grpc.RepositoriesStub] = _stub("repositories", "RepositoriesStub")
+    remotes_pb = _messages("remotes")
+    remotes: cached_property[remotes_pb2_grpc.RemotesStub] = _stub("remotes", "RemotesStub")
+    backups_pb = _messages("backups")
+    backups: cached_property[backups_pb2_grpc.BackupsStub] = _stub("backups", "BackupsStub")
+    jobs_pb = _messages("jobs")
+    jobs: cached_property[jobs_pb2_grpc.JobsStub] = _stub("jobs", "JobsStub")

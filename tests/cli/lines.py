@@ -1,0 +1,104 @@
+"""The command lines that show each verb at work: its own examples, unless the samples cannot answer those."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from dataclasses import dataclass, field
+from functools import cache
+from typing import Any
+
+from dwctl.cmdline import effects, tree
+from dwctl.commands.settings.tier import TIER_SETTING
+from tests.cli.samples import ID, SampleNode
+from tests.cli.stage import examples, has, root, verbs
+
+LEFT_OUT = frozenset({"--watch", "-w", "--follow", "-f", "--dry-run", "--json", "--yes", "--no-wait", "--check"})
+"""Options of examples that never end, or that the tests add themselves."""
+COUNTS = {"blocks_done": 12_000, "fragments_found": 72_000, "fragments_expected": 72_000, "fragments_bad": 0}
+COUNTS |= {f"blocks_{name}": 0 for name in ("degraded", "unreadable", "unknown")}
+EMPTY = {"Object.size": 0, "Object.etag": "d41d8cd98f00b204e9800998ecf8427e"}
+
+
+@dataclass(frozen=True)
+class Line:
+    """A command line, and the fields that the node is to answer otherwise than usual."""
+
+    text: str
+    given: dict[str, Any] = field(default_factory=dict)
+    piped: bool = False
+    """Its table is printed only where no terminal is."""
+
+    @property
+    def verb(self) -> str:
+        return " ".join(tree.find(root(), shlex.split(self.text)).path)
+
+    @property
+    def words(self) -> list[str]:
+        return [*shlex.split(self.text), *["--yes"] * has(self.verb, "--yes")]
+
+    def node(self, *, sparse: bool = False) -> SampleNode:
+        """Returns a node that has the thing which the line names first."""
+        first = next(iter(self.words[len(self.verb.split()) :]), "-")
+        return SampleNode(name="main" if first.startswith("-") else first, given=self.given, sparse=sparse)
+
+
+INSTEAD = (
+    Line("backup repo attach old /mnt/backups --identity file"),
+    Line("bucket rules test photos cats/tom.jpg file"),
+    Line("cluster tier show", {"SettingValue.name": TIER_SETTING}),
+    Line("cluster verify", {"JobInfo.result": json.dumps(COUNTS)}),
+    Line("config show n2"),
+    Line("context find 10.0.0.7:7400"),
+    Line("context trust a.pem"),
+    Line(f"device show {ID}"),
+    Line("geo conflict get photos index.json lost.json --side loser", EMPTY),
+    Line("geo conflict replay photos 2026/03/cat.jpg"),
+    Line("geo lag photos 2026/cat.jpg"),
+    Line("geo lag --by-shard"),
+    Line("geo sync"),
+    Line("layout show", {"LayoutView.epochs": range(2)}),
+    Line("lifecycle show photos"),
+    Line("lifecycle show photos --dry-run"),
+    Line("object cp file dwd://photos/2026/file"),
+    Line("object cp -r dwd://photos dwd://archive"),
+    Line("object get photos cat.jpg copy.jpg", EMPTY),
+    Line("object put photos cat.jpg file"),
+    Line("raft member add 1 n4 --dry-run"),
+    Line("raft member auto 1 --no-wait"),
+    Line("raft member demote 1 n2 --no-wait"),
+    Line("raft member promote 1 n4 --no-wait"),
+    Line("raft member remove 1 n2 --no-wait"),
+    Line("raft status"),
+    Line("raft status", {"RaftStatusReply.groups": range(7), "RaftGroup.transfers": [], "RaftGroup.members": []}),
+    Line("raft status 1", piped=True),
+    Line("region join --token-file file --endpoint us1.example.com:7410"),
+    Line("region secede"),
+    Line("region seed"),
+    Line("remote add minio --endpoint https://minio.example.com --access-key AK --secret-file file"),
+    Line("runbook lint region-failover"),
+    Line("runbook show region-failover"),
+    Line("shard history"),
+    Line("shard history 3", piped=True),
+    Line("validate explain"),
+    Line("validate explain bucket"),
+    Line("wait node/n2=up job/j142=done"),
+)
+"""These take the place of the examples of their verbs."""
+UNPLAYED = frozenset(
+    {"backup open", "completion", "context list", "context show", "dev env", "dev link show", "dev status"}
+    | {"drill check", "drill report", "drill run"}
+    | set(effects.LOCAL)
+)
+"""These verbs work on files or processes of this machine, or print a signed report, so no sample shows them."""
+
+
+@cache
+def lines() -> list[Line]:
+    found = []
+    given = [(line.verb, line) for line in INSTEAD]
+    for verb in verbs():
+        own = (shlex.join(word for word in words if word not in LEFT_OUT) for words in examples(verb))
+        shown = [] if verb in UNPLAYED else [Line(text) for text in dict.fromkeys(own)]
+        found += [line for name, line in given if name == verb] or shown
+    return found

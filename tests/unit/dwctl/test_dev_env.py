@@ -1,0 +1,37 @@
+"""dwctl dev env: which cluster's key it prints, and that a shell reads it as it was meant."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+from tests.unit.dwctl.conftest import Ran
+
+Dwctl = Callable[..., Ran]
+S3 = {"endpoint": "http://127.0.0.1:9000", "region": "eu", "access_key": "AK", "secret_key": "it's $HOME"}
+
+
+def with_key(cluster: Path) -> str:
+    cluster.write_text(json.dumps(json.loads(cluster.read_text()) | {"s3": S3}))
+    return str(cluster.parent)
+
+
+def test_a_shell_gets_the_key_exactly_and_loses_the_session_of_another_account(dwctl: Dwctl, cluster: Path) -> None:
+    printed = dwctl("dev", "env", "--dir", with_key(cluster)).out
+    script = f'AWS_SESSION_TOKEN=old\n{printed}echo "$AWS_SECRET_ACCESS_KEY|$AWS_SESSION_TOKEN|$DWCTL_CLUSTER"'
+    assert subprocess.check_output(["sh", "-c", script], text=True) == f"it's $HOME||{cluster}\n"
+
+
+def test_a_region_has_its_own_endpoint_and_the_key_of_its_federation(dwctl: Dwctl, cluster: Path) -> None:
+    region = with_key(cluster)
+    shared = {"regions": {"lab": {"s3": S3 | {"access_key": "SHARED"}}}, "nodes": [{"region": "lab"}]}
+    (cluster.parent.parent / "cluster.json").write_text(json.dumps(shared))
+    (cluster.parent.parent / "federation.json").write_text("{}")
+    assert "access_key_id = SHARED" in dwctl("dev", "env", "--context", region, "--for", "rclone").out
+
+
+def test_it_is_refused_when_the_cluster_is_no_development_cluster(dwctl: Dwctl, cluster: Path) -> None:
+    ran = dwctl("dev", "env", "--context", str(cluster))
+    assert (ran.code, ran.out, "dwctl key create" in ran.err) == (2, "", True)
