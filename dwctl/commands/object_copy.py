@@ -112,7 +112,7 @@ def _copy(client: AdminClient, wish: Wish, parallel: int, sink: Output) -> None:
             counted = None if progress.disable else lambda total: progress.update(task, total=total)
             run(direction, nodes, tally, parallel=parallel, counted=counted)
     except KeyboardInterrupt:
-        sink.note("\nstopped; what was copied stays, and the same command goes on from there")
+        sink.interrupted("the copy has stopped, and what it copied stays", "the same command goes on from there")
         raise
     _tell(tally, wish, time.monotonic() - began, sink)
     if tally.failed:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, BinaryIO
 
 from dwctl.copying.bucket import Bucket, Listed
 from dwctl.copying.etags import file_etag
+from dwctl.copying.nodes import seconds_for
 from dwctl.copying.run import Item, settle
 from dwctl.copying.tally import Meter, Tally
 from dwctl.copying.tree import Tree, names_of, open_regular, partial_name
@@ -105,7 +106,8 @@ class Download:
         request = client.bulk_pb.GetObjectsRequest(bucket=self.bucket.name)
         for item in due:
             request.objects.add(key=item.key, etag=_listed(item).etag, size=item.size)
-        settle(due, client.ask(client.bulk.GetObjects, request).results, self.tally, self._write)
+        reply = client.ask(client.bulk.GetObjects, request, seconds=seconds_for(sum(item.size for item in due)))
+        settle(due, reply.results, self.tally, self._write)
 
     def _write(self, item: Item, result: bulk_pb2.BulkResult) -> None:
         listed = _listed(item)
@@ -124,7 +126,7 @@ class Download:
         request = client.bulk_pb.ReadObjectRequest(
             bucket=self.bucket.name, key=listed.key, etag=listed.etag, start=start, end=end
         )
-        for chunk in client.stream(client.bulk.ReadObject, request):
+        for chunk in client.stream(client.bulk.ReadObject, request, seconds=seconds_for(end - start)):
             file.write(chunk.data)
             meter.reach(file.tell())
             self.bucket.nodes.go_on()

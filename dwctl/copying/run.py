@@ -54,6 +54,7 @@ def run(
 ) -> None:
     """Copies everything. `counted` is told the source's size once that is known. Raises what concerns all files."""
     running: set[Future[None]] = set()
+    patient = True
     pool = ThreadPoolExecutor(parallel + (counted is not None), thread_name_prefix="dwctl-cp")
     try:
         if counted is not None:
@@ -62,9 +63,12 @@ def run(
             running = _wait_below(running, parallel)
             running.add(pool.submit(task))
         _wait_below(running, 1)
+    except KeyboardInterrupt:
+        patient = False  # a call to a node that hangs ends only when the caller closes its connection
+        raise
     finally:
         nodes.stop()
-        pool.shutdown(cancel_futures=True)
+        pool.shutdown(wait=patient, cancel_futures=True)
 
 
 def settle(

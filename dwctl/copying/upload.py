@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, BinaryIO, Protocol, TypeVar
 
 from dwctl.copying.bucket import Bucket
 from dwctl.copying.etags import chunks_of, md5_of, range_etag
-from dwctl.copying.nodes import Stopped
+from dwctl.copying.nodes import Stopped, seconds_for
 from dwctl.copying.run import Item, settle
 from dwctl.copying.tally import Meter, Tally
 from dwctl.copying.tree import Entry, Tree
@@ -33,7 +33,6 @@ M = TypeVar("M")
 PART_BYTES = 64 * MIB
 """Larger files go in parts. So much at most is sent again after an interruption, unless that takes too many parts."""
 PARTS_MAX = 10_000
-PART_SECONDS = 3_600.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,7 +97,8 @@ class Upload:
         request = client.bulk_pb.PutObjectsRequest(bucket=self.bucket.name)
         for item in due:
             request.objects.add(key=item.key, content_type=_content_type(item), data=read[item])
-        settle(due, client.change(client.bulk.PutObjects, request).results, self.tally, take)
+        reply = client.change(client.bulk.PutObjects, request, seconds=seconds_for(request.ByteSize()))
+        settle(due, reply.results, self.tally, take)
 
     def _put_whole(self, source: Source, meter: Meter) -> None:
         def put(client: AdminClient) -> str:
@@ -176,7 +176,7 @@ class Sending:
     def send(self, client: AdminClient, method: Callable[..., Stored], head: M, wrap: Callable[[bytes], M]) -> str:
         """Returns the etag. Raises what reading the file raised, before what the node made of that."""
         try:
-            reply = client.change(method, self._messages(head, wrap), seconds=PART_SECONDS)
+            reply = client.change(method, self._messages(head, wrap), seconds=seconds_for(self._size))
         except DwError:
             if self._failure is not None:
                 raise self._failure from None

@@ -58,7 +58,7 @@ class EmptyingKind:
         listing = self._listing(job.arguments)
         ended = await Walk(job, listing, created=int(job.plan.details)).run()
         if ended.refused:
-            raise _locked(ended, job.plan.unit)
+            raise _locked(ended)
 
     async def verify(self, job: RunningJob) -> None:
         """Tells what is there now. The step's last pass has shown that all of it is newer than the job."""
@@ -70,7 +70,10 @@ class EmptyingKind:
         newer = (
             f"; {'' if left.whole else 'over '}{left.count:,} were written meanwhile, and stay" if left.count else ""
         )
-        job.conclude(f"{verb} {row.done if row else 0:,} {job.plan.unit} in {listing.wish.place}{newer}")
+        done, total = (row.done, row.total) if row else (0, 0)
+        # What a runner deleted just before it died was never reported.
+        amount = f"{done:,}" if done >= total else f"about {total:,}"
+        job.conclude(f"{verb} {amount} {job.plan.unit} in {listing.wish.place}{newer}")
 
     async def cancelled(self, job: RunningJob) -> None:
         """What was deleted stays deleted."""
@@ -119,11 +122,10 @@ def _lines(listing: Listing, bucket: BucketRow) -> Iterator[str]:
     yield "what is written after the job has begun stays"
 
 
-def _locked(ended: Progress, unit: str) -> Conflict:
+def _locked(ended: Progress) -> Conflict:
     named = f": {'; '.join(ended.locks)}" if ended.locks else ""
     return Conflict(
         "emptying.locked",
-        f"deleted {ended.deleted:,} {unit}, but {ended.refused:,} stay: they are locked, or are delete markers "
-        f"that hide locked versions{named}",
+        f"all is deleted but {ended.refused:,} versions, which are locked or hide locked ones{named}",
         hint="start it again once the locks have ended, or lift legal holds and governance with an S3 client",
     )

@@ -127,7 +127,7 @@ async def test_locked_versions_stay_hidden_and_are_named(node: ObjectNode) -> No
     await put(node, "kept", lock=Lock(mode=LockMode.GOVERNANCE, until_unix_ms=CLOCK.unix_ms() + 3_600_000))
     await put(node, "a", "held", "z")
     await node.service.delete(U, "bkt", "kept", deadline=soon())
-    with pytest.raises(Conflict, match=r"deleted 3 versions, but 3 stay.*'held' has a legal hold; 'kept' is under gov"):
+    with pytest.raises(Conflict, match=r"but 3 versions.*'held' has a legal hold; 'kept' is under gov"):
         await run(node)
     assert await versions(node) == ["held", "kept!", "kept"]
 

@@ -100,7 +100,7 @@ def check(cluster: JobCluster, row: JobRow) -> None:
     assert (held(cluster), len(written)) == (["b"], 2)
     uploads: Any = answer(cluster.machines[owner("u")].tx, ListUploads(bucket="bkt"))
     assert uploads.uploads == ()
-    assert row.result.endswith("1 were written meanwhile, and stay")
+    assert row.result.replace("about ", "") == "deleted 5 objects in bucket bkt; 1 were written meanwhile, and stay"
 
 
 def test_only_what_was_there_goes_when_the_runner_dies_or_sleeps_at_any_moment(monkeypatch: pytest.MonkeyPatch) -> None:
