@@ -261,7 +261,9 @@ JOBS: Mapping[str, frozenset[Role]] = {
     "region.seed": RUNNING,
     "runbook.run": RUNNING,
     "scrub": RUNNING,
+    "shard.merge": RUNNING,
     "shard.move": RUNNING,
+    "shard.split": RUNNING,
 }
 """Who may start, pause, resume and cancel jobs of each kind. One that only reads is for backups too."""
 

@@ -83,6 +83,10 @@ class NotLeader(Unavailable):
         return int(self.fields.get("leader_node", 0))
 
 
+class WrongShard(Unavailable):
+    """The shard was split or merged. Its keys belong to others, as the map of shards says now or in a moment."""
+
+
 class OutcomeUnknown(DwError):
     """The deadline passed or the connection broke after the request was sent: it may or may not take effect.
 
@@ -147,6 +151,7 @@ KINDS: dict[str, type[DwError]] = {
         Busy,
         Unavailable,
         NotLeader,
+        WrongShard,
         OutcomeUnknown,
         DeadlineExceeded,
         Corrupt,

@@ -67,7 +67,7 @@ async def page(meta: MetaClient, query: ConflictsPage, *, deadline: float) -> Co
 async def find(meta: MetaClient, bucket: str, key: str, dot: Stamp | None, *, deadline: float) -> ConflictRecord:
     """Returns the record of that write, or without one the key's only record. Raises NotFound, InvalidArgument."""
     query = ConflictsPage(bucket=bucket, after_key=key, after_dot=DISPLACED - 1 if dot is None else dot + 1, limit=2)
-    answer = await meta.read_group(meta.view.group_of(bucket, key), query, deadline=deadline)
+    answer = await meta.read_key(bucket, key, query, deadline=deadline)
     found = [one for one in answer.records if one.key == key and dot in {None, one.loser.dot}]
     if not found:
         raise no_such_conflict(bucket)

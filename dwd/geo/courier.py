@@ -161,7 +161,7 @@ class Courier:
 
     async def _parcel(self, slot: Slot, offset: int) -> Parcel | None:
         meta, query = self.context.meta, GetParcel(bucket=self.row.name, slot=slot, offset=offset)
-        return (await meta.read_group(meta.view.group_of(self.row.name, slot.key), query, deadline=self._soon())).parcel
+        return (await meta.read_key(self.row.name, slot.key, query, deadline=self._soon())).parcel
 
     def _soon(self) -> float:
         return self.context.clock.monotonic() + LOCAL_SECONDS

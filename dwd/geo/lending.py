@@ -68,7 +68,7 @@ class Lender:
     async def _version(self, asking: Region, ask: LendVersion) -> Offered:
         meta, row = self._meta, bucket_asked_for(self._meta.view, asking, ask.bucket, ask.identity)
         parcel, query = await self._parcel(ask, 0), GetDelivery(bucket=ask.bucket, slot=ask.slot)
-        books = await meta.read_group(meta.view.group_of(ask.bucket, ask.slot.key), query, deadline=self._soon())
+        books = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
         if asking.number not in {*books.reached, *books.refused, *books.left_out}:
             debt = Debt(slot=ask.slot, changed=parcel.entry.changed, due_unix_ms=0)
             await owe(meta, ask.bucket, asking.number, [debt], deadline=self._soon())
@@ -87,7 +87,7 @@ class Lender:
 
     async def _parcel(self, ask: LendVersion, offset: int) -> Parcel:
         meta, query = self._meta, GetParcel(bucket=ask.bucket, slot=ask.slot, offset=offset)
-        found = await meta.read_group(meta.view.group_of(ask.bucket, ask.slot.key), query, deadline=self._soon())
+        found = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
         if found.parcel is None or found.parcel.entry.register.dot != ask.dot:
             raise Unavailable(
                 "objects.changed_meanwhile", "the object was replaced while it was read", hint="read it again"

@@ -55,5 +55,5 @@ async def _relatives(meta: MetaClient, bucket: str, one: Offered, deadline: floa
     if not (rank := rank_of(one.slot, one.register.dated)):
         return []
     query = FindRelatives(bucket=bucket, key=one.slot.key, rank=rank)
-    answer = await meta.read_group(meta.view.group_of(bucket, query.key), query, deadline=deadline)
+    answer = await meta.read_key(bucket, query.key, query, deadline=deadline)
     return [(rank_of(entry.slot, entry.register.dated) - rank, entry) for entry in answer.entries]

@@ -220,7 +220,7 @@ class Quorum:
 
 async def key_state(meta: MetaClient, query: GetKeyState, *, deadline: float) -> KeyStateAnswer:
     """Returns what this region has of a key. Raises Unavailable while versions of it may lack their entries."""
-    answer = await meta.read_group(meta.view.group_of(query.bucket, query.key), query, deadline=deadline)
+    answer = await meta.read_key(query.bucket, query.key, query, deadline=deadline)
     if not answer.ready:
         raise not_shared(query.bucket)
     return answer

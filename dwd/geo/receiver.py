@@ -155,7 +155,7 @@ class Receiver:
                 block = await freight.store_piece(self._context, target, one.block, deadline=deadline)
             elif content.size:
                 query = GetArrived(bucket=row.name, slot=one.slot, dot=one.register.dot, list_sizes=content.list_sizes)
-                arrived = await self._meta.read_group(self._meta.view.group_of(row.name, key), query, deadline=deadline)
+                arrived = await self._meta.read_key(row.name, key, query, deadline=deadline)
                 if arrived.offset < content.size:
                     return replace(WANTED, offset=arrived.offset)
         command = MergeRemote(

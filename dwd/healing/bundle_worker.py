@@ -83,13 +83,14 @@ class BundleWorker:
         data = b"".join(await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=self._soon()))
         leaving: list[Sequence[OwnedMember]] = [(one,) for one in bundle.members if one.storage_class]
         for together in leaving or [bundle.members]:
-            await self._move(group, bucket, old, data, together)
+            stays = bundle.claimed or self._meta.view.group_of(bucket.name, together[0].key) != group
+            await self._move(group, bucket, owner.key if stays else together[0].key, old, data, together)
 
     async def _move(
-        self, group: GroupId, bucket: BucketRow, old: StoredBlock, data: bytes, moving: Sequence[OwnedMember]
+        self, group: GroupId, bucket: BucketRow, key: str, old: StoredBlock, data: bytes, moving: Sequence[OwnedMember]
     ) -> None:
-        """Writes the members into one new block. What metadata may have taken is left to the orphan sweep."""
-        owner, members = Owner(bucket=bucket.name, key=moving[0].key), [one.member for one in moving]
+        """Writes the members into a block that `key` owns. What metadata may have taken is left to the orphan sweep."""
+        owner, members = Owner(bucket=bucket.name, key=key), [one.member for one in moving]
         kept = b"".join([cut_member(data, one) for one in members])
         try:
             new = await self._store.write(kept, policy=bucket.policy, owner=owner, deadline=self._soon())

@@ -5,14 +5,15 @@ Deadlines are absolute, on the injected clock's `monotonic`.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TypeVar, get_args
 
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import Corrupt, InvariantViolation, StorageFailed, Unavailable
+from dwd.base.errors import Corrupt, InvariantViolation, NotFound, StorageFailed, Unavailable, WrongShard
 from dwd.base.ids import CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId
-from dwd.meta import bucket_settings, deletion, listings
+from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.core import shard
 from dwd.meta.core.apply import Checkpoint, SetVersion
 from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest
@@ -26,7 +27,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import KeyedCommand, ShardCommand
 from dwd.meta.core.shard.queries import GetCounts, KeyedQuery, ListAnswer, ListObjects, ListVersions, VersionsAnswer
 from dwd.meta.core.shard.ranges import successor
-from dwd.meta.core.shard.rows import ShardCounts
+from dwd.meta.core.shard.rows import PlacedBlock, ShardCounts
 from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
 from dwd.meta.freshness import Freshness
 from dwd.meta.local import Consensus, LocalGroups
@@ -42,6 +43,7 @@ A = TypeVar("A")
 
 LEAVE_SECONDS = 1.5
 """What requests in progress get to find a quorum once the node stops; with one they need milliseconds."""
+FOREIGN_LOOKS_MAX = 4
 _KEYED_QUERIES = get_args(KeyedQuery)
 
 
@@ -97,8 +99,19 @@ class MetaClient:
         """Propose to the shard that owns the command's (bucket, key). `once`: unless another command of the same
         request was carried out there before (Conflict meta.answered_before, see `dwd.meta.core.once`).
         """
-        group = self._view.group_of(command.bucket, command.key)
-        return await self._proposer.propose(group, command, deadline=deadline, once=once)
+        owner = partial(self._view.group_of, command.bucket, command.key)
+        return await self.following(
+            lambda: self._proposer.propose(owner(), command, deadline=deadline, once=once, owner=owner),
+            deadline=deadline,
+        )
+
+    async def following(self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A:
+        """Does `work`, which looks its shards up itself, once more whenever one of them turns out to be closed."""
+        while True:
+            try:
+                return await work()
+            except WrongShard as error:
+                await self._router.outlive(GroupId(int(error.fields["group"])), deadline=deadline)
 
     async def shard(
         self, group: GroupId, command: ShardCommand, *, deadline: float, fence: Fence | None = None
@@ -125,56 +138,85 @@ class MetaClient:
     async def read(self, query: Query[A], *, deadline: float) -> A:
         """Linearizable answer: a keyed query from the owner of its (bucket, key), a control query from control."""
         if isinstance(query, _KEYED_QUERIES):
-            group = self._view.group_of(query.bucket, query.key)
-        elif type(query).__module__.startswith(f"{shard.__name__}."):
+            return await self.read_key(query.bucket, query.key, query, deadline=deadline)
+        if type(query).__module__.startswith(f"{shard.__name__}."):
             raise InvariantViolation(f"{type(query).__name__} has no key: ask a group")
-        else:
-            group = CONTROL_GROUP
-        return await self._router.answer(group, query, deadline=deadline)
+        return await self._router.answer(CONTROL_GROUP, query, deadline=deadline)
+
+    async def read_key(self, bucket: str, key: str, query: Query[A], *, deadline: float, nearby: bool = False) -> A:
+        """Answer of the shard that owns (bucket, key): linearizable, or as `read_nearby` gives it."""
+        read = self.read_nearby if nearby else self.read_group
+        return await self.following(
+            lambda: read(self._view.group_of(bucket, key), query, deadline=deadline), deadline=deadline
+        )
 
     async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
-        """Linearizable answer of one group."""
-        return await self._router.answer(group, query, deadline=deadline)
+        """Linearizable answer of one group. Raises WrongShard where that was split or merged."""
+        for _ in range(FOREIGN_LOOKS_MAX):
+            answer = await self._router.answer(group, query, deadline=deadline)
+            if not (foreign := foreign_blocks.foreign_in(answer)):
+                return answer
+            with suppress(NotFound):  # the object was replaced between the two answers
+                return await self._completed(answer, foreign, deadline)
+        raise Unavailable("meta.foreign_blocks", "another shard does not know blocks of the object", hint="try again")
 
     async def read_nearby(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
         """Answers from this node's replica however old it is, or as `read_group` does where there is no sound one."""
         if self._host.serves(group):
             with suppress(Unavailable, Corrupt, StorageFailed):
-                return await self._databases.readers(group).answer(query, index_min=ZERO_INDEX)
+                answer = await self._databases.readers(group).answer(query, index_min=ZERO_INDEX)
+                if not foreign_blocks.foreign_in(answer):
+                    return answer
         return await self.read_group(group, query, deadline=deadline)
 
     async def list_objects(self, query: ListObjects, *, deadline: float) -> ListAnswer:
         """A page over all shards that hold the bucket."""
-        groups = self._holders(query.bucket, query.prefix, query.after)
-        return await listings.list_objects(query, groups, self._asker(deadline))
+        return await self.following(
+            lambda: listings.list_objects(
+                query, self._holders(query.bucket, query.prefix, query.after), self._asker(deadline)
+            ),
+            deadline=deadline,
+        )
 
     async def list_versions(self, query: ListVersions, *, deadline: float) -> VersionsAnswer:
         """A page over all shards that hold the bucket."""
-        groups = self._holders(query.bucket, query.prefix, query.after_key)
-        return await listings.list_versions(query, groups, self._asker(deadline))
+        return await self.following(
+            lambda: listings.list_versions(
+                query, self._holders(query.bucket, query.prefix, query.after_key), self._asker(deadline)
+            ),
+            deadline=deadline,
+        )
 
     async def list_uploads(self, query: ListUploads, *, deadline: float) -> UploadsAnswer:
         """A page over all shards that hold the bucket."""
-        groups = self._holders(query.bucket, query.prefix, query.after_key)
-        return await listings.list_uploads(query, groups, self._asker(deadline))
+        return await self.following(
+            lambda: listings.list_uploads(
+                query, self._holders(query.bucket, query.prefix, query.after_key), self._asker(deadline)
+            ),
+            deadline=deadline,
+        )
 
     async def delete_bucket(self, name: str, *, deadline: float, begun_under: int = 0) -> None:
         """Seal the shards, verify that nothing is left, remove. Raises NotFound, Conflict objects.bucket_not_empty.
         `begun_under`: go on with the deletion of that epoch, or Conflict.
         """
-        await deletion.delete_bucket(self, name, deadline=deadline, begun_under=begun_under)
+        await self.following(
+            lambda: deletion.delete_bucket(self, name, deadline=deadline, begun_under=begun_under), deadline=deadline
+        )
 
     async def set_bucket_at_rest(self, name: str, at_rest: AtRest, *, deadline: float) -> None:
         """How objects of the bucket lie from now on; done once every shard knows. Raises NotFound, Conflict."""
         command = SetBucketAtRest(name=name, at_rest=at_rest)
-        await bucket_settings.change(self, command, deadline=deadline)
+        await self.following(lambda: bucket_settings.change(self, command, deadline=deadline), deadline=deadline)
 
     async def set_bucket_document(
         self, name: str, kind: str, document: bytes, *, fenced: bool, deadline: float
     ) -> None:
         """Keep a document of the bucket; a `fenced` one is kept once every shard knows. Raises NotFound, Busy."""
         command = SetBucketDocument(bucket=name, kind=kind, document=document, fenced=fenced)
-        await bucket_settings.change(self, command, tell=fenced, deadline=deadline)
+        await self.following(
+            lambda: bucket_settings.change(self, command, tell=fenced, deadline=deadline), deadline=deadline
+        )
 
     def leads(self, group: GroupId) -> bool:
         """Whether this node's replica leads the group now."""
@@ -216,6 +258,12 @@ class MetaClient:
 
     def close(self) -> None:
         self._router.close()
+
+    async def _completed(self, answer: A, foreign: Sequence[PlacedBlock], deadline: float) -> A:
+        return await self.following(
+            lambda: foreign_blocks.completed(answer, foreign, self._view.group_of, self._asker(deadline)),
+            deadline=deadline,
+        )
 
     def _asker(self, deadline: float) -> Callable[[GroupId, Query[A]], Awaitable[A]]:
         return lambda group, query: self._router.answer(group, query, deadline=deadline)

@@ -35,6 +35,7 @@ from dwd.meta.core.shard import queries as shard_queries
 from dwd.meta.core.shard.bundles import commands as bundle_commands
 from dwd.meta.core.shard.history import commands as history_commands
 from dwd.meta.core.shard.placing import commands as placing_commands
+from dwd.meta.core.shard.resharding import commands as resharding_commands
 from dwd.meta.core.shard.shared import conflict_commands, survey_queries
 from dwd.meta.core.shard.shared import queries as shared_queries
 from dwd.meta.core.shard.strong import commands as strong_commands
@@ -52,6 +53,7 @@ from dwd.pb.meta.v1 import (
     meta_pb2,
     placing_pb2,
     records_pb2,
+    resharding_pb2,
     setting_changes_pb2,
     shard_pb2,
     shared_pb2,
@@ -79,6 +81,7 @@ _MESSAGES = (
     bundles_pb2,
     records_pb2,
     setting_changes_pb2,
+    resharding_pb2,
     shard_pb2,
     shared_pb2,
     strong_pb2,
@@ -266,6 +269,7 @@ _QUERIES = _query_kinds(
     history_commands,
     placing_commands,
     bundle_commands,
+    resharding_commands,
     survey_queries,
     federation_commands,
 )

@@ -9,14 +9,16 @@ import asyncio
 from collections.abc import Callable
 
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import Busy, DeadlineExceeded, DwError, OutcomeUnknown
+from dwd.base.errors import Busy, DeadlineExceeded, DwError, OutcomeUnknown, WrongShard
 from dwd.base.ids import ID_BITS, GroupId
 from dwd.meta.codec import encode_envelope
 from dwd.meta.core.apply import Command, Envelope, RegisterSession
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.once import Once
+from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.sessions import WINDOW_MAX
+from dwd.meta.core.shard.resharding.bounds import closed
 from dwd.meta.core.since import needed_version, require_version
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.router import Router
@@ -75,9 +77,13 @@ class Proposer:
         deadline: float,
         fence: Fence | None = None,
         once: Once | None = None,
+        owner: Callable[[], GroupId] | None = None,
     ) -> Receipt:
         """Raises the error the command earned, what `Router.propose` raises, and Conflict for what a member of the
-        group may not know yet.
+        group may not know yet. WrongShard says that the group is closed and has not carried the command out.
+
+        `owner` says which shard has the command's key now. The children of a shard know its sessions, so they are
+        asked what became of a command that it may have carried out before it closed.
         """
         require_version(command, self._known_to(group), once=once is not None)
         for _ in range(EXPIRED_RETRIES_MAX):
@@ -93,7 +99,11 @@ class Proposer:
                     fence=fence,
                     once=once,
                 )
-                outcome, ambiguous = await self._router.propose(group, encode_envelope(envelope), deadline=deadline)
+                payload = encode_envelope(envelope)
+                outcome, ambiguous = await self._router.propose(group, payload, deadline=deadline)
+                if isinstance(outcome, WrongShard):
+                    self._forget(group, session)
+                    outcome = await self._ask_children(group, payload, owner, deadline) if ambiguous else closed(group)
             finally:
                 session.end(sequence)
             if isinstance(outcome, Receipt):
@@ -104,6 +114,22 @@ class Proposer:
             if ambiguous:
                 raise OutcomeUnknown("meta.outcome_unknown", "the session expired while the command was on its way")
         raise Busy("meta.sessions", "the group forgets sessions faster than they are used")
+
+    async def _ask_children(
+        self, group: GroupId, payload: bytes, owner: Callable[[], GroupId] | None, deadline: float
+    ) -> Outcome:
+        """Sends the same envelope on. Raises OutcomeUnknown for every failure: the command may have taken effect."""
+        unknown = OutcomeUnknown("meta.outcome_unknown", "the shard closed while the command was on its way")
+        try:
+            while owner is not None:
+                await self._router.outlive(group, deadline=deadline)
+                group = owner()
+                outcome, _ = await self._router.propose(group, payload, deadline=deadline)
+                if not isinstance(outcome, WrongShard):
+                    return outcome
+        except DwError as error:
+            raise unknown from error
+        raise unknown
 
     async def _register(self, group: GroupId, deadline: float) -> _Session:
         """Repeatable: the id is this node's choice. One caller does it for all; the others wait for it no longer than
@@ -138,6 +164,8 @@ class Proposer:
             outcome, _ = await self._router.propose(group, encode_envelope(envelope), deadline=deadline)
             if not isinstance(outcome, DwError):
                 return session
+            if isinstance(outcome, WrongShard):
+                raise closed(group)
             found = outcome.fields.get("index")
             if outcome.code != STALE or not isinstance(found, int):
                 raise _own(outcome)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import TypeVar
 
 from dwd.base.clock import Clock, Rng
@@ -15,11 +16,13 @@ from dwd.base.errors import (
     OutcomeUnknown,
     StorageFailed,
     Unavailable,
+    WrongShard,
 )
-from dwd.base.ids import GroupId, NodeId
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query
+from dwd.meta.core.shard.resharding.bounds import closed
 from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.peers import Peers
 from dwd.meta.view import ControlView
@@ -97,6 +100,8 @@ class Router:
                 if not ambiguous:
                     raise
                 attempts.failed(target, error)
+            if self._is_replaced(group):
+                return closed(group), ambiguous
             await self._pause(group, attempts, deadline, ambiguous=ambiguous)
 
     async def answer(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
@@ -115,20 +120,44 @@ class Router:
                 return await self._peers.answer(target, group, query, deadline=until)
             except NotLeader as error:
                 self._learn(group, error, attempts, target)
+            except WrongShard as error:
+                raise closed(group) from error
             except (Unavailable, DeadlineExceeded, OutcomeUnknown, Corrupt, StorageFailed) as error:
                 attempts.failed(target, error)
                 if near:
                     self._lagging[group] = self._clock.monotonic() + LAGGING_SECONDS
+            if self._is_replaced(group):
+                raise closed(group)
             await self._pause(group, attempts, deadline, ambiguous=False)
+
+    async def outlive(self, group: GroupId, *, deadline: float) -> None:
+        """Waits until this node's map has the children of a shard that is closed. Raises Unavailable."""
+        while not self._is_replaced(group):
+            if self._clock.monotonic() + PAUSE_SECONDS_MIN >= min(deadline, self._leaves_at):
+                raise Unavailable(
+                    "meta.resharding",
+                    f"shard {group} is being split or merged, and the new shards do not serve yet",
+                    hint="try again; `dwctl job list` says what the job waits for",
+                    group=group,
+                )
+            await asyncio.sleep(PAUSE_SECONDS_MIN)
+            with suppress(DwError):  # a copy that nobody reads hears of commits late
+                await self._host.read_index(
+                    CONTROL_GROUP, deadline=min(deadline, self._clock.monotonic() + LOCAL_SECONDS)
+                )
 
     def leads(self, group: GroupId) -> bool:
         return self._host.leads(group)
 
+    def _is_replaced(self, group: GroupId) -> bool:
+        topology = self._view.topology_or_none()
+        return topology is not None and topology.shard_map.has_replaced(group)
+
     def _leader(self, group: GroupId, attempts: _Attempts) -> NodeId:
         """The best guess that has not just failed; else the next of all nodes in turn."""
-        guesses = [guess for guess in self._guesses(group) if guess and guess not in attempts.tried]
-        if guesses:
-            return guesses[0]
+        for guess in self._guesses(group):
+            if guess and guess not in attempts.tried:
+                return guess
         attempts.tried.clear()
         topology = self._view.topology_or_none()
         nodes = [] if topology is None else [n.node for n in topology.nodes if n.liveness is Liveness.UP]
@@ -139,6 +168,9 @@ class Router:
             self._watch(group)
             yield self._host.leader_node(group)
         yield self._hints.get(group, NodeId(0))
+        if group not in self._hints and (topology := self._view.topology_or_none()):
+            resharding = topology.shard_map.resharding_of(group)
+            yield from () if resharding is None else resharding.voters
 
     def _watch(self, group: GroupId) -> None:
         if group not in self._watched:

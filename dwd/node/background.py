@@ -88,6 +88,8 @@ WOKEN_BY_CONTROL = (
     "meta.membership",
     "meta.version",
     "shards.load",
+    "shards.reshard",
+    "meta.upkeep",
     "shards.steering",
 )
 """Workers that look again at once when control changed."""

@@ -40,7 +40,10 @@ from dwd.node.essentials import Essentials
 from dwd.node.keyring_job import RotateKind
 from dwd.placement.topology import Topology
 from dwd.runtime.tasks import Tasks
+from dwd.sharding.merge import MergeKind
 from dwd.sharding.move import MoveKind
+from dwd.sharding.resharding import Steps
+from dwd.sharding.split import SplitKind
 from dwd.sharding.survey import ShardSurvey
 from dwd.transfer.copy_job import CopyKind
 from dwd.transfer.import_job import ImportKind
@@ -95,6 +98,8 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         *upkeep_kinds(parts.dr),
         CopyKind(parts.places),
         *emptying_kinds(parts.meta, parts.clock),
+        SplitKind(Steps(parts.meta, parts.clock)),
+        MergeKind(Steps(parts.meta, parts.clock)),
         MoveKind(meta=parts.meta, survey=parts.shards, clock=parts.clock),
         ImportKind(parts.places),
         MirrorKind(parts.places),

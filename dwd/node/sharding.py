@@ -12,8 +12,10 @@ from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.runtime.worker import Worker
 from dwd.sharding.books import Books
+from dwd.sharding.claims import ClaimsWorker
 from dwd.sharding.gauges import Gauges
 from dwd.sharding.parts import ShardParts
+from dwd.sharding.resharder import Resharder
 from dwd.sharding.rpc.reports import GrpcReporters
 from dwd.sharding.steering_worker import SteeringWorker
 from dwd.sharding.survey import ShardSurvey
@@ -36,4 +38,8 @@ def shard_workers(
     spreading = LeadershipWorker(
         client=metadata.client, leaderships=leaderships, loads=parts.steering.notable_loads, clock=essentials.clock
     )
-    return parts.gauges, parts.steering, spreading
+    meta, clock = metadata.client, essentials.clock
+    resharder = Resharder(
+        node=essentials.identity.node_id, host=metadata.host, databases=metadata.databases, meta=meta, clock=clock
+    )
+    return parts.gauges, parts.steering, spreading, resharder, ClaimsWorker(meta=meta, clock=clock)

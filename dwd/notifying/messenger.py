@@ -15,12 +15,11 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt
 from dwd.base.ids import GroupId, LogIndex, Stamp, stamp_ms
-from dwd.base.numbers import parse_number
 from dwd.base.versions import CURRENT
 from dwd.meta.client import MetaClient
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
-from dwd.meta.core.shard.cursors import NAME_CHARACTERS_MAX
+from dwd.meta.core.shard.cursors import NAME_CHARACTERS_MAX, NO_BUCKET, decode_place, encode_place
 from dwd.meta.core.shard.queries import ChangesAnswer, ChangesPage
 from dwd.meta.core.shard.rows import Change
 from dwd.notifying.core.records import Happening, message
@@ -39,8 +38,6 @@ KEPT_SECONDS = 60.0
 """A cursor is kept at least so often, also where nobody wanted to hear anything: it must not fall behind the deletions
 that shards remember.
 """
-NO_BUCKET = ""
-"""Webhooks have cursors in shards, by their names, not in buckets."""
 
 _TOLD = counter("dwd.notifying.told", "Events that webhooks took", "{event}")
 _log = structlog.get_logger("dwd.notifying")
@@ -89,7 +86,7 @@ class Messenger:
     async def forget(self, led: Collection[GroupId]) -> None:
         """Nobody wants to tell the webhook anything any more: should it be named again, it hears of what comes then."""
         for group in led:
-            await self._keep(group, "")
+            await self._keep(group, b"")
 
     async def _tell(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
         position = self._meta.position(group)
@@ -109,7 +106,7 @@ class Messenger:
             if not more:
                 place.stamp, place.settled, place.gaps = place.latest, position, False
         if place.index > place.kept and (told or self._clock.monotonic() >= place.kept_at + KEPT_SECONDS):
-            await self._keep(group, f"{place.index} {place.stamp}")
+            await self._keep(group, encode_place(place.index, place.stamp))
             place.kept, place.kept_at = place.index, self._clock.monotonic()
         return more
 
@@ -137,13 +134,13 @@ class Messenger:
         if kept:
             index, stamp = _decode(kept)
         else:
-            now = await self._keep(group, "")
+            now = await self._keep(group, b"")
             index, stamp = now.index, now.stamp
-            await self._keep(group, f"{index} {stamp}")
+            await self._keep(group, encode_place(index, stamp))
         return _Place(index=index, stamp=stamp, latest=stamp, kept=index, kept_at=self._clock.monotonic())
 
-    async def _keep(self, group: GroupId, value: str) -> Receipt:
-        command = SetCursor(bucket=NO_BUCKET, name=self._cursor, value=value.encode())
+    async def _keep(self, group: GroupId, value: bytes) -> Receipt:
+        command = SetCursor(bucket=NO_BUCKET, name=self._cursor, value=value)
         return await self._meta.shard(group, command, deadline=self._soon())
 
     def _soon(self) -> float:
@@ -157,10 +154,10 @@ def _cursor(webhook: str) -> str:
 
 def _decode(value: bytes) -> tuple[LogIndex, Stamp]:
     """Raises Corrupt."""
-    numbers = [parse_number(word) for word in value.decode(errors="replace").split()]
-    if len(numbers) != 2 or numbers[0] is None or numbers[1] is None:
+    place = decode_place(value)
+    if place is None:
         raise Corrupt("notifying.cursor_damaged", "the cursor of a webhook cannot be read")
-    return LogIndex(numbers[0]), Stamp(numbers[1])
+    return place
 
 
 def _wanted(

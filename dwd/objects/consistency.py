@@ -42,7 +42,7 @@ async def look(context: Context, at: Visit, key: str, version: int, query: Query
     if level in _REGIONAL and (settings.read_through or open_seeding(meta.view, federation.own, settings, at.row.name)):
         return await read_through(context, federation, settings, at.row, key, version, query, deadline=deadline)
     if level is Consistency.EVENTUAL:
-        return await meta.read_nearby(meta.view.group_of(at.row.name, key), query, deadline=deadline)
+        return await meta.read_key(at.row.name, key, query, nearby=True, deadline=deadline)
     if level is not Consistency.QUORUM:
         return await meta.read(query, deadline=deadline)
     if open_seeding(meta.view, federation.own, settings, at.row.name):  # a majority may consist of new regions

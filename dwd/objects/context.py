@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.ids import stamp_ms
 from dwd.base.policy import Policy
 from dwd.base.regions import RegionState, region_closed
@@ -132,13 +132,8 @@ async def propose(
     """
     written_under = row
     for _ in range(BUCKET_LOOKS_MAX):
-        command = make(row)
-        if not isinstance(command, RestoreVersion):
-            require_open_region(context)
-        changed = row is not written_under and row.policy != written_under.policy
-        if changed and isinstance(command, (PutObject, PutPart, StageBlocks)):
-            policy = policy_for(context, row, command.storage_class)
-            command = replace(command, blocks=context.blocks.wanted(policy, command.blocks))
+        command = _for_policy(context, make(row), row, written_under)
+        shard = context.meta.view.group_of(row.name, command.key)
         if isinstance(command, (PutObject, CopyInsideShard, CompleteUpload)):
             room = await context.quotas.room_for(row, command.key, deadline=deadline)
             command = command if room is None else replace(command, room=room)
@@ -147,6 +142,9 @@ async def propose(
                 writes = plugged(context.regions.strong_writes)
                 return await writes.write(pact, row, command, once=once, deadline=deadline)
             return await context.meta.keyed(command, deadline=deadline, once=once)
+        except PermissionDenied:
+            if shard == context.meta.view.group_of(row.name, command.key):
+                raise  # else the room was that of a shard which has been merged since
         except Conflict as error:
             if error.code in _TOO_EARLY:
                 raise upgrade_under_way() from error
@@ -154,6 +152,17 @@ async def propose(
                 raise
             row = await fresh_bucket(context, row.name, deadline=deadline)
     raise Unavailable("objects.bucket_changing", f"bucket {row.name} keeps changing", hint="try again")
+
+
+def _for_policy(context: Context, command: KeyedCommand, row: BucketRow, written_under: BucketRow) -> KeyedCommand:
+    """Returns the command with blocks that say what they should be. Raises as `require_open_region` does."""
+    if not isinstance(command, RestoreVersion):
+        require_open_region(context)
+    changed = row is not written_under and row.policy != written_under.policy
+    if changed and isinstance(command, (PutObject, PutPart, StageBlocks)):
+        policy = policy_for(context, row, command.storage_class)
+        return replace(command, blocks=context.blocks.wanted(policy, command.blocks))
+    return command
 
 
 def upgrade_under_way() -> Unavailable:

@@ -11,6 +11,7 @@ from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard import commands
+from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.authorisation import visit
 from dwd.objects.consistency import begin_write, end_write
@@ -104,11 +105,11 @@ async def copy(
     same_kind = checksum is None or (reader.info.checksum is not None and reader.info.checksum.kind is checksum)
     # Where nothing else changes, it is to be encrypted anew.
     onto_itself = kept == as_copied(reader.info.headers) and (source.bucket, source.key) == (bucket, key)
-    shareable = same_kind and not (looked_at or onto_itself or reader.seen == BORROWED)
-    shareable &= kept.storage_class == reader.info.headers.storage_class
-    if shareable and _shareable(context, source, row, key, reader.info, encryption):
-        kept = await admit(context, at, key, kept, acl, deadline=deadline)
-        return await _share(context, caller, row, key, source, reader, kept, precondition, deadline=deadline)
+    alike = same_kind and kept.storage_class == reader.info.headers.storage_class
+    if alike and not (looked_at or onto_itself) and _shareable(context, source, row, key, reader, encryption):
+        admitted = await admit(context, at, key, kept, acl, deadline=deadline)
+        if shared := await _share(context, caller, row, key, source, reader, admitted, precondition, deadline=deadline):
+            return shared
     whole = reader.info.checksum if same_kind and not _is_composite(reader.info.checksum) else None
     body = ReaderBody(reader, whole)
     return await put(
@@ -186,17 +187,18 @@ def check_source(source: CopySource, info: ObjectInfo) -> None:
 
 
 def _shareable(
-    context: Context, source: CopySource, row: BucketRow, key: str, info: ObjectInfo, wanted: Encryption | None
+    context: Context, source: CopySource, row: BucketRow, key: str, reader: Reader, wanted: Encryption | None
 ) -> bool:
     """Blocks can be shared inside a bucket, when one shard owns both keys (ADR 0012), and the copy is to be encrypted
     as they are.
     """
-    view = context.meta.view
+    view, info = context.meta.view, reader.info
     target = bucket_encryption(row) if wanted is None else wanted
     if target != info.encryption or target.mode is EncryptionMode.CUSTOMER_KEY:
         return False
     return (
         info.size > context.inline_bytes_max
+        and reader.seen != BORROWED
         and source.bucket == row.name
         and view.group_of(source.bucket, source.key) == view.group_of(row.name, key)
     )
@@ -213,32 +215,38 @@ async def _share(
     precondition: Precondition,
     *,
     deadline: float,
-) -> ObjectInfo:
+) -> ObjectInfo | None:
+    """Returns None where the shard was split between the two keys meanwhile."""
     encoded = kept_headers(context, kept)
     condition, info = shard_precondition(precondition), reader.info
     sealing = reader.unsealer.sealing_for(key)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
-    receipt = await propose(
-        context,
-        row,
-        lambda now: commands.CopyInsideShard(
-            bucket=row.name,
-            key=key,
-            bucket_epoch=require_same_rules(row, now).epoch,
-            source_bucket=source.bucket,
-            source_key=source.key,
-            source_etag=info.etag,
-            headers=encoded,
-            precondition=condition,
-            sealing=sealing,
-            source_sealing=reader.sealing,
-            source_version=reader.version,
-            source_seen=reader.seen,
-            versioning=now.versioning,
-            lock=lock_for(context, now, kept),
-        ),
-        deadline=deadline,
-    )
+    try:
+        receipt = await propose(
+            context,
+            row,
+            lambda now: commands.CopyInsideShard(
+                bucket=row.name,
+                key=key,
+                bucket_epoch=require_same_rules(row, now).epoch,
+                source_bucket=source.bucket,
+                source_key=source.key,
+                source_etag=info.etag,
+                headers=encoded,
+                precondition=condition,
+                sealing=sealing,
+                source_sealing=reader.sealing,
+                source_version=reader.version,
+                source_seen=reader.seen,
+                versioning=now.versioning,
+                lock=lock_for(context, now, kept),
+            ),
+            deadline=deadline,
+        )
+    except Conflict as error:
+        if error.code != KEY_ELSEWHERE:
+            raise
+        return None
     await end_write(majority, receipt.count)
     return replace(
         info,

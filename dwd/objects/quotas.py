@@ -63,6 +63,8 @@ class Quotas:
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
         self._known: dict[tuple[Holder, str], _Known] = {}
+        self._map_epoch = 0
+        """What is known is known by shard, and so only under one map."""
         self.abroad: Callable[[Sequence[str], float], Awaitable[dict[str, Usage | None]]] | None = None
         """Is `dwd.geo.census.Census.abroad`, which is built after this."""
 
@@ -98,8 +100,10 @@ class Quotas:
         """As it was a moment ago. While one writer looks it up anew the others go by what was known before. They wait,
         until their own deadline, where that is old.
         """
-        if len(self._known) >= KNOWN_MAX:
+        epoch = self._meta.view.topology().shard_map.epoch
+        if len(self._known) >= KNOWN_MAX or epoch != self._map_epoch:
             self._known.clear()
+            self._map_epoch = epoch
         known = self._known.setdefault((holder, name), _Known())
         now = self._clock.monotonic()
         if known.looking.locked() and now < known.until + OLD_SECONDS:

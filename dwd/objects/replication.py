@@ -118,7 +118,7 @@ async def status_of(context: Context, found: ObjectRow, *, deadline: float) -> R
     if found.changed == BORROWED:
         return ReplicationStatus.REPLICA
     query = GetDelivery(bucket=found.bucket, slot=Slot(key=found.key, name=found.version or NULL_VERSION))
-    answer = await meta.read_nearby(meta.view.group_of(found.bucket, found.key), query, deadline=deadline)
+    answer = await meta.read_key(found.bucket, found.key, query, nearby=True, deadline=deadline)
     return _status(federation, settings, found, answer)
 
 

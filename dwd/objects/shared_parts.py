@@ -10,6 +10,7 @@ from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.meta.core.shard import extents
 from dwd.meta.core.shard.extent_commands import SharePart
+from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.objects.context import Context, propose
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.multipart import upload_for_part
@@ -68,7 +69,7 @@ async def share_part(
             deadline=deadline,
         )
     except (Conflict, Unavailable) as error:
-        if error.code not in {"meta.source_changed", "objects.upgrade_under_way"}:
+        if error.code not in {"meta.source_changed", KEY_ELSEWHERE, "objects.upgrade_under_way"}:
             raise
         return None
     return PartInfo(number=number, size=size, etag=etag, modified_unix_ms=stamp_ms(receipt.stamp), checksum=None)

@@ -75,7 +75,7 @@ class Assembly:
     async def marks(self, pact: Pact) -> PactMarks:
         """Reads this region's marks, linearizably."""
         query = GetPactMarks(bucket=pact.bucket, era=pact.era)
-        return await self._meta.read_group(self.first_shard(pact), query, deadline=self.soon())
+        return await self._meta.read_key(pact.bucket, "", query, deadline=self.soon())
 
     async def is_founded(self, pact: Pact) -> bool:
         """Returns whether this holder has the objects from before the pact, which no vote tells of."""

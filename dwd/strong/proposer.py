@@ -46,7 +46,7 @@ class Proposer:
         """Returns what this region has of the key and the draft."""
         await self._assembly.require_founded(pact)
         query = GetFooting(bucket=pact.bucket, key=key, era=pact.era, draft=draft)
-        return await self._meta.read_group(self._meta.view.group_of(pact.bucket, key), query, deadline=deadline)
+        return await self._meta.read_key(pact.bucket, key, query, deadline=deadline)
 
     async def current(self, pact: Pact, key: str, *, ballot_min: int = 0, deadline: float) -> EnactDecree | None:
         """Returns the decree that holds; None where the key is as it was before the pact.

@@ -94,8 +94,7 @@ class Voter:
         return VotesPage(votes=tuple(sorted(votes, key=lambda one: one.key)[:VOTES_MAX]))
 
     async def _read(self, query: GetVote) -> KeyVote:
-        group = self._meta.view.group_of(query.bucket, query.key)
-        return await self._meta.read_group(group, query, deadline=self._assembly.soon())
+        return await self._meta.read_key(query.bucket, query.key, query, deadline=self._assembly.soon())
 
     def _admit(self, asking: Region, request: object, bucket: str, era: int, *, witnesses: bool = False) -> Pact:
         pact = next((one for one in self._assembly.federation().charter.pacts if one.era == era), None)

@@ -11,9 +11,11 @@ import apsw
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import DwError
-from dwd.base.ids import BlockId, ClusterId, GroupId, LayoutEpoch, LogIndex, Stamp, Term, stamp_of
+from dwd.base.ids import BlockId, ClusterId, GroupId, LayoutEpoch, LogIndex, ShardEpoch, Stamp, Term, stamp_of
 from dwd.meta.codec import encode_envelope
 from dwd.meta.core.apply import Command, Envelope, RegisterSession
+from dwd.meta.core.control.rows import ShardRange
+from dwd.meta.core.control.shard_map import ShardMap
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.once import Once
 from dwd.meta.core.outcome import Outcome
@@ -30,6 +32,7 @@ CLUSTER = ClusterId("ab" * 16)
 SHARD = GroupId(1)
 EPOCH_MS = 1_700_000_000_000
 SESSION = 7
+ONE_SHARD = ShardMap(epoch=ShardEpoch(1), ranges=(ShardRange(start=b"", group=SHARD),))
 
 
 def block(number: int, length: int = 100, *, ms: int = EPOCH_MS, **more: Any) -> StoredBlock:

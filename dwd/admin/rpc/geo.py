@@ -87,7 +87,7 @@ class GeoServicer(geo_pb2_grpc.GeoServicer):
         reply = pb.GeoChanges()
         for region in filter(meta.view.replication(bucket).holds, peers):
             query = SurveyKey(bucket=bucket, region=region.number, key=request.key)
-            page = await meta.read_group(meta.view.group_of(bucket, request.key), query, deadline=deadline)
+            page = await meta.read_key(bucket, request.key, query, deadline=deadline)
             if not page.sightings:
                 raise NotFound(
                     "geo.no_such_key", "this region knows no change of that key", hint="ask where it was written"

@@ -15,8 +15,8 @@ from dwd.meta.core import pins
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.naming import node_named
 from dwd.meta.core.control.rows import Liveness
-from dwd.meta.core.membership import THREE_AND_TWO, Desired, desired, pin_of, voters_setting
-from dwd.meta.core.pins import Pin
+from dwd.meta.core.membership import THREE_AND_TWO, Desired, desired, pin_of
+from dwd.meta.core.pins import Pin, voters_setting
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.raft.core.types import MemberRole
 from dwd.raft.status import GroupStatus

@@ -126,7 +126,7 @@ async def neighbours(meta: MetaClient, request: pb.ListNeighboursRequest, *, dea
         if not answer.blocks or answer.blocks[0].member is None:
             return pb.ListNeighboursReply()
         block = answer.blocks[0].owned.stored.block
-    bundle = (await meta.read_group(meta.view.group_of(bucket, key), FindBundle(block=block), deadline=deadline)).bundle
+    bundle = (await meta.read_key(bucket, key, FindBundle(block=block), deadline=deadline)).bundle
     if bundle is None or bundle.owned.bucket != bucket:
         return pb.ListNeighboursReply()
     stored = bundle.owned.stored

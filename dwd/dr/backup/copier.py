@@ -146,8 +146,8 @@ class Copier:
     async def _relocated(self, placed: PlacedBlock) -> PlacedBlock:
         """Returns where an extent lies now. Raises Unavailable if its block has gone, so that rows are read anew."""
         meta, owned = self._parts.meta, placed.owned
-        shard, query = meta.view.group_of(owned.bucket, owned.key), FindBlocks(blocks=(owned.stored.block,))
-        found = await meta.read_group(shard, query, deadline=self._parts.deadline())
+        query = FindBlocks(blocks=(owned.stored.block,))
+        found = await meta.read_key(owned.bucket, owned.key, query, deadline=self._parts.deadline())
         if not found.blocks:
             raise Unavailable("backup.moved", "a block was stored anew while it was copied", hint="try again")
         return replace(placed, owned=found.blocks[0])

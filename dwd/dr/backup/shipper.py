@@ -52,9 +52,12 @@ class Shipper:
     async def ship(self, last_backup: Stamp, wanted: int = 0) -> bool:
         """Makes one shipment if one is due, or ends the archive with a gap. Returns whether a backlog is left."""
         await self._outlook.look()
+        changed = self._track.source != source_of(self._parts, self._policy)
+        if changed:  # its shards may be gone; their children still say how far the archive goes
+            self._hold = replace(self._hold, shards=shards_of(self._parts, self._track.source.scope))
         rows = await self._hold.rows()
         since = min((row.since for row in rows.values()), default=last_backup)
-        if self._track.source != source_of(self._parts, self._policy):
+        if changed:
             reason = "the repository, the scope or the map of shards changed"
         elif not self._hold.is_whole(rows):
             reason = "more changes waited than the hold may keep"

@@ -6,7 +6,8 @@ Invariants:
   replica, as is a command of the other kind of group;
 * commands are judged by the group's active version (dwd.meta.core.versions), never by what the binary knows; one that
   came with a later version is refused before it finds no table of its own (dwd.meta.core.since);
-* a command a session sent before is answered from its memory, never executed again (dwd.meta.core.sessions).
+* a command a session sent before is answered from its memory, never executed again (dwd.meta.core.sessions);
+* a closed shard changes no row, not even of a session: its children know what it has carried out.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ from dwd.meta.core.sessions import Sessions
 from dwd.meta.core.shard import apply as shard_apply
 from dwd.meta.core.shard import fences
 from dwd.meta.core.shard.commands import ShardCommand
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.since import needed_version, too_early
 from dwd.meta.core.tx import At, Tx
@@ -101,6 +103,10 @@ class Commands(Protocol):
         """Raises the DwError the command earned."""
         ...
 
+    def is_closed(self) -> bool:
+        """Whether the group has handed its rows on, so that none may change any more."""
+        ...
+
     def check_fence(self, fence: Fence) -> None:
         """Raises Conflict job.fenced for a command of a lease that is not the present one."""
         ...
@@ -129,6 +135,9 @@ class ControlCommands:
             raise InvariantViolation(f"{type(command).__name__} is no command of control")
         return control_apply.apply(self.control, command, at, self._fence)
 
+    def is_closed(self) -> bool:
+        return False
+
     def check_fence(self, fence: Fence) -> None:
         jobs.check_fence(self.control, fence)
         self._fence = fence
@@ -154,6 +163,9 @@ class ShardCommands:
         if self.shard.history.touched:
             self.shard.history.record(at)
         return receipt
+
+    def is_closed(self) -> bool:
+        return self.shard.is_closed()
 
     def check_fence(self, fence: Fence) -> None:
         fences.check(self.shard, fence)
@@ -186,9 +198,9 @@ class Engine:
 
     def apply(self, envelope: Envelope, at: At) -> Outcome:
         """Raises FATAL errors only."""
-        early = self._too_early(envelope)
-        if early is not None:
-            return early
+        refusal = bounds.closed() if self._commands.is_closed() else self._too_early(envelope)
+        if refusal is not None:
+            return refusal
         if isinstance(envelope.command, RegisterSession):
             try:
                 self._sessions.register(envelope.session, at.index, known=envelope.lowest)

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
-from dwd.meta.core.pins import Pin, decode_pin, setting_of
+from dwd.meta.core.pins import Pin, decode_pin, setting_of, voters_setting
 from dwd.raft.core.types import ChangeKind, Configuration, Member, MemberRole
 
 LOSSES_DEFAULT = 2
@@ -131,11 +131,6 @@ def _witnesses_among(
     return tuple(sorted(row.node for row in left))
 
 
-def voters_setting(group: GroupId) -> str:
-    """Return the name of the setting that says whether the cluster gives a shard witnesses."""
-    return f"raft.voters.{group}"
-
-
 def pin_of(topology: Topology, group: GroupId) -> Pin | None:
     """None: the members are up to the cluster. Raises Corrupt."""
     return decode_pin(group, topology.setting(setting_of(group)))
@@ -144,6 +139,8 @@ def pin_of(topology: Topology, group: GroupId) -> Pin | None:
 def wanted(topology: Topology, group: GroupId, present: Configuration) -> Desired:
     """Who should be a member: whom an operator pinned, else what spreads best. Raises Corrupt."""
     everywhere = group == CONTROL_GROUP
+    if resharding := topology.shard_map.resharding_of(group):
+        return _for_resharding(resharding.voters, present)
     pin = pin_of(topology, group)
     if pin is None:
         mixed = topology.setting(voters_setting(group)) == THREE_AND_TWO
@@ -156,6 +153,16 @@ def wanted(topology: Topology, group: GroupId, present: Configuration) -> Desire
     if everywhere:
         learners = tuple(sorted(known.difference(voters, witnesses)))
     return Desired(voters=voters, learners=learners, witnesses=witnesses)
+
+
+def _for_resharding(voters: tuple[NodeId, ...], present: Configuration) -> Desired:
+    """A child is made where all its parents have their rows. Members that hold no vote with data stay what they are."""
+    others = [one for one in present.members if one.node not in voters]
+    return Desired(
+        voters=voters,
+        learners=tuple(one.node for one in others if one.role is MemberRole.LEARNER),
+        witnesses=tuple(one.node for one in others if one.role is MemberRole.WITNESS),
+    )
 
 
 def next_step(wanted: Desired, seen: Seen) -> Step | None:

@@ -34,6 +34,11 @@ class Pin:
         return tuple(sorted(node for node, given in self.roles.items() if given is role))
 
 
+def voters_setting(group: GroupId) -> str:
+    """Return the name of the setting that says whether the cluster gives a shard witnesses."""
+    return f"raft.voters.{group}"
+
+
 def setting_of(group: GroupId) -> str:
     """The name of the setting that holds the group's pin."""
     return f"{PREFIX}{group}"

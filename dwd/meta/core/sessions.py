@@ -17,11 +17,11 @@ never known again.
 from __future__ import annotations
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from dwd.base.errors import Busy, Conflict, Corrupt
 from dwd.base.ids import LogIndex
-from dwd.meta.core.tx import Tx
+from dwd.meta.core.tx import Row, Tx
 
 SESSIONS_MAX = 4_096
 SESSION_IDLE_ENTRIES = 10_000_000
@@ -130,6 +130,15 @@ class Sessions:
         del self._sessions[session]
         self._dirty.discard(session)
         self._removed.add(session)
+
+
+def absorb(tx: Tx, rows: Iterable[Row]) -> None:
+    """Adds the sessions of another shard. One that both have from an ancestor remembers what it did in either."""
+    for session, used, lowest, results in rows:
+        own = tx.row("SELECT used, lowest, results FROM sessions WHERE session = ?", (session,)) or (0, 0, _encode({}))
+        both = _encode(_decode(own[2]) | _decode(results))
+        row = (session, max(used, own[0]), max(lowest, own[1]), both)
+        tx.run("INSERT OR REPLACE INTO sessions VALUES (?, ?, ?, ?)", row)
 
 
 def _encode(results: Mapping[int, bytes]) -> bytes:

@@ -22,6 +22,7 @@ from dwd.meta.core.control.quota_commands import SetQuota
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.remote_commands import RemoteCommand
+from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.shared.commands import FederationCommand
@@ -38,6 +39,8 @@ from dwd.meta.core.shard.history.commands import HistoryCommand
 from dwd.meta.core.shard.placing import vigils
 from dwd.meta.core.shard.placing.commands import PlacingCommand
 from dwd.meta.core.shard.repair_commands import UPDATE_BLOCKS_VERSION, UpdateBlocks
+from dwd.meta.core.shard.resharding import schema as resharding
+from dwd.meta.core.shard.resharding.commands import ReshardingCommand
 from dwd.meta.core.shard.restore_commands import RestoreVersion
 from dwd.meta.core.shard.shared import schema as shared
 from dwd.meta.core.shard.shared.commands import SharedCommand
@@ -63,6 +66,7 @@ SINCE: Mapping[type[object], int] = {
     SetRecord: records.VERSION,
     RecordEvent: events.VERSION,
     ChangeSettings: settings.VERSION,
+    **dict.fromkeys(typing.get_args(ReshardingCommand | MapCommand), resharding.VERSION),
     MoveMembers: bundles.VERSION,
     DeleteVersions: DELETE_VERSIONS_VERSION,
     SharePart: extents.VERSION,

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from dwd.base.ids import LogIndex, Stamp
+from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
 
 Value = int | str | bytes | None
 """What a column may hold."""
@@ -48,6 +49,8 @@ class At:
 
     index: LogIndex
     stamp: Stamp
+    configuration: Configuration = EMPTY_CONFIGURATION
+    """The members of the group at that index."""
 
 
 def has_table(reader: Reader, name: str) -> bool:

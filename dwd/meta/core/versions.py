@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from dwd.base.errors import InvariantViolation
 from dwd.meta.core import once
-from dwd.meta.core.control import api_tokens, authorities, documents, operators, quotas, remotes
+from dwd.meta.core.control import api_tokens, authorities, documents, operators, quotas, remotes, reshardings
 from dwd.meta.core.control.events import seed as first_events
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.records import table as records
@@ -24,6 +24,7 @@ from dwd.meta.core.shard import classes, completed, cursors, holdings, part_chec
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.history import schema as history
 from dwd.meta.core.shard.placing import vigils
+from dwd.meta.core.shard.resharding import schema as resharding
 from dwd.meta.core.shard.shared import schema as shared_shard
 from dwd.meta.core.shard.strong import schema as strong
 from dwd.meta.core.tx import Tx
@@ -78,6 +79,8 @@ def _operations(tx: Tx) -> None:
     """Version 15 gives groups what operating a cluster needs."""
     first_events.upgrade(tx)
     settings.upgrade(tx)
+    reshardings.upgrade(tx)
+    resharding.upgrade(tx)
 
 
 UPGRADES: Mapping[int, Upgrade] = {

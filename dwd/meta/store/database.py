@@ -157,7 +157,9 @@ def create(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, v
         )
 
 
-def check_identity(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, versions: Versions) -> None:
+def check_identity(
+    connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, versions: Versions, pages: bool = True
+) -> None:
     """Raises Corrupt (damaged, or another group's), VersionRefused (a newer daemon's, or another cluster's).
 
     A group whose active version is not known here must not be applied by this daemon: it would do something else
@@ -173,7 +175,7 @@ def check_identity(connection: apsw.Connection, *, cluster: ClusterId, group: Gr
             f"the database has schema {version}, this daemon knows {SCHEMA_VERSION}",
             hint=UPGRADE,
         )
-    if size(connection) <= CHECK_BYTES_MAX:
+    if pages and size(connection) <= CHECK_BYTES_MAX:
         verdict = next(connection.execute("PRAGMA quick_check(1)"), ("nothing",))[0]
         if verdict != "ok":
             raise Corrupt("meta.database_damaged", f"the database is damaged: {verdict}")
@@ -204,6 +206,18 @@ def read_position(connection: apsw.Connection) -> SnapshotMeta:
     return SnapshotMeta(
         index=LogIndex(row[0]), term=Term(row[1]), stamp=Stamp(row[2]), configuration=decode_configuration(row[3])
     )
+
+
+def applied_in(path: Path, vfs: str) -> int:
+    """Where a database stands; 0 if it cannot be read."""
+    try:
+        connection = connect(path, vfs=vfs)
+        try:
+            return read_position(connection).index
+        finally:
+            connection.close()
+    except (apsw.Error, Corrupt):
+        return 0
 
 
 def read_version(connection: apsw.Connection) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -12,12 +12,15 @@ from typing import Protocol
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, hex_id
+from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.versions import KNOWN, OLDEST, Versions
+from dwd.meta.store import children
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.machine import SqliteMachine
 from dwd.meta.store.meter import Meter
 from dwd.meta.store.reader import THREADS, Readers
+from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.ports import StateMachine
 from dwd.runtime.files import Files
 from dwd.runtime.threads import started_pool
@@ -55,6 +58,7 @@ class Databases:
         self._lock = threading.Lock()
         self._machines: dict[GroupId, SqliteMachine] = {}
         self._readers: dict[GroupId, tuple[SqliteMachine, Readers]] = {}
+        self._just_made: set[GroupId] = set()
         self._threads = started_pool(THREADS, "meta-read")
         self._watchers: list[OnChanged] = []
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -71,8 +75,10 @@ class Databases:
             on_rest=partial(self._rested, group),
             versions=self._versions,
             meter=self.meter,
+            just_made=group in self._just_made,
         )
         with self._lock:
+            self._just_made.discard(group)
             self._machines[group] = machine
         self._changed(frozenset(Part))
         return machine
@@ -82,6 +88,19 @@ class Databases:
         with self._lock:
             self._machines.pop(group, None)
         Generations(folder_of(self._root, group), self._files).discard()
+
+    def make_child(self, copies: Sequence[Path], resharding: Resharding, child: GroupId) -> SnapshotMeta:
+        """For `Host.found`: makes the child's database of copies of its parents, durably. They are used up."""
+        first = children.make_child(copies, resharding, child, vfs=self._vfs)
+        generations = Generations(folder_of(self._root, child), self._files)
+        path = generations.prepare()
+        self._files.rename(copies[0], path)
+        generations.make_live(path)
+        for copy in copies[1:]:
+            self._files.remove(copy)
+        with self._lock:
+            self._just_made.add(child)
+        return first
 
     def version(self, group: GroupId) -> int:
         """The active version as far as it is known here: no group is below the oldest."""

@@ -21,6 +21,8 @@ CURRENT = "CURRENT"
 DATABASE = "state.db"
 QUARANTINE = "QUARANTINE"
 """Beside the database of a generation that is not to be trusted; says why. It goes when its generation does."""
+MIRROR = "mirror-"
+"""Begins the names of the copies that a split or merge makes (`dwd.meta.store.mirrors`)."""
 _NAME = re.compile(r"gen-(\d{8})")
 
 
@@ -91,6 +93,12 @@ class Generations:
             self._remove(folder)
             self._files.sync_directory(self._directory)
 
+    def sweep_mirrors(self) -> None:
+        """Remove the copies that a split or merge has left. None may be in use."""
+        for name in self._names():
+            if name.startswith(MIRROR):
+                self._files.remove(self._directory / name)
+
     def discard(self) -> None:
         """Remove everything, durably; the pointer first, so that a crash leaves nothing half live. What came back after
         a power loss would look like a database whose pointer was lost.
@@ -102,6 +110,7 @@ class Generations:
             self._files.remove(pointer)
             self._files.sync_directory(self._directory)
         self.sweep()
+        self.sweep_mirrors()
 
     def _names(self) -> list[str]:
         return self._files.list(self._directory) if self._files.exists(self._directory) else []

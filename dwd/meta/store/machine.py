@@ -30,6 +30,7 @@ from dwd.meta.store.copying import copy_database
 from dwd.meta.store.database import SqliteTx, translated
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.meter import Meter
+from dwd.meta.store.mirrors import Mirrors
 from dwd.meta.store.row_hash import DEFINITION
 from dwd.meta.store.state_hash import StateKeeper
 from dwd.raft.core.configuration_codec import decode_configuration
@@ -82,9 +83,10 @@ class SqliteMachine:
         on_rest: Callable[[], None] | None = None,
         versions: Versions = KNOWN,
         meter: Meter | None = None,
+        just_made: bool = False,
     ) -> None:
         """Opens, or creates at the oldest version. `vfs` names a registered SQLite VFS, empty for the system's.
-        Raises Corrupt, VersionRefused, StorageFailed.
+        The pages of a database that was `just_made` are not checked. Raises Corrupt, VersionRefused, StorageFailed.
         """
         self._cluster = cluster
         self._group = group
@@ -97,6 +99,7 @@ class SqliteMachine:
         self._batch: list[object] = []
         """The commands of the batch that is being applied, for the meter."""
         self._generations = Generations(directory, files)
+        self.mirrors = Mirrors(directory, files, vfs, lambda: self._connection)
         self._damaged: Corrupt | None = None
         self._quarantined: str | None = None
         self._at = EMPTY_SNAPSHOT
@@ -105,9 +108,12 @@ class SqliteMachine:
         with translated("opening the database"):
             path = self._generations.live() or self._create()
             self._generations.sweep()
+            self._generations.sweep_mirrors()
             connection = database.connect(path, vfs=vfs)
             try:
-                database.check_identity(connection, cluster=cluster, group=group, versions=versions)
+                database.check_identity(
+                    connection, cluster=cluster, group=group, versions=versions, pages=not just_made
+                )
                 self._load(connection, path)
             except BaseException:
                 connection.close()
@@ -216,6 +222,8 @@ class SqliteMachine:
 
     def rest(self) -> None:
         """Closing the last connection moves the write-ahead log into the database and removes it."""
+        if self.mirrors:
+            return
         with translated("closing the database"):
             self._close()
         if self._on_rest is not None:
@@ -225,6 +233,7 @@ class SqliteMachine:
         self._close()
 
     def _close(self) -> None:
+        self.mirrors.discard()
         opened, self._opened = self._opened, None
         if opened is not None:
             opened.connection.close()
@@ -266,7 +275,7 @@ class SqliteMachine:
         CURRENT for some other reason, and may be the last copy. Raises Corrupt.
         """
         for path in self._generations.databases():
-            if _applied_in(path, self._vfs) > 0:
+            if database.applied_in(path, self._vfs) > 0:
                 raise Corrupt("meta.current_missing", f"{path} holds data, but no CURRENT says that it is live")
 
     def _load(self, connection: apsw.Connection, path: Path) -> None:
@@ -314,7 +323,9 @@ class SqliteMachine:
         except Corrupt as error:
             raise InvariantViolation("a committed command cannot be read", index=entry.index) from error
         self._batch.append(envelope.command)
-        return self._open.engine.apply(envelope, At(index=entry.index, stamp=entry.stamp))
+        return self._open.engine.apply(
+            envelope, At(index=entry.index, stamp=entry.stamp, configuration=self._at.configuration)
+        )
 
     def _record(self, definition: int) -> None:
         """A checkpoint is applied, and every row is as it is to be compared. One by a definition that is not known
@@ -366,15 +377,3 @@ class SqliteMachine:
 
 def _position_of(entry: Entry, configuration: Configuration) -> SnapshotMeta:
     return SnapshotMeta(index=entry.index, term=entry.term, stamp=entry.stamp, configuration=configuration)
-
-
-def _applied_in(path: Path, vfs: str) -> int:
-    """Where a database stands; 0 if it cannot be read."""
-    try:
-        connection = database.connect(path, vfs=vfs)
-        try:
-            return database.read_position(connection).index
-        finally:
-            connection.close()
-    except (apsw.Error, Corrupt):
-        return 0

@@ -19,6 +19,8 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex
 from dwd.meta.core.control import read as control_read
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard import answer as shard_answer
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.shard.resharding.commands import GetShardStanding
 from dwd.meta.core.tx import Reader
 from dwd.meta.store import database
 from dwd.meta.store.database import SqliteTx, translated
@@ -138,4 +140,6 @@ class Readers:
 def _answer(group: GroupId, reader: Reader, query: Query[Any]) -> Any:
     if group == CONTROL_GROUP:
         return control_read.answer(reader, query)
+    if not isinstance(query, GetShardStanding) and bounds.is_closed(reader):
+        raise bounds.closed()
     return shard_answer.answer(reader, query)

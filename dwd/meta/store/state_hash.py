@@ -132,6 +132,10 @@ class StateKeeper:
         self._scan = None
         self._scanned.clear()
 
+    def hand_to(self, group: int) -> None:
+        """The rows are another group's from the next `store` on."""
+        self._group = group
+
     def store(self, position: SnapshotMeta) -> None:
         """In the transaction of the batch that ends at `position`."""
         self.settle()

@@ -120,7 +120,12 @@ class MembershipWorker:
 
     def _needs_a_look(self, group: GroupId) -> bool:
         resting = self._host.hibernates(group) and self._settled.get(group) is self._view.topology()
-        return not resting and self._host.leads(group)
+        return not resting and self._host.leads(group) and not self._is_handed_on(group)
+
+    def _is_handed_on(self, group: GroupId) -> bool:
+        """Replicas of a child that are yet to be born, and those of a parent that were dropped, only look lost."""
+        shard_map = self._view.topology().shard_map
+        return shard_map.has_replaced(group) or any(one.bears(group) for one in shard_map.reshardings)
 
     async def _reconcile(self, group: GroupId) -> bool:
         status = self._host.status(group)

@@ -1,4 +1,6 @@
-"""Housekeeping of the shards led here: abandoned uploads, deleted things too large for one command, old tombstones."""
+"""Housekeeping of the shards led here: rows that a split has left, abandoned uploads, deleted things too large for one
+command, old tombstones.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +12,14 @@ from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.commands import Drain, ExpireAbandoned, TrimTombstones
 from dwd.meta.core.shard.queries import GetCounts
+from dwd.meta.core.shard.resharding.commands import GetShardStanding, TrimShard
 from dwd.meta.settled import Settled
 from dwd.runtime.worker import Progress
 
 PROPOSE_SECONDS = 10.0
 DRAIN_ROWS = 500
 """One command's worth: a few milliseconds of the group's thread."""
+TRIM_ROWS = 200
 SWEEP_SECONDS = 30.0
 QUIET_SWEEP_SECONDS = 3_600.0
 """Of a shard that has not changed since: what it holds may have grown old enough."""
@@ -39,6 +43,7 @@ class UpkeepWorker:
         self._client = client
         self._clock = clock
         self._options = options or UpkeepOptions()
+        self._trimmed: set[GroupId] = set()
         self._drained = Settled()
         self._swept = Settled()
         self._swept_at: dict[GroupId, float] = {}
@@ -46,12 +51,25 @@ class UpkeepWorker:
     async def work(self) -> Progress:
         more = False
         led = [group for group in self._client.shards() if self._client.leads(group)]
+        self._trimmed.intersection_update(led)
         self._drained.keep(led)
         self._swept.keep(led)
         for group in led:
+            more = await self._trim(group) or more
             more = await self._drain(group) or more
             more = await self._sweep(group) or more
         return Progress.BUSY if more else Progress.IDLE
+
+    async def _trim(self, group: GroupId) -> bool:
+        """A shard trims only at its beginning, and only where it is the child of a split."""
+        if group in self._trimmed or not self._client.view.topology().shard_map.last_group:
+            return False
+        deadline = self._clock.monotonic() + PROPOSE_SECONDS
+        if (await self._client.read_group(group, GetShardStanding(), deadline=deadline)).trimming:
+            await self._client.shard(group, TrimShard(limit=TRIM_ROWS), deadline=deadline)
+            return True
+        self._trimmed.add(group)
+        return False
 
     async def _drain(self, group: GroupId) -> bool:
         now, position = self._clock.monotonic(), self._client.position(group)

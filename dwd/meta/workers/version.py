@@ -50,6 +50,9 @@ class VersionWorker:
         """One group's trouble keeps no other waiting. Raises InvalidArgument when the setting is no number."""
         allowed = min(self._newest, allowed_version(self._client.view.topology()))
         behind = [g for g in self._host.groups() if self._client.leads(g) and self._client.version(g) < allowed]
+        behind = [
+            g for g in behind if self._client.view.topology().shard_map.resharding_of(g) is None
+        ]  # or halves differ
         trouble = list[DwError]()
         raised = False
         for group in behind:

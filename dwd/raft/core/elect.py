@@ -102,6 +102,11 @@ def _leader_gone(state: State) -> None:
     state.timers.gone = state.leader
     state.leader = NO_REPLICA
     read.leader_changed(state)
+    hurry(state)
+
+
+def hurry(state: State) -> None:
+    """Stand without waiting for an election timeout, for it is known that nobody leads."""
     state.timers.hurry = state.options.election_ticks_min
     state.timers.election = 0
     state.timers.patience = stagger_ticks(state)

@@ -164,6 +164,11 @@ class Node:
         """Whether this replica has a part in a relay tree, where messages tell of more replicas than their senders."""
         return self._state.tree is not None or self._state.in_tree
 
+    def hurry(self) -> None:
+        """Tell a replica of a group that has just been founded that there is no leader to wait for."""
+        elect.hurry(self._state)
+        check(self._state)
+
     def report_unreachable(self, replica: ReplicaId) -> None:
         """Tell that the stream to or from `replica` broke. A leader probes it; a follower whose leader it is stops
         waiting.

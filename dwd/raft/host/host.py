@@ -19,7 +19,7 @@ from dwd.base.errors import DeadlineExceeded, InvalidArgument, InvariantViolatio
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.raft.core.messages import SnapshotOffer
-from dwd.raft.core.types import Configuration, ConfigurationChange, JointChange, Member, Role
+from dwd.raft.core.types import Configuration, ConfigurationChange, JointChange, Member, Role, SnapshotMeta
 from dwd.raft.host.clock_guard import ClockGuard
 from dwd.raft.host.clocks import ClockProbe, PeerClocks
 from dwd.raft.host.compaction import Compaction
@@ -38,7 +38,7 @@ from dwd.raft.host.replica import Replica, quarantined
 from dwd.raft.host.slow_disk import SlowDisk
 from dwd.raft.host.stopping import hand_over_all
 from dwd.raft.host.surroundings import Surroundings
-from dwd.raft.host.transfers import INCOMING, Transfers
+from dwd.raft.host.transfers import Transfers, empty
 from dwd.raft.options import HostOptions
 from dwd.raft.ports import Applied, LogStore, StateMachine
 from dwd.raft.status import CompactionReport
@@ -186,7 +186,7 @@ class Host(HostView):
 
     async def start(self) -> None:
         """Recover every group of the log, open their machines, start the transport and the loop."""
-        await self._lanes.run(partial(_empty, self._snapshots))
+        await self._lanes.run(partial(empty, self._snapshots))
         self._transfers.keep_remains()
         await self._lifecycle.recover()
         await self._transport.start(Reception(self._engine, self._copies, self._lifecycle))
@@ -218,6 +218,12 @@ class Host(HostView):
         every node named is to be given the same configuration. Idempotent; before or after `start`'s loop runs.
         """
         await self._lifecycle.bootstrap(group, configuration)
+
+    async def found(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
+        """Like `bootstrap`, for a group that begins with a state. `make` stores that durably, on `lanes`, and returns
+        its position. Every first voter has to make the same. It does nothing where the group is here already.
+        """
+        await self._lifecycle.found(group, replica, make)
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Applied:
         """Replicate a command and return the machine's result for it.
@@ -388,11 +394,3 @@ class Host(HostView):
         if not self._fatal:
             self._fatal = True
             self._on_fatal(error)
-
-
-def _empty(directory: Path) -> None:
-    """Copies of an earlier run mean nothing to this one; what was received goes on being received."""
-    directory.mkdir(parents=True, exist_ok=True)
-    for path in directory.iterdir():
-        if not path.name.startswith(INCOMING):
-            path.unlink(missing_ok=True)

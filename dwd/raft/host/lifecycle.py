@@ -90,6 +90,19 @@ class Lifecycle:
                 await self._require_no_data(group)
             await self._begin(group, own.replica, FIRST_HARD_STATE, (first_entry(configuration),), witness=witness)
 
+    async def found(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
+        """The state is durable before the log knows the group. What a crash leaves in between is discarded."""
+        async with self._turn(group):
+            if group in self._engine.replicas or group in self._engine.broken:
+                return
+            await self._lanes.run(partial(self._discard_machine, group))
+            first = await self._lanes.run(make)
+            hard_state = HardState(term=first.term, vote=NO_REPLICA, commit=first.index)
+            write = LogWrite(group=group, replica=replica, hard_state=hard_state, reset=first)
+            await self._around.log.write([write])
+            await self._open(_reset_log(write))
+            self._engine.replicas[group].core.hurry()
+
     async def create(self, group: GroupId, replica: ReplicaId, *, witness: bool = False) -> None:
         async with self._turn(group):
             present = self._engine.replicas.get(group)

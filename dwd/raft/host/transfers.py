@@ -330,3 +330,11 @@ def _verified(chunk: SnapshotChunk, wanted: Extent) -> tuple[Extent, ...]:
         raise Corrupt("raft.snapshot_checksum", f"the chunk at {chunk.offset} fails its checksum")
     SNAPSHOT_BYTES.add(len(chunk.data), direction="received")
     return extents
+
+
+def empty(directory: Path) -> None:
+    """Copies of an earlier run mean nothing to this one; what was received goes on being received."""
+    directory.mkdir(parents=True, exist_ok=True)
+    for path in directory.iterdir():
+        if not path.name.startswith(INCOMING):
+            path.unlink(missing_ok=True)

@@ -78,7 +78,15 @@ def test_bytes_become_an_error_when_a_field_is_missing(field: str) -> None:
 
 def test_retryable_kinds_are_those_where_trying_again_can_help() -> None:
     retryable = {kind.__name__ for kind in TREE if kind.retryable}
-    assert retryable == {"Busy", "Unavailable", "NotLeader", "OutcomeUnknown", "DeadlineExceeded", "NoSpace"}
+    assert retryable == {
+        "Busy",
+        "Unavailable",
+        "NotLeader",
+        "WrongShard",
+        "OutcomeUnknown",
+        "DeadlineExceeded",
+        "NoSpace",
+    }
 
 
 def test_leader_is_known_when_the_error_names_it() -> None:

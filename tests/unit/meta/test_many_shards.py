@@ -13,7 +13,8 @@ import pytest
 
 from dwd.base.ids import GroupId
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.rows import ShardMap, ShardRange, shard_key
+from dwd.meta.core.control.rows import ShardRange, shard_key
+from dwd.meta.core.control.shard_map import ShardMap
 from dwd.meta.core.shard.commands import CreateUpload, PutObject
 from dwd.meta.core.shard.queries import HeadObject, ListObjects
 from dwd.meta.core.shard.upload_queries import ListUploads

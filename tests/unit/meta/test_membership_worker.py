@@ -26,6 +26,7 @@ from dwd.raft.transport import Absence
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.worker import Progress
 from tests.twins.manual_clock import ManualClock
+from tests.twins.meta_group import ONE_SHARD
 
 ONE, TWO = GroupId(1), GroupId(2)
 
@@ -65,7 +66,10 @@ class Cluster:
         self.clock = ManualClock()
         view: Any = SimpleNamespace(
             topology=lambda: SimpleNamespace(
-                nodes=tuple(self.nodes.values()), node=self.nodes.get, setting=lambda name: self.settings.get(name, "")
+                nodes=tuple(self.nodes.values()),
+                node=self.nodes.get,
+                shard_map=ONE_SHARD,
+                setting=lambda name: self.settings.get(name, ""),
             )
         )
         self.worker = MembershipWorker(

@@ -14,6 +14,7 @@ from dwd.meta.core import pins
 from dwd.meta.core.membership import outstanding, wanted
 from dwd.meta.core.pins import Pin
 from dwd.raft.core.types import Configuration, Member, MemberRole
+from tests.twins.meta_group import ONE_SHARD
 
 GROUP = GroupId(7)
 ROLES = {"v": MemberRole.VOTER, "l": MemberRole.LEARNER, "w": MemberRole.WITNESS}
@@ -120,7 +121,7 @@ def test_change_needs_force_when_fewer_losses_would_be_survived() -> None:
 
 def topology(setting: str, nodes: int) -> Any:
     rows = tuple(SimpleNamespace(node=NodeId(n)) for n in range(1, nodes + 1))
-    return SimpleNamespace(nodes=rows, setting=lambda name: setting)
+    return SimpleNamespace(nodes=rows, shard_map=ONE_SHARD, setting=lambda name: setting)
 
 
 def test_pinned_members_are_wanted_as_far_as_their_nodes_are_there() -> None:

@@ -30,6 +30,7 @@ from dwd.meta.proposer import Proposer
 from dwd.meta.router import LOCAL_SECONDS, Router
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.tasks import Tasks
+from tests.twins.meta_group import ONE_SHARD
 
 GROUP = GroupId(1)
 CLOCK = SystemClock()
@@ -74,7 +75,7 @@ def router(script: Script, *, local: bool = True) -> Router:
 
     host = SimpleNamespace(leader_node=lambda _: HERE, watch=lambda *_: lambda: None)
     nodes = tuple(SimpleNamespace(node=n, liveness=Liveness.UP) for n in (HERE, OTHER))
-    view = SimpleNamespace(topology_or_none=lambda: SimpleNamespace(nodes=nodes))
+    view = SimpleNamespace(topology_or_none=lambda: SimpleNamespace(nodes=nodes, shard_map=ONE_SHARD))
     made: Any = Router(
         node=HERE,
         host=host,

@@ -34,7 +34,7 @@ from dwd.meta.workers.liveness import DOWN_SECONDS, LivenessWorker
 from dwd.meta.workers.upkeep import DRAIN_ROWS, QUIET_SWEEP_SECONDS, SWEEP_SECONDS, UpkeepOptions, UpkeepWorker
 from dwd.runtime.worker import Progress
 from tests.twins.manual_clock import ManualClock
-from tests.twins.meta_group import SHARD, Group, block
+from tests.twins.meta_group import ONE_SHARD, SHARD, Group, block
 
 HERE = NodeId(1)
 
@@ -124,7 +124,7 @@ class Client:
     def view(self) -> Any:
         control = self.groups[CONTROL_GROUP]
         rows = control.reader.inside(deleting_buckets, index_min=control.machine.position().index)
-        return SimpleNamespace(deleting_buckets=lambda: rows)
+        return SimpleNamespace(deleting_buckets=lambda: rows, topology=lambda: SimpleNamespace(shard_map=ONE_SHARD))
 
     def leads(self, group: GroupId) -> bool:
         return self.leading[group]

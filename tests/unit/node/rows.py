@@ -15,8 +15,8 @@ from dwd.meta.core.control.rows import (
     Liveness,
     NodeAddresses,
     NodeRow,
-    ShardMap,
 )
+from dwd.meta.core.control.shard_map import ShardMap
 from dwd.meta.core.versions import NEWEST
 
 CLUSTER = ClusterId("ab" * 16)

@@ -18,6 +18,7 @@ from dwd.meta.core.control import (
     operators,
     quotas,
     remotes,
+    reshardings,
     users,
 )
 from dwd.meta.core.control.api_token_commands import ApiTokenCommand
@@ -33,6 +34,7 @@ from dwd.meta.core.control.quota_commands import QuotaCommand
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.remote_commands import RemoteCommand
+from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.shared import apply as shared
@@ -42,6 +44,17 @@ from dwd.meta.core.control.state import Control
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
+
+_NodeCommand = (
+    commands.AddNode
+    | commands.UpdateNode
+    | commands.RemoveNode
+    | commands.SetNodeLiveness
+    | commands.SetNodeStanding
+    | commands.AddDevice
+    | commands.SetDeviceState
+    | commands.SetDeviceDraining
+)
 
 
 def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fence | None = None) -> Receipt:
@@ -65,6 +78,8 @@ def _apply_here(  # noqa: C901, PLR0911, PLR0912 - a table
 ) -> Receipt:
     if isinstance(command, JobCommand):
         return jobs.apply(control, command, at)
+    if isinstance(command, MapCommand):
+        return reshardings.apply(control, command, at)
     if isinstance(command, KeyCommand):
         return keys.apply(control, command, at)
     if isinstance(command, AuthorityCommand):
@@ -79,25 +94,11 @@ def _apply_here(  # noqa: C901, PLR0911, PLR0912 - a table
         return api_tokens.apply(control, command, at)
     if isinstance(command, commands.UserCommand | QuotaCommand):
         return _apply_to_users(control, command, at)
+    if isinstance(command, _NodeCommand):
+        return _apply_to_nodes(control, command, at)
     match command:
         case commands.InitialiseCluster():
             return cluster.initialise_cluster(control, command, at)
-        case commands.AddNode():
-            return nodes.add_node(control, command, at)
-        case commands.UpdateNode():
-            return nodes.update_node(control, command, at)
-        case commands.RemoveNode():
-            return nodes.remove_node(control, command, at)
-        case commands.SetNodeLiveness():
-            return nodes.set_node_liveness(control, command, at)
-        case commands.SetNodeStanding():
-            return nodes.set_node_standing(control, command, at)
-        case commands.AddDevice():
-            return nodes.add_device(control, command, at)
-        case commands.SetDeviceState():
-            return nodes.set_device_state(control, command, at)
-        case commands.SetDeviceDraining():
-            return nodes.set_device_draining(control, command, at)
         case commands.StageLayout() | commands.DropStagedLayout() | commands.ApplyLayout() | commands.RetireLayouts():
             return layouts.apply(control, command, at)
         case commands.CreateBucket():
@@ -120,6 +121,28 @@ def _apply_here(  # noqa: C901, PLR0911, PLR0912 - a table
             return records.set_record(control, command, at)
         case commands.SetShardMap():
             return cluster.set_shard_map(control, command, at)
+        case _:
+            assert_never(command)
+
+
+def _apply_to_nodes(control: Control, command: _NodeCommand, at: At) -> Receipt:  # noqa: PLR0911 - a table
+    match command:
+        case commands.AddNode():
+            return nodes.add_node(control, command, at)
+        case commands.UpdateNode():
+            return nodes.update_node(control, command, at)
+        case commands.RemoveNode():
+            return nodes.remove_node(control, command, at)
+        case commands.SetNodeLiveness():
+            return nodes.set_node_liveness(control, command, at)
+        case commands.SetNodeStanding():
+            return nodes.set_node_standing(control, command, at)
+        case commands.AddDevice():
+            return nodes.add_device(control, command, at)
+        case commands.SetDeviceState():
+            return nodes.set_device_state(control, command, at)
+        case commands.SetDeviceDraining():
+            return nodes.set_device_draining(control, command, at)
         case _:
             assert_never(command)
 

@@ -10,11 +10,11 @@ from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
 from dwd.meta.core.control.commands import InitialiseCluster, SetSetting, SetShardMap
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.control.settings import table as settings
+from dwd.meta.core.control.shard_map import SHARDS_MAX
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
 
-SHARDS_MAX = 100_000
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 
 

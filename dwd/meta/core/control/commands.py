@@ -19,6 +19,7 @@ from dwd.meta.core.control.operator_commands import OperatorCommand
 from dwd.meta.core.control.quota_commands import QuotaCommand
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.remote_commands import RemoteCommand
+from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.rows import (
     PLAIN,
     AtRest,
@@ -368,6 +369,7 @@ ClusterCommand = (
     | SetSetting
     | ChangeSettings
     | SetShardMap
+    | MapCommand
     | JobCommand
 )
 ControlCommand = ClusterCommand | FederationCommand | RecordEvent

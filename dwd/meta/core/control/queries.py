@@ -22,10 +22,10 @@ from dwd.meta.core.control.rows import (
     RemovedNodeRow,
     SealedBox,
     SettingRow,
-    ShardMap,
     StagedLayoutRow,
     UserRow,
 )
+from dwd.meta.core.control.shard_map import ShardMap
 from dwd.meta.core.query import Query
 
 

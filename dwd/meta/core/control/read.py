@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.errors import VersionRefused
-from dwd.base.ids import ClusterId, DeviceId, GroupId, LayoutEpoch, NodeId, ShardEpoch, Stamp
+from dwd.base.ids import ClusterId, DeviceId, LayoutEpoch, NodeId, Stamp
 from dwd.base.policy import Criticality, Tier
 from dwd.base.versions import Versioning
 from dwd.meta.core.control import (
@@ -16,6 +16,7 @@ from dwd.meta.core.control import (
     queries,
     read_jobs,
     remotes,
+    reshardings,
 )
 from dwd.meta.core.control.events import read as events
 from dwd.meta.core.control.events.commands import GetEvent, ListEvents
@@ -39,8 +40,6 @@ from dwd.meta.core.control.rows import (
     NodeStanding,
     RemovedNodeRow,
     SettingRow,
-    ShardMap,
-    ShardRange,
     StagedLayoutRow,
     Standing,
     UserRow,
@@ -105,7 +104,6 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
 
 
 def topology(reader: Reader) -> queries.Topology:
-    epoch = reader.row("SELECT epoch FROM shard_map") or (0,)
     return queries.Topology(
         cluster=cluster(reader),
         nodes=tuple(_node(row) for row in reader.rows("SELECT * FROM nodes ORDER BY node")),
@@ -116,13 +114,7 @@ def topology(reader: Reader) -> queries.Topology:
                 "SELECT epoch, layout, applied, retired FROM layouts ORDER BY epoch"
             )
         ),
-        shard_map=ShardMap(
-            epoch=ShardEpoch(epoch[0]),
-            ranges=tuple(
-                ShardRange(start=start, group=GroupId(group))
-                for start, group in reader.rows("SELECT start, group_id FROM shard_ranges ORDER BY start")
-            ),
-        ),
+        shard_map=reshardings.shard_map(reader),
         settings=tuple(
             SettingRow(name=name, value=value, changed=Stamp(changed))
             for name, value, changed in reader.rows("SELECT name, value, changed FROM settings ORDER BY name")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from dwd.base.ids import ClusterId, DeviceId, GroupId, LayoutEpoch, NodeId, ShardEpoch, Stamp
+from dwd.base.ids import ClusterId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp
 from dwd.base.policy import Criticality, Policy, Tier
 from dwd.base.versions import Versioning
 
@@ -301,14 +301,6 @@ class ShardRange:
 
     start: bytes
     group: GroupId
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ShardMap:
-    """Ranges in order of start; the first starts at b""."""
-
-    epoch: ShardEpoch
-    ranges: tuple[ShardRange, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

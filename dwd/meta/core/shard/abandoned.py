@@ -15,6 +15,8 @@ def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
     """Give up lists and uploads that nobody touched for long, and forget what completed uploads came to."""
     if not 0 < command.limit <= DRAIN_LIMIT_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {DRAIN_LIMIT_MAX} rows")
+    if shard.trims():  # an upload of the sibling must not let go of its blocks before they are claimed
+        return Receipt(index=at.index, stamp=at.stamp)
     lists = list(
         shard.tx.rows(
             "SELECT list FROM lists WHERE held = 0 AND touched < ? ORDER BY touched, list LIMIT ?",

@@ -30,6 +30,14 @@ from dwd.meta.core.shard.history import read as read_history
 from dwd.meta.core.shard.history.commands import HistoryPage, HistoryQuery, ScanVersions
 from dwd.meta.core.shard.placing import read as read_placing
 from dwd.meta.core.shard.placing.commands import InspectVersions
+from dwd.meta.core.shard.resharding import read as read_resharding
+from dwd.meta.core.shard.resharding.commands import (
+    FindClaimed,
+    FindMedian,
+    FindUsedNames,
+    ListUnusedNames,
+    ReshardingQuery,
+)
 from dwd.meta.core.shard.shared import read as read_shared
 from dwd.meta.core.shard.shared.queries import SharedQuery
 from dwd.meta.core.shard.strong import read as read_strong
@@ -66,6 +74,10 @@ LONG = (
     ListVotes,
     SiftNews,
     GetPactChores,
+    FindMedian,
+    FindClaimed,
+    ListUnusedNames,
+    FindUsedNames,
 )
 """Pages, sums and what reads a whole manifest may take milliseconds: answered off the loop."""
 
@@ -140,6 +152,8 @@ def _answer_workers(reader: Reader, query: Query[object]) -> object:  # noqa: C9
             return read_placing.inspect(reader, query)
         case queries.GetFences():
             return read_fences.fences(reader)
+        case _ if isinstance(query, ReshardingQuery):
+            return read_resharding.answer(reader, query)
         case _ if isinstance(query, HistoryQuery):
             return read_history.answer(reader, query)
         case _ if isinstance(query, SharedQuery):

@@ -28,10 +28,19 @@ from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.class_commands import MoveVersions, SettleBlocks
 from dwd.meta.core.shard.extent_commands import SharePart
 from dwd.meta.core.shard.history import holds
-from dwd.meta.core.shard.history.commands import ReleaseHold, SetHold, TrimHistory
+from dwd.meta.core.shard.history.commands import HistoryCommand, ReleaseHold, SetHold, TrimHistory
 from dwd.meta.core.shard.placing import apply as placing
-from dwd.meta.core.shard.placing.commands import CloseVigil, OpenVigil, PlaceVersions, StageSaved
+from dwd.meta.core.shard.placing.commands import CloseVigil, OpenVigil, PlaceVersions, PlacingCommand, StageSaved
 from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
+from dwd.meta.core.shard.resharding import apply as resharding
+from dwd.meta.core.shard.resharding.commands import (
+    CallOff,
+    CloseShard,
+    EndClaims,
+    ForgetNames,
+    ReshardingCommand,
+    TrimShard,
+)
 from dwd.meta.core.shard.restore_commands import RestoreVersion
 from dwd.meta.core.shard.shared import apply as shared
 from dwd.meta.core.shard.shared.commands import SharedCommand
@@ -44,6 +53,7 @@ from dwd.meta.core.shard.strong.commands import (
     DropDraft,
     EnactDecree,
     MarkPact,
+    StrongCommand,
     SweepPacts,
 )
 from dwd.meta.core.shard.version_commands import VersionCommand
@@ -107,12 +117,22 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
             return fences.hold_fence(at)
         case commands.SweepFences():
             return fences.sweep_fences(shard, command, at)
+        case _:
+            return _apply_in_package(shard, command, at)
+
+
+def _apply_in_package(
+    shard: Shard, command: StrongCommand | HistoryCommand | PlacingCommand | ReshardingCommand, at: At
+) -> Receipt:
+    match command:
         case CastVote() | EnactDecree() | DropDraft() | ClearNews() | AdoptVotes() | MarkPact() | SweepPacts():
             return strong.apply(shard, command, at)
         case SetHold() | TrimHistory() | ReleaseHold():
             return holds.apply(shard, command, at)
         case PlaceVersions() | StageSaved() | OpenVigil() | CloseVigil():
             return placing.apply(shard, command, at)
+        case CloseShard() | CallOff() | TrimShard() | EndClaims() | ForgetNames():
+            return resharding.apply(shard, command, at)
         case _:
             assert_never(command)
 

@@ -14,8 +14,7 @@ Invariants:
 from __future__ import annotations
 
 import struct
-from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from dwd.base.blocks import Handoff, StoredBlock, lies_in_depot, placement_of
@@ -151,44 +150,6 @@ def add_for_member(shard: Shard, stored: StoredBlock, left: members.MemberRow) -
     _count_in(shard, stored, left.bucket)
 
 
-def share(shard: Shard, name: BlockId) -> None:
-    if members.find(shard.tx, name):
-        members.change_refs(shard, name, 1)
-    else:
-        _change_refs(shard, _named(shard, name), 1)
-
-
-def release(shard: Shard, name: BlockId, at: At) -> None:
-    """Drop one reference; the last one sends the block to the collector."""
-    if member := members.find(shard.tx, name):
-        if member.refs > 1:
-            members.change_refs(shard, name, -1)
-        elif members.remove(shard, member, at):
-            release(shard, member.bundle, at)
-        return
-    row = _named(shard, name)
-    if row[REFS] > 1:
-        _change_refs(shard, row, -1)
-        return
-    _collect(shard, row, at)
-    if row[NAME] is not None:
-        shard.tx.run("DELETE FROM renamed WHERE name = ?", (row[NAME],))
-
-
-def reclass(shard: Shard, names: Iterable[BlockId], storage_class: str, *, shared: bool = False) -> None:
-    """Gives another class to the blocks that extents of one object name. A block that others name too stays as it is,
-    unless it is to change for all who have `shared` it.
-    """
-    for name, own in Counter(names).items():
-        if member := members.find(shard.tx, name):
-            if shared or member.refs == own:
-                members.reclass(shard, name, storage_class)
-            continue
-        row = _named(shard, name)
-        if shared or row[REFS] == own:
-            classes.note(shard.tx, (BlockId(row[0]),), storage_class, due=True)
-
-
 def name_of(shard: Shard, block: BlockId) -> BlockId:
     """Returns what extents call the block: the id that it had first."""
     return BlockId(_named(shard, block)[NAME] or block)
@@ -201,7 +162,7 @@ def _named(shard: Shard, name: BlockId) -> Row:
     return row
 
 
-def _change_refs(shard: Shard, row: Row, change: int) -> None:
+def change_refs(shard: Shard, row: Row, change: int) -> None:
     shard.tx.run(
         "UPDATE blocks SET refs = refs + ? WHERE place = ? AND block = ?",
         (change, placement_of(BlockId(row[0])), row[0]),
@@ -209,15 +170,23 @@ def _change_refs(shard: Shard, row: Row, change: int) -> None:
     require_one(shard.tx.changed(), "counting a reference")
 
 
-def _collect(shard: Shard, row: Row, at: At) -> None:
-    """From `blocks` to `gc`."""
-    shard.tx.run("DELETE FROM blocks WHERE place = ? AND block = ?", (placement_of(BlockId(row[0])), row[0]))
+def collect(shard: Shard, row: Row, at: At) -> None:
+    """Moves a row from `blocks` to `gc`."""
+    forget(shard, row)
     shard.tx.run("INSERT INTO gc VALUES (?, ?, ?, ?, ?, ?, ?, ?)", (row[0], at.stamp, *row[1:7]))
+    shard.count("gc", 1)
+    if not lies_in_depot(row[1]):
+        shard.use_layout(LayoutEpoch(row[4]), 1)
+
+
+def forget(shard: Shard, row: Row) -> None:
+    """Removes a row and all that is counted of it. Its fragments stay."""
+    shard.tx.run("DELETE FROM blocks WHERE place = ? AND block = ?", (placement_of(BlockId(row[0])), row[0]))
+    if row[NAME] is not None:
+        shard.tx.run("DELETE FROM renamed WHERE name = ?", (row[NAME],))
     shard.use(row[BUCKET], packed=-(row[7] or row[2]), stored=-row[2])
     shard.count("blocks", -1)
-    shard.count("gc", 1)
-    if lies_in_depot(row[1]):
-        shard.use_layout(LayoutEpoch(row[4]), -1)
+    shard.use_layout(LayoutEpoch(row[4]), -1)
     if shard.keeps_classes():
         classes.forget(shard.tx, BlockId(row[0]))
     stored = stored_block(row)
@@ -271,7 +240,7 @@ def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
     name = bytes(old.block) if row[NAME] is None else row[NAME]
     if shard.keeps_classes():
         classes.pass_on(shard.tx, old.block, new.block)
-    _collect(shard, row, at)
+    collect(shard, row, at)
     shard.tx.run(_INSERT, _row(new, row[REFS], row[BUCKET], row[KEY], name))
     _count_in(shard, new, str(row[BUCKET]))
     shard.tx.run("INSERT OR REPLACE INTO renamed VALUES (?, ?)", (name, new.block))

@@ -19,6 +19,7 @@ from dwd.meta.core.shard.extent_commands import SharePart
 from dwd.meta.core.shard.history.commands import HistoryCommand
 from dwd.meta.core.shard.placing.commands import PlacingCommand
 from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
+from dwd.meta.core.shard.resharding.commands import ReshardingCommand
 from dwd.meta.core.shard.restore_commands import RestoreVersion
 from dwd.meta.core.shard.rows import Room
 from dwd.meta.core.shard.shared.commands import SharedCommand, SharedKeyedCommand
@@ -383,4 +384,5 @@ ShardCommand = (
     | StrongCommand
     | HistoryCommand
     | PlacingCommand
+    | ReshardingCommand
 )

@@ -8,6 +8,8 @@ Whoever leads the shard next goes on from there. What a value means is its walke
 from __future__ import annotations
 
 from dwd.base.errors import Busy, InvalidArgument
+from dwd.base.ids import LogIndex, Stamp
+from dwd.base.numbers import parse_number
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.aging_commands import CursorAnswer, GetCursor, SetCursor
 from dwd.meta.core.shard.state import Shard
@@ -19,6 +21,8 @@ NAME_CHARACTERS_MAX = 64
 VALUE_BYTES_MAX = 8 * 1024
 CURSORS_MAX = 200_000
 """Two for each bucket that there may be."""
+NO_BUCKET = ""
+"""Of those who follow the change feed of a whole shard. Their value is a place (`encode_place`)."""
 
 
 def upgrade(tx: Tx) -> None:
@@ -63,3 +67,17 @@ def forget(shard: Shard, bucket: str) -> None:
     """The bucket is being deleted; should it stay after all, walks begin anew."""
     if are_kept(shard.tx):
         shard.tx.run("DELETE FROM cursors WHERE bucket = ?", (bucket,))
+
+
+def encode_place(index: int, stamp: int) -> bytes:
+    """Returns the cursor of one who has followed the change feed up to an index, and all writes up to a stamp."""
+    return f"{index} {stamp}".encode()
+
+
+def decode_place(value: bytes) -> tuple[LogIndex, Stamp] | None:
+    """Returns None for what `encode_place` has not made."""
+    match [parse_number(word) for word in value.decode(errors="replace").split()]:
+        case [int(index), int(stamp)]:
+            return LogIndex(index), Stamp(stamp)
+        case _:
+            return None

@@ -13,7 +13,7 @@ from typing import assert_never
 from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.limits import BLOCKS_PER_ROW_MAX
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import blocks, extents
+from dwd.meta.core.shard import extents, references
 from dwd.meta.core.shard.commands import Drain
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Value
@@ -34,6 +34,8 @@ class DrainKind(IntEnum):
     """The part rows of an aborted upload, and their lists."""
     CLASS = 4
     """The blocks of a manifest get the storage class of their object; nothing goes."""
+    CLAIM = 5
+    """A manifest or an upload went to the sibling of a split: its blocks are claimed, and then it is given up."""
 
 
 def queue(shard: Shard, kind: DrainKind, target: Value) -> None:
@@ -79,6 +81,8 @@ def _step(
             return _drain_parts(shard, str(target), budget, with_lists=kind is DrainKind.UPLOAD)
         case DrainKind.CLASS:
             return _reclass_manifest(shard, job, str(target), progress)
+        case DrainKind.CLAIM:
+            return _claim_part(shard, target) if isinstance(target, str) else _claim_row(shard, job, target, progress)
         case _:
             assert_never(kind)
 
@@ -90,7 +94,7 @@ def _drain_list(shard: Shard, target: int, at: At) -> tuple[int, bool]:
         return 1, False
     ids = extents.names(row[1])
     for block in ids:
-        blocks.release(shard, block, at)
+        references.release(shard, block, at)
     shard.tx.run("DELETE FROM list_rows WHERE list = ? AND position = ?", (target, row[0]))
     return len(ids), True
 
@@ -117,10 +121,34 @@ def _reclass_manifest(shard: Shard, job: int, target: str, progress: int) -> tup
     found, following = _extents_at(shard, held, position), []
     if found and found[-1].length:  # the rest of that block may begin the next part
         following = _extents_at(shard, _list_of(shard, int(manifest), part + 1), 0)[:1]
-    blocks.reclass(shard, [extent.block for extent in found + following], storage_class)
+    references.reclass(shard, [extent.block for extent in found + following], storage_class)
     reached = progress + len(found) if found else (part + 1) << 32
     shard.tx.run("UPDATE drains SET progress = ? WHERE id = ?", (reached, job))
     return len(found), True
+
+
+def _claim_row(shard: Shard, job: int, manifest: int, progress: int) -> tuple[int, bool]:
+    """One row of a manifest; `progress` is as in `_reclass_manifest`."""
+    part, position = divmod(progress, 1 << 32)
+    held = _list_of(shard, manifest, part)
+    if held is None:
+        release_manifest(shard, manifest)
+        return 1, False
+    found = _extents_at(shard, held, position)
+    for extent in found:
+        references.claim(shard, extent.block)
+    reached = progress + len(found) if found else (part + 1) << 32
+    shard.tx.run("UPDATE drains SET progress = ? WHERE id = ?", (reached, job))
+    return len(found), True
+
+
+def _claim_part(shard: Shard, upload: str) -> tuple[int, bool]:
+    """One part of an upload. Only a list of one row names blocks of other keys (`lists.hold_shared`)."""
+    row = shard.tx.row("SELECT list FROM parts WHERE upload = ? ORDER BY number LIMIT 1", (upload,))
+    found = [] if row is None else _extents_at(shard, row[0], 0)
+    for extent in found:
+        references.claim(shard, extent.block)
+    return len(found), _drain_parts(shard, upload, 1, with_lists=True)[1]
 
 
 def _list_of(shard: Shard, manifest: int, part: int) -> int | None:

@@ -10,7 +10,7 @@ from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.ids import ID_BITS
 from dwd.base.limits import BLOCKS_PER_ROW_MAX
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import blocks, classes, extents
+from dwd.meta.core.shard import blocks, classes, extents, references
 from dwd.meta.core.shard.commands import DropStaged, StageBlocks
 from dwd.meta.core.shard.drain import PART, give_up_list
 from dwd.meta.core.shard.state import Shard
@@ -83,7 +83,7 @@ def hold_shared(shard: Shard, new: Staged, shared: Sequence[extents.Extent], len
     )
     shard.tx.run("INSERT INTO list_rows VALUES (?, 0, 0, ?)", (new.list, extents.encode(shared)))
     for extent in shared:
-        blocks.share(shard, extent.block)
+        references.share(shard, extent.block)
 
 
 def make_manifest(shard: Shard, parts: Iterable[tuple[int, int, int]]) -> int:

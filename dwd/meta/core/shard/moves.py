@@ -9,7 +9,7 @@ from __future__ import annotations
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import BLOCKS_PER_ROW_MAX
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import blocks, classes, drain, extents, versions
+from dwd.meta.core.shard import classes, drain, extents, references, versions
 from dwd.meta.core.shard.class_commands import MOVED_MAX, ClassCommand, Moved, MoveVersions, SettleBlocks
 from dwd.meta.core.shard.objects import Present
 from dwd.meta.core.shard.state import Shard, check_facts
@@ -48,7 +48,7 @@ def move(shard: Shard, bucket: str, one: Moved, storage_class: str, at: At, *, s
 
 def _reclass(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> None:
     if content.blocks is not None:
-        blocks.reclass(shard, extents.names(content.blocks), storage_class, shared=shared)
+        references.reclass(shard, extents.names(content.blocks), storage_class, shared=shared)
     elif content.manifest is not None:
         row = shard.tx.row("SELECT refs FROM manifests WHERE manifest = ?", (content.manifest,))
         if row is not None and (shared or row[0] == 1):

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import LogIndex, Stamp
 from dwd.base.versions import CURRENT, NULL_VERSION, Lock, LockMode
-from dwd.meta.core.shard import blocks, extents
+from dwd.meta.core.shard import extents, references
 from dwd.meta.core.shard.commands import Precondition
 from dwd.meta.core.shard.drain import release_manifest
 from dwd.meta.core.shard.rows import ObjectRow
@@ -194,7 +194,7 @@ def share(shard: Shard, source: Present | NewObject) -> None:
         shard.tx.run("UPDATE manifests SET refs = refs + 1 WHERE manifest = ?", (source.manifest,))
     elif source.blocks is not None:
         for block in extents.names(source.blocks):
-            blocks.share(shard, block)
+            references.share(shard, block)
 
 
 def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, at: At) -> None:
@@ -215,6 +215,6 @@ def give_up(shard: Shard, inline_id: int | None, named: bytes | None, manifest: 
         shard.tx.run("DELETE FROM inline_data WHERE id = ?", (inline_id,))
     elif named is not None:
         for block in extents.names(named):
-            blocks.release(shard, block, at)
+            references.release(shard, block, at)
     elif manifest is not None:
         release_manifest(shard, manifest)

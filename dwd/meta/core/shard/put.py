@@ -135,6 +135,8 @@ def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt
     key, source_key = command.key.encode(), command.source_key.encode()
     shard.admit(command.bucket, key, command.bucket_epoch)
     versions.check(shard, command.versioning, command.lock)
+    if command.bucket == command.source_bucket:
+        shard.require_own(command.bucket, source_key)
     found = versions.find(shard.tx, command.source_bucket, source_key, command.source_version)
     if found is None or found.marker:
         raise NotFound("objects.no_such_key", "the source of the copy is not there")

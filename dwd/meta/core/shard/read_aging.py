@@ -12,8 +12,8 @@ from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.shard import objects, versions
 from dwd.meta.core.shard.aging_commands import NOW, AgedAnswer, AgedVersion, AgedVersions
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX
-from dwd.meta.core.shard.ranges import first_after, successor
 from dwd.meta.core.shard.read_objects import page_limit
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import Reader, Row
 
 OBJECTS_SCANNED = 20_000
@@ -47,7 +47,7 @@ def aged_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
 def _single(reader: Reader, query: AgedVersions) -> AgedAnswer:
     """In stretches that widen while little is found in them: where much is old none is looked at twice."""
     prefix, limit = query.prefix.encode(), page_limit(query.limit)
-    seek, end = first_after(query.after_key.encode(), prefix, b""), successor(prefix)
+    seek, end = bounds.stretch(reader, query.bucket, prefix, query.after_key.encode())
     found: list[Row] = []
     traces = query.traces if len(query.traces) <= TRACES_MAX else ()
     old = _OLD.format(traced=" OR ".join(f"instr(headers, ?{6 + n})" for n in range(len(traces))) or "TRUE")
@@ -139,9 +139,9 @@ def _rows(reader: Reader, query: AgedVersions) -> list[Row]:
     """Newest first, key by key, from where the query goes on."""
     after, prefix = query.after_key.encode(), query.prefix.encode()
     rest: list[Row] = []
-    if query.after_stamp:
+    if query.after_stamp and bounds.bounds_of(reader).holds(query.bucket, after):
         rest = list(reader.rows(_REST_OF_KEY, (query.bucket, after, query.after_stamp, VERSIONS_SCANNED)))
-    behind = (query.bucket, first_after(after, prefix, b""), successor(prefix), VERSIONS_SCANNED - len(rest))
+    behind = (query.bucket, *bounds.stretch(reader, query.bucket, prefix, after), VERSIONS_SCANNED - len(rest))
     return rest + list(reader.rows(_KEYS_BEHIND, behind))
 
 

@@ -26,6 +26,7 @@ from dwd.meta.core.shard.queries import (
     UsageAnswer,
 )
 from dwd.meta.core.shard.read_objects import page_limit
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import EpochUse, GcRow, OwnedBlock, ShardCounts, Usage
 from dwd.meta.core.tx import Reader, Row, Value
 
@@ -51,7 +52,7 @@ def repair_page(reader: Reader, query: RepairPage) -> BlockPageAnswer:
     limit = page_limit(query.limit)
     where = " WHERE (handoffs IS NOT NULL OR missing IS NOT NULL OR wanted IS NOT NULL) AND (place, block) > (?, ?)"
     rows = reader.rows(
-        _OWNED + " INDEXED BY blocks_repair" + where + " ORDER BY place, block LIMIT ?",
+        _OWNED + " INDEXED BY blocks_repair" + where + f" AND {bounds.own_rows(reader)} ORDER BY place, block LIMIT ?",
         (*_after(query.after, -1), limit + 1),
     )
     return _page(list(rows), limit)
@@ -60,7 +61,8 @@ def repair_page(reader: Reader, query: RepairPage) -> BlockPageAnswer:
 def block_page(reader: Reader, query: BlockPage) -> BlockPageAnswer:
     limit = page_limit(query.limit)
     rows = reader.rows(
-        _OWNED + " WHERE (place, block) > (?, ?) AND place <= ? ORDER BY place, block LIMIT ?",
+        f"{_OWNED} WHERE (place, block) > (?, ?) AND place <= ? AND {bounds.own_rows(reader)}"
+        " ORDER BY place, block LIMIT ?",
         (*_after(query.after, query.first - 1), min(query.last, _PLACE_MAX), limit + 1),
     )
     return _page(list(rows), limit)
@@ -70,7 +72,7 @@ def bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
     limit = page_limit(query.scan)
     rows = list(
         reader.rows(
-            _OWNED + " WHERE (place, block) > (?, ?) ORDER BY place, block LIMIT ?",
+            f"{_OWNED} WHERE (place, block) > (?, ?) AND {bounds.own_rows(reader)} ORDER BY place, block LIMIT ?",
             (*_after(query.after, -1), limit + 1),
         )
     )
@@ -84,7 +86,7 @@ def bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
 
 
 def due_blocks(reader: Reader, query: DueBlocks) -> DueBlocksAnswer:
-    if not classes.are_kept(reader):
+    if not classes.are_kept(reader) or bounds.trimming_to(reader) is not None:  # they can wait for the trim
         return DueBlocksAnswer(blocks=(), more=False)
     limit = page_limit(query.limit)
     due = "SELECT block FROM block_classes INDEXED BY block_classes_due WHERE due = 1 AND block > ?"
@@ -103,7 +105,8 @@ def _classed(reader: Reader, found: list[OwnedBlock]) -> tuple[OwnedBlock, ...]:
 def find_blocks(reader: Reader, query: FindBlocks) -> BlockPageAnswer:
     if len(query.blocks) > QUERY_PAGE_MAX:
         raise InvalidArgument("meta.limit", f"a question names at most {QUERY_PAGE_MAX} blocks")
-    found = [row for block in query.blocks if (row := blocks.find_block(reader, block))]
+    own, rows = bounds.bounds_of(reader), (blocks.find_block(reader, block) for block in query.blocks)
+    found = [row for row in rows if row and own.holds(row[blocks.BUCKET], row[blocks.KEY])]
     return BlockPageAnswer(blocks=tuple(_owned(row) for row in found), more=False)
 
 
@@ -114,9 +117,9 @@ def count_placed(reader: Reader, query: CountPlaced) -> PlacedCounts:
         if not 0 < len(slots) == query.partitions:
             raise InvalidArgument("meta.slots", "a byte for each partition")
         rows = reader.rows(
-            "SELECT profile, substr(?1, place * ?2 / 65536 + 1, 1) AS slot, count(*), sum(length) FROM blocks"
+            "SELECT profile, substr(?1, place * ?2 / 65536 + 1, 1) AS slot, count(*), sum(length) FROM blocks"  # noqa: S608
             " WHERE layout_epoch = ?3 AND handoffs IS NULL AND missing IS NULL AND slot < x'ff'"
-            " GROUP BY profile, slot",
+            f" AND {bounds.own_rows(reader)} GROUP BY profile, slot",
             (slots, query.partitions, query.epoch),
         )
         found += [

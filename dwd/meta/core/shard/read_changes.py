@@ -11,6 +11,7 @@ from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.meta.core.shard import versions
 from dwd.meta.core.shard.queries import ChangesAnswer, ChangesPage
 from dwd.meta.core.shard.read_objects import page_limit
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import Change
 from dwd.meta.core.tx import Reader, Row
 
@@ -40,8 +41,10 @@ def changes(reader: Reader, query: ChangesPage) -> ChangesAnswer:
 
 
 def _page(reader: Reader, after: LogIndex, limit: int) -> list[Change]:
+    own = bounds.own_rows(reader)
+
     def rows(statement: str) -> list[Row]:
-        return list(reader.rows(f"{statement} ORDER BY changed LIMIT ?", (after, limit)))
+        return list(reader.rows(f"{statement} AND {own} ORDER BY changed LIMIT ?", (after, limit)))
 
     kept = rows(_VERSIONS) if versions.are_kept(reader) else []
     known = {(row[0], row[2], row[3]) for row in kept}

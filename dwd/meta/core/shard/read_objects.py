@@ -6,7 +6,9 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import replace
 
+from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.ids import BlockId, LayoutEpoch
 from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.meta.core.shard import blocks, drain, extents, objects, part_checksums, versions
 from dwd.meta.core.shard.bundles import members
@@ -27,7 +29,9 @@ from dwd.meta.core.shard.queries import (
     PartBounds,
     PartBoundsAnswer,
 )
-from dwd.meta.core.shard.ranges import common_prefix, first_after, successor
+from dwd.meta.core.shard.ranges import common_prefix, successor
+from dwd.meta.core.shard.resharding import bounds, foreign
+from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, PlacedBlock
 from dwd.meta.core.tx import Reader, Row
 
@@ -121,7 +125,7 @@ def sized_parts(reader: Reader, manifest: int) -> list[tuple[int, str]]:
 def list_objects(reader: Reader, query: ListObjects) -> ListAnswer:
     prefix, delimiter = query.prefix.encode(), query.delimiter.encode()
     limit = page_limit(query.limit)
-    seek, end = first_after(query.after.encode(), prefix, delimiter), successor(prefix)
+    seek, end = bounds.stretch(reader, query.bucket, prefix, query.after.encode(), delimiter)
     found: list[Row] = []
     prefixes: list[bytes] = []
     last, size = b"", 0
@@ -195,17 +199,37 @@ def walk_list(reader: Reader, target: int, base: int, within: int) -> Iterator[P
 
 def place(reader: Reader, encoded: bytes, base: int, within: int, salt: bytes) -> Iterator[PlacedBlock]:
     """Yields the extents, of which the first begins `within` bytes behind `base`."""
+    own = bounds.trimming_to(reader)
     for block, start, length in extents.decode(encoded):
-        bundled = members.find(reader, block)
-        member = bundled.member if bundled else None
-        row = blocks.find_named(reader, bundled.bundle if bundled else block)
-        if row is None:
-            raise NotFound("meta.no_such_manifest", "the object was replaced while it was read")
-        owned = OwnedBlock(stored=blocks.stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
+        owned, member, elsewhere = _locate(reader, block, own)
         yield PlacedBlock(
-            offset=base + within, owned=owned, within=within, salt=salt, start=start, length=length, member=member
+            offset=base + within,
+            owned=owned,
+            within=within,
+            salt=salt,
+            start=start,
+            length=length,
+            member=member,
+            foreign=elsewhere,
         )
         within += length or (member or owned.stored).plain_length
+
+
+def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlock, BundleMember | None, bool]:
+    """Returns the block and the member of a name, and whether it is foreign. Rows outside `own` are out of date."""
+    bundled = members.find(reader, name)
+    member = bundled.member if bundled else None
+    if row := blocks.find_named(reader, bundled.bundle if bundled else name):
+        bucket, key, stored = row[blocks.BUCKET], row[blocks.KEY], blocks.stored_block(row)
+        if own is None or own.holds(bucket, key):
+            return OwnedBlock(stored=stored, bucket=bucket, key=key.decode()), member, False
+        length = (member or stored).plain_length
+    elif found := foreign.find(reader, name):
+        _, bucket, key, length, _ = found
+    else:
+        raise NotFound("meta.no_such_manifest", "the object was replaced while it was read")
+    unknown = StoredBlock(block=name, profile="", length=length, crc32c=0, layout_epoch=LayoutEpoch(0))
+    return OwnedBlock(stored=unknown, bucket=bucket, key=key.decode()), None, True
 
 
 def cover(walk: Iterator[PlacedBlock], offset: int, end: int, limit: int) -> tuple[tuple[PlacedBlock, ...], bool]:

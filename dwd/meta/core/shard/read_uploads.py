@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from dwd.base.ids import LogIndex, Stamp
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, QUERY_PAGE_MAX, GetPart, ObjectAnswer
-from dwd.meta.core.shard.ranges import common_prefix, first_after, successor
+from dwd.meta.core.shard.ranges import common_prefix, successor
 from dwd.meta.core.shard.read_objects import cover, page_limit, walk_list
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import ObjectRow, PartRow, UploadRow
 from dwd.meta.core.shard.upload_queries import (
     GetUpload,
@@ -77,9 +78,11 @@ def get_part(reader: Reader, query: GetPart) -> ObjectAnswer:
 def list_uploads(reader: Reader, query: ListUploads) -> UploadsAnswer:
     prefix, delimiter = query.prefix.encode(), query.delimiter.encode()
     limit = page_limit(query.limit)
-    after, end = query.after_key.encode(), successor(prefix)
-    seek = (first_after(after, prefix, delimiter), "")
-    if query.after_upload and after >= prefix and common_prefix(after, prefix, delimiter) is None:
+    after = query.after_key.encode()
+    first, end = bounds.stretch(reader, query.bucket, prefix, after, delimiter)
+    seek = (first, "")
+    listed = after >= max(prefix, bounds.keys_of(reader, query.bucket)[0])
+    if query.after_upload and listed and common_prefix(after, prefix, delimiter) is None:
         seek = (after, query.after_upload)
     found: list[Row] = []
     prefixes: list[bytes] = []

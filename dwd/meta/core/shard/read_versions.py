@@ -6,8 +6,9 @@ from collections.abc import Iterator
 
 from dwd.meta.core.shard import objects, versions
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, ListVersions, VersionsAnswer
-from dwd.meta.core.shard.ranges import common_prefix, first_after, successor
+from dwd.meta.core.shard.ranges import common_prefix, successor
 from dwd.meta.core.shard.read_objects import page_limit
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.tx import Reader, Row
 
@@ -33,7 +34,7 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
         for row in _older(reader, query.bucket, after, query.after_version):
             if not page.add(row, latest=False):
                 return page.answer(truncated=True)
-    seek, end = first_after(after, prefix, delimiter), successor(prefix)
+    seek, end = bounds.stretch(reader, query.bucket, prefix, after, delimiter)
     statement = _PAGE if versions.are_kept(reader) else _PAGE_WITHOUT
     while True:
         rolled: bytes | None = None
@@ -56,7 +57,7 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
 
 def _older(reader: Reader, bucket: str, key: bytes, version: int) -> Iterator[Row]:
     """The versions of the key behind this one."""
-    if not versions.are_kept(reader):
+    if not versions.are_kept(reader) or not bounds.bounds_of(reader).holds(bucket, key):
         return iter(())
     found = versions.find(reader, bucket, key, version)
     return reader.rows(_OLDER, (bucket, key, version if found is None else found.stamp))

@@ -12,6 +12,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, moves, versions
 from dwd.meta.core.shard.read_objects import page_limit
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.restore_commands import (
     DueRestores,
     GetSchemeUse,
@@ -57,8 +58,8 @@ def _due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
     if not classes.know_depots(reader):
         return RestoresAnswer(restored=(), next_unix_ms=0)
     rows = reader.rows(
-        "SELECT bucket, key, version, until FROM restores INDEXED BY restores_until WHERE until <= ?"
-        " ORDER BY until, bucket, key, version LIMIT ?",
+        "SELECT bucket, key, version, until FROM restores INDEXED BY restores_until WHERE until <= ?"  # noqa: S608
+        f" AND {bounds.own_rows(reader)} ORDER BY until, bucket, key, version LIMIT ?",
         (query.before_unix_ms, page_limit(query.limit)),
     )
     found = tuple(Restored(bucket=b, key=k.decode(), version=v, until_unix_ms=until) for b, k, v, until in rows)

@@ -107,6 +107,8 @@ class PlacedBlock:
     """How many of them it has; 0 stands for the whole block."""
     member: BundleMember | None = None
     """Where `owned` is a bundle: the part of it that counts as the extent's block. The rest belongs to others."""
+    foreign: bool = False
+    """Another shard has the row, and `owned` only says its name, owner and length. `MetaClient` hands out none such."""
 
     @property
     def content(self) -> StoredBlock | BundleMember:

@@ -6,6 +6,8 @@ counts are all zero does not exist, so the tables depend on the entries alone, n
 
 from __future__ import annotations
 
+from operator import itemgetter
+
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Busy, Conflict, InvalidArgument, InvariantViolation
 from dwd.base.ids import LayoutEpoch, RegionId
@@ -16,8 +18,11 @@ from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.commands import SALT_BYTES_MAX, SEALING_BYTES_MAX
 from dwd.meta.core.shard.history.recorder import Recorder
 from dwd.meta.core.shard.placing.vigils import Vigils
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.shard.resharding.bounds import Bounds
+from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.meta.core.shard.shared import schema
-from dwd.meta.core.tx import Tx
+from dwd.meta.core.tx import At, Tx
 
 BUCKET_NAME_BYTES_MAX = 255
 HEADERS_BYTES_MAX = 16 * 1024
@@ -50,6 +55,9 @@ class Shard:
         self._pacts: frozenset[str] | None = None
         self._refusal: str | None = None
         self._layout_fence: int | None = None
+        self._bounds: Bounds | None = None
+        self._trims: bool | None = None
+        self._closed: bool | None = None
 
     def use(
         self, bucket: str, *, objects: int = 0, size: int = 0, uploads: int = 0, packed: int = 0, stored: int = 0
@@ -101,7 +109,7 @@ class Shard:
                 )
             self._usage.clear()
         if self._layouts:
-            for epoch, blocks in self._layouts.items():
+            for epoch, blocks in filter(itemgetter(1), self._layouts.items()):
                 tx.run(
                     "INSERT INTO layout_use VALUES (?1, ?2) ON CONFLICT DO UPDATE SET blocks = blocks + ?2",
                     (epoch, blocks),
@@ -136,6 +144,36 @@ class Shard:
         if self._bundles_kept is None:
             self._bundles_kept = bundles.are_kept(self.tx)
         return self._bundles_kept
+
+    def bounds(self) -> Bounds:
+        if self._bounds is None:
+            self._bounds = bounds.bounds_of(self.tx)
+        return self._bounds
+
+    def trims(self) -> bool:
+        """Returns whether the shard still has rows of its sibling."""
+        if self._trims is None:
+            self._trims = bounds.trimming_to(self.tx) is not None
+        return self._trims
+
+    def end_trimming(self) -> None:
+        self.tx.run("DELETE FROM trimming")
+        self._trims = False
+
+    def is_closed(self) -> bool:
+        if self._closed is None:
+            self._closed = bounds.is_closed(self.tx)
+        return self._closed
+
+    def close(self, resharding_id: int, voters: bytes, at: At) -> None:
+        """Carries out CloseShard."""
+        self.tx.run("INSERT INTO closing VALUES (1, ?, ?, ?, ?)", (resharding_id, at.index, at.stamp, voters))
+        self._closed = True
+
+    def require_own(self, bucket: str, key: bytes) -> None:
+        """Raises Conflict KEY_ELSEWHERE."""
+        if not self.bounds().holds(bucket, key):
+            raise Conflict(KEY_ELSEWHERE, "the shard was split between the keys of the request", hint="try again")
 
     def region_for(self, bucket: str) -> RegionId:
         """Returns the number of this region where the bucket is shared with others, else 0."""
@@ -215,6 +253,7 @@ class Shard:
             raise InvalidArgument("meta.key_length", f"a key has 1 to {KEY_BYTES_MAX} bytes of UTF-8")
         if not bucket or len(bucket) > BUCKET_NAME_BYTES_MAX or "\0" in bucket:
             raise InvalidArgument("meta.bucket_name", "not a bucket name")
+        self.require_own(bucket, key)
         newest, sealed = self.gate(bucket)
         if epoch < newest:
             raise Conflict("meta.bucket_stale", f"bucket {bucket} changed meanwhile", epoch=newest)

@@ -124,6 +124,7 @@ def share_part(shard: Shard, command: SharePart, at: At) -> Receipt:
 
 def _source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
     """Returns the extents of the source, cut to the range. Raises Conflict, InvalidArgument."""
+    shard.require_own(command.bucket, command.source_key.encode())
     first, end = command.offset, command.offset + command.size
     query = GetObject(
         bucket=command.bucket,
@@ -142,7 +143,7 @@ def _source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
     for placed in source.blocks:
         stored, skipped = placed.content, max(0, first - placed.offset)
         length = min(end, placed.end) - placed.offset - skipped
-        name = stored.block if placed.member else blocks.name_of(shard, stored.block)
+        name = stored.block if placed.member or placed.foreign else blocks.name_of(shard, stored.block)
         found.append(extents.Extent(name, placed.start + skipped, 0 if length == stored.plain_length else length))
     return found
 

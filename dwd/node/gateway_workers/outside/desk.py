@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.base.errors import DwError, OutcomeUnknown
+from dwd.base.errors import DwError, OutcomeUnknown, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
@@ -71,8 +71,12 @@ class Desk:
 
     async def _propose(self, call: Called) -> bytes:
         outcome, ambiguous = await self._meta.route(self._group(call), call.payload, deadline=call.deadline)
-        if ambiguous and isinstance(outcome, DwError) and outcome.code == EXPIRED:
-            raise OutcomeUnknown("meta.outcome_unknown", "the session expired while the command was on its way")
+        if ambiguous and (
+            isinstance(outcome, WrongShard) or (isinstance(outcome, DwError) and outcome.code == EXPIRED)
+        ):
+            raise OutcomeUnknown(
+                "meta.outcome_unknown", "the session or the shard ended while the command was on its way"
+            )
         return encode_outcome(outcome)
 
     async def _answer(self, call: Called) -> bytes:

@@ -85,7 +85,9 @@ class BundleRow(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     OWNED_FIELD_NUMBER: _builtins.int
     MEMBERS_FIELD_NUMBER: _builtins.int
+    CLAIMED_FIELD_NUMBER: _builtins.int
     name: _builtins.bytes
+    claimed: _builtins.bool
     @_builtins.property
     def owned(self) -> _shard_pb2.OwnedBlock: ...
     @_builtins.property
@@ -96,10 +98,11 @@ class BundleRow(_message.Message):
         name: _builtins.bytes = ...,
         owned: _shard_pb2.OwnedBlock | None = ...,
         members: _abc.Iterable[Global___OwnedMember] | None = ...,
+        claimed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["owned", b"owned"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "name", b"name", "owned", b"owned"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claimed", b"claimed", "members", b"members", "name", b"name", "owned", b"owned"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

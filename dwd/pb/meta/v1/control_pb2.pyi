@@ -1056,22 +1056,79 @@ class ShardMap(_message.Message):
 
     EPOCH_FIELD_NUMBER: _builtins.int
     RANGES_FIELD_NUMBER: _builtins.int
+    RESHARDINGS_FIELD_NUMBER: _builtins.int
+    LAST_GROUP_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
+    last_group: _builtins.int
     @_builtins.property
     def ranges(self) -> _containers.RepeatedCompositeFieldContainer[Global___ShardRange]: ...
+    @_builtins.property
+    def reshardings(self) -> _containers.RepeatedCompositeFieldContainer[Global___Resharding]: ...
     def __init__(
         self,
         *,
         epoch: _builtins.int = ...,
         ranges: _abc.Iterable[Global___ShardRange] | None = ...,
+        reshardings: _abc.Iterable[Global___Resharding] | None = ...,
+        last_group: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "ranges", b"ranges"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "last_group", b"last_group", "ranges", b"ranges", "reshardings", b"reshardings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ShardMap: _TypeAlias = ShardMap  # noqa: Y015
+
+@_typing.final
+class Resharding(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    JOB_FIELD_NUMBER: _builtins.int
+    PARENTS_FIELD_NUMBER: _builtins.int
+    START_FIELD_NUMBER: _builtins.int
+    CUT_FIELD_NUMBER: _builtins.int
+    END_FIELD_NUMBER: _builtins.int
+    VOTERS_FIELD_NUMBER: _builtins.int
+    READY_FIELD_NUMBER: _builtins.int
+    BORN_FIELD_NUMBER: _builtins.int
+    PUBLISHED_FIELD_NUMBER: _builtins.int
+    id: _builtins.int
+    job: _builtins.int
+    start: _builtins.bytes
+    cut: _builtins.bytes
+    end: _builtins.bytes
+    published: _builtins.bool
+    @_builtins.property
+    def parents(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def voters(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def ready(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def born(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.int = ...,
+        job: _builtins.int = ...,
+        parents: _abc.Iterable[_builtins.int] | None = ...,
+        start: _builtins.bytes = ...,
+        cut: _builtins.bytes = ...,
+        end: _builtins.bytes = ...,
+        voters: _abc.Iterable[_builtins.int] | None = ...,
+        ready: _abc.Iterable[_builtins.int] | None = ...,
+        born: _abc.Iterable[_builtins.int] | None = ...,
+        published: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["born", b"born", "cut", b"cut", "end", b"end", "id", b"id", "job", b"job", "parents", b"parents", "published", b"published", "ready", b"ready", "start", b"start", "voters", b"voters"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Resharding: _TypeAlias = Resharding  # noqa: Y015
 
 @_typing.final
 class ClusterRow(_message.Message):

@@ -373,11 +373,13 @@ class PlacedBlock(_message.Message):
     START_FIELD_NUMBER: _builtins.int
     LENGTH_FIELD_NUMBER: _builtins.int
     MEMBER_FIELD_NUMBER: _builtins.int
+    FOREIGN_FIELD_NUMBER: _builtins.int
     offset: _builtins.int
     within: _builtins.int
     salt: _builtins.bytes
     start: _builtins.int
     length: _builtins.int
+    foreign: _builtins.bool
     @_builtins.property
     def owned(self) -> Global___OwnedBlock: ...
     @_builtins.property
@@ -392,10 +394,11 @@ class PlacedBlock(_message.Message):
         start: _builtins.int = ...,
         length: _builtins.int = ...,
         member: Global___BundleMember | None = ...,
+        foreign: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_member", b"_member", "member", b"member", "owned", b"owned"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_member", b"_member", "length", b"length", "member", b"member", "offset", b"offset", "owned", b"owned", "salt", b"salt", "start", b"start", "within", b"within"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_member", b"_member", "foreign", b"foreign", "length", b"length", "member", b"member", "offset", b"offset", "owned", b"owned", "salt", b"salt", "start", b"start", "within", b"within"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__member: _TypeAlias = _typing.Literal["member"]  # noqa: Y015
     _WhichOneofArgType__member: _TypeAlias = _typing.Literal["_member", b"_member"]  # noqa: Y015

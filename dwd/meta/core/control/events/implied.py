@@ -16,6 +16,7 @@ from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.events import of_buckets, of_cluster, of_jobs, of_nodes, table
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.quota_commands import SetQuota
+from dwd.meta.core.control.resharding_commands import PublishResharding
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.tx import At, Reader
 
@@ -33,7 +34,7 @@ _IMPLIED: Mapping[type[object], Callable[[Reader, Any], Iterator[RecordEvent]]] 
     commands.RetireLayouts: of_cluster.retire_layouts,
     ChangeSettings: of_cluster.change_settings,
     commands.SetSetting: of_cluster.set_setting,
-    commands.SetShardMap: of_cluster.set_shard_map,
+    PublishResharding: of_cluster.publish_resharding,
     commands.CreateBucket: of_buckets.create_bucket,
     commands.FinishDeleteBucket: of_buckets.finish_delete_bucket,
     commands.SetBucketPolicy: of_buckets.set_policy,

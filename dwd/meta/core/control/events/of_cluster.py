@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import re
-from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import replace
 
 from dwd.base import subjects
-from dwd.meta.core.control import commands
+from dwd.meta.core.control import commands, reshardings
 from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.events.of_nodes import node_name
+from dwd.meta.core.control.resharding_commands import PublishResharding
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.settings.table import stored_text
 from dwd.meta.core.tx import Reader
@@ -22,8 +22,6 @@ LAYOUT_CAUSES = (
     *(f"node.{what}" for what in ("draining", "undrained", "moved", "removed")),
 )
 VALUE_CHARACTERS_MAX = 120
-SHARD_EVENTS_MAX = 64
-"""A map that changes more shards at once gets one event for all."""
 
 _MEMBERS = re.compile(r"raft\.(members|voters)\.(?P<group>[0-9]{1,19})")
 _RECOVERY = "recovery."
@@ -82,31 +80,23 @@ def _setting_changed(reader: Reader, key: str, before: str, after: str) -> Recor
     return RecordEvent(kind="setting.changed", text=text, about=tuple(about))
 
 
-def set_shard_map(reader: Reader, command: commands.SetShardMap) -> Iterator[RecordEvent]:
-    """A boundary that is new is a split, and one that is gone is a merge."""
-    old: dict[bytes, int] = dict(reader.rows("SELECT start, group_id FROM shard_ranges ORDER BY start"))
-    new: dict[bytes, int] = {one.start: one.group for one in command.ranges}
-    come, gone = sorted(new.keys() - old.keys()), sorted(old.keys() - new.keys())
-    if b"" not in old or b"" not in new or not 0 < len(come) + len(gone) <= SHARD_EVENTS_MAX:
-        yield RecordEvent(kind="shard.remapped", text=f"The shard map has {len(new)} shards, after {len(old)}")
+def publish_resharding(reader: Reader, command: PublishResharding) -> Iterator[RecordEvent]:
+    found = reshardings.find(reader, command.resharding)
+    if found is None or found.published:
         return
-    for start in come:
-        parent, child = _owner(old, start), new[start]
-        key = start.replace(b"\0", b"/").decode(errors="replace")[:VALUE_CHARACTERS_MAX]
-        text = f"Shard {parent} was split: shard {child} has its keys from {key} on"
-        yield RecordEvent(kind="shard.split", text=text, about=(subjects.group(parent), subjects.group(child)))
-    for start in gone:
-        left, right = _owner(new, start), old[start]
-        text = f"Shard {right} was merged into shard {left}"
-        yield RecordEvent(kind="shard.merged", text=text, about=(subjects.group(left), subjects.group(right)))
+    children = [one.group for one in found.children]
+    old, new = (" and ".join(map(str, groups)) for groups in (found.parents, children))
+    key = found.cut.replace(b"\0", b"/").decode(errors="replace")[:VALUE_CHARACTERS_MAX]
+    split, job = len(children) > 1, subjects.job(found.job)
+    yield RecordEvent(
+        kind="shard.split" if split else "shard.merged",
+        text=f"Shard {old} was split at {key} into {new}" if split else f"Shards {old} were merged into {new}",
+        about=(*map(subjects.group, (*found.parents, *children)), job),
+        causes=(Cause(about=job, kinds=("job.started",)),),
+    )
 
 
 def _change_since_layout(reader: Reader) -> tuple[Cause, ...]:
     """Names the latest change of devices, unless a layout was applied after it."""
     change, layout = Cause(kinds=LAYOUT_CAUSES), Cause(kinds=("layout.applied",))
     return (change,) if table.find(reader, change) > table.find(reader, layout) else ()
-
-
-def _owner(ranges: dict[bytes, int], key: bytes) -> int:
-    starts = sorted(ranges)
-    return ranges[starts[bisect_right(starts, key) - 1]]

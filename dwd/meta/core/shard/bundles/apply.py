@@ -8,10 +8,11 @@ from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.ids import BlockId
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import blocks
+from dwd.meta.core.shard import blocks, references
 from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED, MEMBERS_MAX, MoveMembers
 from dwd.meta.core.shard.commands import PutObject
+from dwd.meta.core.shard.resharding import bounds, foreign
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 
@@ -26,6 +27,8 @@ def check_joining(shard: Shard, command: PutObject, member: BundleMember, at: At
         raise InvalidArgument("meta.length", f"the member holds {member.plain_length} bytes, not {command.size}")
     if not shard.keeps_bundles():
         raise Conflict(BUNDLE_CLOSED, "this shard keeps no bundles yet; store the object anew")
+    if not shard.bounds().holds(command.bucket, command.bundle_key.encode()):
+        raise Conflict(BUNDLE_CLOSED, "the shard was split between the members; store the object anew")
     if shard.tx.row("SELECT 1 FROM bundles WHERE bundle = ?", (stored.block,)):
         return False
     _check_new(shard, stored, at)
@@ -48,15 +51,16 @@ def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
     shard.admit_copy(command.bucket, command.key.encode(), command.bucket_epoch)
     _check_new(shard, stored, at)
     moving = _still_there(shard, command)
+    _check_claims(shard, command, [row for row, _ in moving])
 
     alone = len(command.members) == 1 and command.members[0].length == stored.length
     if not alone:
         _open(shard, stored, command.bucket, command.key)
     for row, moved in moving:
         if members.remove(shard, row, at):
-            blocks.release(shard, row.bundle, at)
+            references.release(shard, row.bundle, at)
         if alone:
-            blocks.add_for_member(shard, stored, row)
+            blocks.add_for_member(shard, stored, row._replace(key=command.key.encode()))
         else:
             members.add(shard, moved.block, row._replace(member=moved, bundle=stored.block))
     return Receipt(index=at.index, stamp=at.stamp, count=len(moving))
@@ -74,6 +78,15 @@ def _still_there(shard: Shard, command: MoveMembers) -> list[tuple[members.Membe
         if row.bucket != command.bucket or replace(row.member, start=moved.start) != moved:
             raise InvalidArgument("meta.block_identity", "a member keeps its bytes and its bucket when it moves")
     return found
+
+
+def _check_claims(shard: Shard, command: MoveMembers, moving: list[members.MemberRow]) -> None:
+    """Other shards find a member by the key beside its fragments, so that has to stay. Raises Busy, Conflict."""
+    bounds.require_trimmed(shard.tx)
+    for row in moving:
+        bundle = blocks.find_named(shard.tx, row.bundle) if foreign.is_claimed(shard.tx, row.member.block) else None
+        if bundle is not None and bundle[blocks.KEY] != command.key.encode():
+            raise Conflict("meta.member_claimed", "a member that other shards use keeps the key of its bundle")
 
 
 def _check_new(shard: Shard, stored: StoredBlock, at: At) -> None:

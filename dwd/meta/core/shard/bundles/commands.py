@@ -45,6 +45,8 @@ class BundleRow:
     name: BlockId
     owned: OwnedBlock
     members: tuple[OwnedMember, ...]
+    claimed: bool = False
+    """Other shards use members, and find them by the key of `owned`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,7 +16,7 @@ from dwd.base.errors import InvariantViolation
 from dwd.base.ids import BlockId, stamp_ms, stamp_of
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At, Reader, Row
+from dwd.meta.core.tx import At, Reader, Row, Tx
 
 FORGOTTEN_AT_ONCE = 4
 _MARK = b"\xff"
@@ -78,6 +78,13 @@ def reclass(shard: Shard, name: BlockId, storage_class: str) -> None:
 
 def remove(shard: Shard, row: MemberRow, at: At) -> bool:
     """Takes a member out of its bundle. Returns whether it was the last: then the caller releases the block."""
+    if last := take_out(shard, row):
+        _spend(shard.tx, row.bundle, at)
+    return last
+
+
+def take_out(shard: Shard, row: MemberRow) -> bool:
+    """Does as `remove`, and does not remember a bundle that ends."""
     tx, one = shard.tx, row.member
     found = tx.row("SELECT length, live FROM bundles WHERE bundle = ?", (row.bundle,))
     if found is None:
@@ -90,14 +97,17 @@ def remove(shard: Shard, row: MemberRow, at: At) -> bool:
         return False
     shard.use(row.bucket, packed=length, stored=length)
     tx.run("DELETE FROM bundles WHERE bundle = ?", (row.bundle,))
-    tx.run("INSERT INTO spent_bundles VALUES (?)", (row.bundle,))
+    return True
+
+
+def _spend(tx: Tx, bundle: BlockId, at: At) -> None:
+    tx.run("INSERT INTO spent_bundles VALUES (?)", (bundle,))
     too_old = stamp_of(max(0, stamp_ms(at.stamp) - ORPHAN_GRACE_SECONDS * 1000))
     tx.run(
         "DELETE FROM spent_bundles WHERE bundle IN"
         " (SELECT bundle FROM spent_bundles WHERE bundle < ? ORDER BY bundle LIMIT ?)",
         (too_old.to_bytes(8), FORGOTTEN_AT_ONCE),
     )
-    return True
 
 
 def _decoded(row: Row) -> MemberRow:

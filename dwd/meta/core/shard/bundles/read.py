@@ -6,6 +6,7 @@ from dwd.base.ids import BlockId
 from dwd.meta.core.shard import blocks
 from dwd.meta.core.shard.bundles import members, schema
 from dwd.meta.core.shard.bundles.commands import BundleAnswer, BundleRow, FindBundle, NextDueBundle, OwnedMember
+from dwd.meta.core.shard.resharding import bounds, foreign
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.core.tx import Reader
 
@@ -21,6 +22,8 @@ def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
         return BundleAnswer(bundle=None)
     if isinstance(query, FindBundle):
         return BundleAnswer(bundle=_bundle(reader, query.block))
+    if bounds.trimming_to(reader) is not None:  # it is not known yet which members other shards use
+        return BundleAnswer(bundle=None)
     due = [row[0] for one in _DUE if (row := reader.row(f"{one} AND bundle > ? ORDER BY 1 LIMIT 1", (query.after,)))]
     return BundleAnswer(bundle=_bundle(reader, min(due)) if due else None)
 
@@ -35,4 +38,5 @@ def _bundle(reader: Reader, block: BlockId) -> BundleRow | None:
         for one in members.of_bundle(reader, name)
     )
     owned = OwnedBlock(stored=blocks.stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
-    return BundleRow(name=name, owned=owned, members=living) if living else None
+    claimed = any(foreign.is_claimed(reader, one.member.block) for one in living)
+    return BundleRow(name=name, owned=owned, members=living, claimed=claimed) if living else None

@@ -22,6 +22,7 @@ from dwd.meta.core.shard.history.commands import (
     VersionImage,
 )
 from dwd.meta.core.shard.ranges import successor
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.shared.rows import Content, ContentPart
 from dwd.meta.core.tx import INTEGER_MAX, Reader, Row
 
@@ -61,8 +62,9 @@ def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
             raise Unavailable("meta.version_needed", f"backups need version {schema.VERSION} of a shard")
         case ScanVersions():
             prefix, limit = query.prefix.encode(), read_objects.page_limit(query.limit)
-            key, version = max((prefix, 0), (query.after_key.encode(), query.after_version))
-            rows = list(reader.rows(_SCAN, (query.bucket, key, successor(prefix), version, limit + 1)))
+            first, end = bounds.keys_of(reader, query.bucket)
+            key, version = max((prefix, 0), (first, 0), (query.after_key.encode(), query.after_version))
+            rows = list(reader.rows(_SCAN, (query.bucket, key, min(end, successor(prefix)), version, limit + 1)))
             return _page(reader, rows, limit)
         case HistoryPage():
             return _history(reader, query)

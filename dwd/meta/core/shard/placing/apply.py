@@ -19,7 +19,7 @@ from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning
 from dwd.crdt.notes import UNEDITED
 from dwd.crdt.register import Register
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import blocks, objects, versions
+from dwd.meta.core.shard import blocks, objects, references, versions
 from dwd.meta.core.shard.placing import vigils
 from dwd.meta.core.shard.placing.commands import (
     NO_VIGIL,
@@ -88,7 +88,7 @@ def _place_all(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
                 count += 1
             elif one.block is not None:
                 blocks.add(shard, (one.block,), command.bucket, key.encode(), one.storage_class)
-                blocks.release(shard, one.block.block, at)
+                references.release(shard, one.block.block, at)
     finally:
         shard.vigils.placing = 0
     return Receipt(index=at.index, stamp=at.stamp, count=count)

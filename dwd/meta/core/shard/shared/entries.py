@@ -83,10 +83,17 @@ def put(
         (bucket, leaf, key, slot.name, *written, size, etag, changed, since, source),
     )
     tx.run("UPDATE shares SET head = ? WHERE bucket = ?", (changed, bucket))
-    _add_to_leaf(tx, bucket, leaf, digest, versions)
+    add_to_leaf(tx, bucket, leaf, digest, versions)
 
 
-def _add_to_leaf(tx: Tx, bucket: str, leaf: int, digest: int, versions: int) -> None:
+def uncount(tx: Tx, bucket: str, entry: SharedEntry) -> None:
+    """Takes an entry that goes out of the sum of its leaf."""
+    key = entry.slot.key.encode()
+    digest = merkle.digest_of(key, entry.slot.name, entry.register, entry.etag)
+    add_to_leaf(tx, bucket, merkle.leaf_of(key), -digest, -int(not entry.register.deleted))
+
+
+def add_to_leaf(tx: Tx, bucket: str, leaf: int, digest: int, versions: int) -> None:
     row = tx.row("SELECT digest, versions FROM leaves WHERE bucket = ? AND leaf = ?", (bucket, leaf)) or (b"", 0)
     if row[1] + versions:
         total = ((int.from_bytes(row[0]) + digest) % merkle.MODULUS).to_bytes(merkle.DIGEST_BYTES)

@@ -10,6 +10,7 @@ from dwd.base.limits import INLINE_BYTES_MAX
 from dwd.base.versions import is_draft
 from dwd.meta.core.shard import read_objects
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, QUERY_PAGE_MAX, GetObject
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.shared import (
     arrival,
@@ -40,18 +41,19 @@ from dwd.meta.core.shard.shared.survey_queries import SurveyQuery
 from dwd.meta.core.shard.strong import drafts
 from dwd.meta.core.tx import Reader, Row
 
-_FEED = f"SELECT {entries.COLUMNS} FROM entries WHERE bucket = ? AND changed > ? ORDER BY changed LIMIT ?"  # noqa: S608
+_FEED = f"SELECT {entries.COLUMNS} FROM entries WHERE bucket = ? AND changed > ? AND {{own}} ORDER BY changed LIMIT ?"  # noqa: S608
 _SHARES = "SELECT bucket, created, identity, own, head, walk_key IS NOT NULL FROM shares"
 _FEEDS = """
 SELECT region, cursor, filters,
-    (SELECT min(due) FROM debts WHERE bucket = ?1 AND region = feeds.region AND large = 0),
-    (SELECT min(due) FROM debts WHERE bucket = ?1 AND region = feeds.region AND large = 1)
+    (SELECT min(due) FROM debts WHERE bucket = ?1 AND region = feeds.region AND large = 0 AND {own}),
+    (SELECT min(due) FROM debts WHERE bucket = ?1 AND region = feeds.region AND large = 1 AND {own})
 FROM feeds WHERE bucket = ?1 ORDER BY region
 """
 _BACKLOG = """
 SELECT count(*), sum(size), min(since), sum(parked) FROM (
     SELECT size, max(since, ?3) AS since, 0 AS parked FROM entries WHERE bucket = ?1 AND changed > ?3 AND source != ?2
-    UNION ALL SELECT size, since, parked FROM debts WHERE bucket = ?1 AND region = ?2 AND NOT (parked AND ?4)
+        AND {own}
+    UNION ALL SELECT size, since, parked FROM debts WHERE bucket = ?1 AND region = ?2 AND NOT (parked AND ?4) AND {own}
 )
 """
 
@@ -123,7 +125,9 @@ def _share(reader: Reader, row: Row) -> Share:
                 large_due_unix_ms=large,
                 filters=filters.fingerprint(rules),
             )
-            for region, cursor, rules, small, large in reader.rows(_FEEDS, (bucket,))
+            for region, cursor, rules, small, large in reader.rows(
+                _FEEDS.format(own=bounds.own_rows(reader)), (bucket,)
+            )
         ),
     )
 
@@ -133,8 +137,9 @@ def _feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnswer:
     parcels: list[Parcel] = []
     weight = 0
     rules, sifted = filters.of_feed(reader, query.bucket, query.region)
-    for count, row in enumerate(list(reader.rows(_FEED, (query.bucket, query.after, STEP_ROWS))), start=1):
-        entry = entries.entry_of(row)
+    rows = reader.rows(_FEED.format(own=bounds.own_rows(reader)), (query.bucket, query.after, STEP_ROWS + 1))
+    page = [entries.entry_of(row) for row in rows]
+    for count, entry in enumerate(page, start=1):
         if entry.source != query.region:
             left_out = filters.leave_out(reader, query.bucket, rules, entry)
             if left_out or entry.changed <= sifted:  # the latter goes as a debt, which the sender may force
@@ -142,8 +147,12 @@ def _feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnswer:
             else:
                 parcels.append(_light_parcel(reader, query.bucket, entry))
             weight += parcels[-1].weight
-        if count == STEP_ROWS or weight > PAGE_BYTES_MAX:
-            until = entry.changed
+        if count >= STEP_ROWS or weight > PAGE_BYTES_MAX:
+            # Entries of two shards that were merged may share a position. Then the next page begins with both.
+            shares_position = count < len(page) and page[count].changed == entry.changed
+            if shares_position and page[0].changed == entry.changed:
+                continue
+            until = entry.changed - shares_position
             break
     return queries.FeedAnswer(parcels=tuple(parcels), until=until, sifted=sifted)
 
@@ -187,8 +196,9 @@ def content_of(reader: Reader, row: ObjectRow) -> Content:
 
 def _due_debts(reader: Reader, query: queries.DueDebts) -> queries.DebtsAnswer:
     rows = reader.rows(
-        "SELECT key, slot, changed, due, reason, parked, forced FROM debts"
-        " WHERE bucket = ? AND region = ? AND large = ? AND due <= ? ORDER BY due LIMIT ?",
+        "SELECT key, slot, changed, due, reason, parked, forced FROM debts"  # noqa: S608 - constants
+        f" WHERE bucket = ? AND region = ? AND large = ? AND due <= ? AND {bounds.own_rows(reader)}"
+        " ORDER BY due LIMIT ?",
         (query.bucket, query.region, int(query.large), query.now_unix_ms, read_objects.page_limit(query.limit)),
     )
     debts = tuple(
@@ -208,11 +218,12 @@ def _due_debts(reader: Reader, query: queries.DueDebts) -> queries.DebtsAnswer:
 
 def _backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queries.BacklogsAnswer:
     feeds = list(reader.rows("SELECT region, cursor FROM feeds WHERE bucket = ? ORDER BY region", (bucket,)))
+    backlog = _BACKLOG.format(own=bounds.own_rows(reader))
     return queries.BacklogsAnswer(
         backlogs=tuple(
             Backlog(bucket=bucket, region=RegionId(region), operations=count, bytes=size, oldest=oldest, parked=parked)
             for region, cursor in feeds
-            for count, size, oldest, parked in reader.rows(_BACKLOG, (bucket, region, cursor, int(without_parked)))
+            for count, size, oldest, parked in reader.rows(backlog, (bucket, region, cursor, int(without_parked)))
             if count
         )
     )

@@ -13,6 +13,7 @@ from dwd.crdt.rulings import is_overtaken, restores
 from dwd.meta.core.shard import read_objects
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, HeadObject
 from dwd.meta.core.shard.ranges import successor
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.shared import conflict_commands as asked
 from dwd.meta.core.shard.shared import entries, losers
 from dwd.meta.core.shard.shared.rows import Slot
@@ -22,22 +23,25 @@ _PAGE = """
 SELECT key, stamp FROM displaced WHERE bucket = ?1 AND key >= ?2 AND key < ?3 AND (key > ?4 OR stamp < ?5)
 ORDER BY key, stamp DESC LIMIT ?6
 """
-_COUNTS = "SELECT bucket, count(*), sum(size) FROM displaced GROUP BY bucket"
+_COUNTS = "SELECT bucket, count(*), sum(size) FROM displaced WHERE {own} GROUP BY bucket"
 _DECISIONS = """
 SELECT key, dot, keep, who, decided, suffix, loser_region, current_region FROM decisions
-WHERE bucket = ? ORDER BY number
+WHERE bucket = ? AND {own} ORDER BY number
 """
 
 
 def answer(reader: Reader, query: asked.ConflictQuery) -> object:
     """Returns the answer that the query names."""
+    own = bounds.own_rows(reader)
     match query:
         case asked.ConflictsPage():
             return _page(reader, query)
         case asked.CountConflicts():
-            counts = (asked.ConflictCount(bucket=row[0], records=row[1], bytes=row[2]) for row in reader.rows(_COUNTS))
+            rows = reader.rows(_COUNTS.format(own=own))
+            counts = (asked.ConflictCount(bucket=row[0], records=row[1], bytes=row[2]) for row in rows)
             return asked.ConflictCountsAnswer(buckets=tuple(counts))
         case asked.GetDecisions():
+            rows = reader.rows(_DECISIONS.format(own=own), (query.bucket,))
             decisions = (
                 asked.ConflictDecision(
                     key=key.decode(),
@@ -49,7 +53,7 @@ def answer(reader: Reader, query: asked.ConflictQuery) -> object:
                     loser_region=lost,
                     current_region=won,
                 )
-                for key, dot, keep, who, decided, suffix, lost, won in reader.rows(_DECISIONS, (query.bucket,))
+                for key, dot, keep, who, decided, suffix, lost, won in rows
             )
             return asked.DecisionsAnswer(decisions=tuple(decisions))
         case _:
@@ -90,10 +94,11 @@ def _own(reader: Reader, bucket: str) -> RegionId:
 def _page(reader: Reader, query: asked.ConflictsPage) -> asked.ConflictsAnswer:
     prefix, after = query.prefix.encode(), query.after_key.encode()
     limit = max(1, min(query.limit, asked.RECORDS_PAGE_MAX))
-    bounds = (max(prefix, after), successor(prefix), after, displaced_name(query.after_dot))
+    first, end = bounds.keys_of(reader, query.bucket)
+    keys = (max(prefix, after, first), min(successor(prefix), end), after, displaced_name(query.after_dot))
     records: list[asked.ConflictRecord] = []
     weight = 0
-    for key, name in list(reader.rows(_PAGE, (query.bucket, *bounds, limit + 1))):
+    for key, name in list(reader.rows(_PAGE, (query.bucket, *keys, limit + 1))):
         if len(records) == limit or weight > PAGE_BYTES_MAX:
             return asked.ConflictsAnswer(records=tuple(records), more=True)
         if record := find(reader, query.bucket, Slot(key=key.decode(), name=name)):

@@ -9,6 +9,7 @@ from dwd.base.versions import NULL_VERSION
 from dwd.crdt.clock import REGION_ID_MAX, dot_at
 from dwd.crdt.register import Register
 from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.shared import entries, slots
 from dwd.meta.core.shard.shared.commands import STEP_ROWS, AdoptVersions, ForgetBucket, ShareBucket
 from dwd.meta.core.shard.shared.rows import Slot
@@ -79,7 +80,7 @@ def adopt_versions(shard: Shard, command: AdoptVersions, at: At) -> Receipt:
     rows = [] if walk is None else list(tx.rows(_WALK, (bucket, *walk, STEP_ROWS)))
     for key, stamp, is_null, size, etag in rows:
         slot = Slot(key=key.decode(), name=NULL_VERSION if is_null else stamp)
-        if entries.find(tx, bucket, slot) is None:
+        if shard.bounds().holds(bucket, key) and entries.find(tx, bucket, slot) is None:
             entries.put(shard, bucket, slot, first_register(shard, bucket, stamp), at, old=None, size=size, etag=etag)
     more = len(rows) == STEP_ROWS
     reached = rows[-1][:2] if more else (None, 0)
@@ -97,7 +98,9 @@ def forget_bucket(shard: Shard, command: ForgetBucket, at: At) -> Receipt:
     tx.run("DELETE FROM feeds WHERE bucket = ?", (bucket,))
     records = list(
         tx.rows(
-            "SELECT key, stamp FROM displaced WHERE bucket = ? ORDER BY key, stamp DESC LIMIT ?", (bucket, STEP_ROWS)
+            "SELECT key, stamp FROM displaced WHERE bucket = ? AND key >= ? AND key < ?"
+            " ORDER BY key, stamp DESC LIMIT ?",
+            (bucket, *bounds.keys_of(tx, bucket), STEP_ROWS),
         )
     )
     for key, name in records:

@@ -7,6 +7,7 @@ from typing import assert_never
 
 from dwd.base.ids import Stamp
 from dwd.crdt.merkle import DIGEST_BYTES, FANOUT, MODULUS, leaf_of
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.shared import entries, filters
 from dwd.meta.core.shard.shared.commands import STEP_ROWS
 from dwd.meta.core.shard.shared.rows import Slot
@@ -38,7 +39,9 @@ WHERE e.bucket = ?1 AND e.leaf = ?3
 
 
 def answer(reader: Reader, query: SurveyQuery) -> object:
-    """Raises what the query names."""
+    """Raises what the query names. A shard that trims answers only about single keys."""
+    if not isinstance(query, SurveyKey):
+        bounds.require_trimmed(reader)
     match query:
         case SumTree():
             return _tree(reader, query)

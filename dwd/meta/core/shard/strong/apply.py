@@ -12,6 +12,7 @@ from dwd.meta.core.shard.aging_commands import ExpireVersions
 from dwd.meta.core.shard.batch_commands import DeleteVersions
 from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen, ShardCommand
 from dwd.meta.core.shard.put import Draftable
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.shared.commands import STEP_ROWS
 from dwd.meta.core.shard.shared.conflict_commands import CloseConflict, Keep
 from dwd.meta.core.shard.state import Shard
@@ -70,9 +71,15 @@ def _sweep(shard: Shard, at: At) -> None:
     if ended is None:
         return
     era, bucket = ended
-    statement = "SELECT key, stamp FROM drafts WHERE bucket = ? ORDER BY key, stamp DESC LIMIT ?"
+    statement = (
+        "SELECT key, stamp FROM drafts WHERE bucket = ? AND key >= ? AND key < ? ORDER BY key, stamp DESC LIMIT ?"
+    )
     # Where another pact has followed, drafts are left to its verdicts.
-    left = [] if pacts.era_of(shard, bucket) else list(tx.rows(statement, (bucket, STEP_ROWS)))
+    left = (
+        []
+        if pacts.era_of(shard, bucket)
+        else list(tx.rows(statement, (bucket, *bounds.keys_of(tx, bucket), STEP_ROWS)))
+    )
     for key, name in left:
         drafts.drop(shard, bucket, key.decode(), draft_dot(name), at)
     more = len(left) == STEP_ROWS

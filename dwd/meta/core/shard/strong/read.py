@@ -8,7 +8,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.versions import NULL_VERSION, draft_dot, draft_name
 from dwd.crdt.clock import vector_of
 from dwd.meta.core.shard import objects
-from dwd.meta.core.shard.ranges import first_after, successor
+from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.shared import entries, schema, slots
 from dwd.meta.core.shard.shared.rows import Slot
 from dwd.meta.core.shard.strong import commands, pacts, votes
@@ -18,9 +18,9 @@ from dwd.meta.core.tx import Reader
 OLD_DRAFTS_MAX = 8
 """Of one pact in one answer."""
 _NEWS = "SELECT key, ballot FROM news WHERE era = ? AND region = ? AND key >= ? AND key < ? ORDER BY key LIMIT ?"
-_VOTED = "SELECT key FROM votes WHERE era = ? AND key > ? ORDER BY key LIMIT ?"
+_VOTED = "SELECT key FROM votes WHERE era = ? AND key >= ? AND key < ? ORDER BY key LIMIT ?"
 _SHOWN = "SELECT 1 FROM votes WHERE era = ? AND key = ? AND shown >= ?"
-_OLD = "SELECT key, stamp FROM drafts WHERE bucket = ? AND stamp < ? ORDER BY key LIMIT ?"
+_OLD = "SELECT key, stamp FROM drafts WHERE bucket = ? AND key >= ? AND key < ? AND stamp < ? ORDER BY key LIMIT ?"
 
 
 def answer(reader: Reader, query: commands.StrongQuery) -> object:
@@ -40,8 +40,7 @@ def _of_pact(reader: Reader, query: commands.PactQuery) -> object:
         case commands.GetFooting():
             return _footing(reader, query)
         case commands.ListNews():
-            prefix = query.prefix.encode()
-            keys = (first_after(query.after.encode(), prefix, b""), successor(prefix))
+            keys = bounds.stretch(reader, query.bucket, query.prefix.encode(), query.after.encode())
             rows = reader.rows(_NEWS, (query.era, query.region, *keys, commands.NEWS_MAX))
             return commands.NewsPage(news=tuple(KeyNews(key=key.decode(), ballot=ballot) for key, ballot in rows))
         case commands.SiftNews():
@@ -56,7 +55,8 @@ def _of_pact(reader: Reader, query: commands.PactQuery) -> object:
 
 
 def _votes(reader: Reader, query: commands.ListVotes) -> commands.VotesPage:
-    keys = [key.decode() for (key,) in reader.rows(_VOTED, (query.era, query.after.encode(), commands.VOTES_MAX))]
+    own = bounds.stretch(reader, query.bucket, b"", query.after.encode())
+    keys = [key.decode() for (key,) in reader.rows(_VOTED, (query.era, *own, commands.VOTES_MAX))]
     return commands.VotesPage(votes=tuple(NamedVote(key=key, vote=votes.find(reader, query.era, key)) for key in keys))
 
 
@@ -82,6 +82,8 @@ def _chores(reader: Reader, query: commands.GetPactChores) -> commands.PactChore
         OldDraft(bucket=bucket, key=key.decode(), draft=draft_dot(name))
         for bucket, ended in known
         if not ended
-        for key, name in reader.rows(_OLD, (bucket, draft_name(query.before), OLD_DRAFTS_MAX))
+        for key, name in reader.rows(
+            _OLD, (bucket, *bounds.keys_of(reader, bucket), draft_name(query.before), OLD_DRAFTS_MAX)
+        )
     )
     return commands.PactChores(drafts=drafts, sweep=any(ended for _, ended in known))

@@ -1,0 +1,98 @@
+"""References of extents to what they name: a block, a member of a bundle, or a foreign name.
+
+The last reference to a block sends it to the collector. The last one to a foreign name only leaves it unused.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from dwd.base.ids import BlockId
+from dwd.meta.core.shard import blocks, classes
+from dwd.meta.core.shard.bundles import members
+from dwd.meta.core.shard.resharding import foreign
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import At
+
+
+def share(shard: Shard, name: BlockId) -> None:
+    """Counts one more reference."""
+    disown(shard, name)
+    if members.find(shard.tx, name):
+        members.change_refs(shard, name, 1)
+    elif row := blocks.find_named(shard.tx, name):
+        blocks.change_refs(shard, row, 1)
+    else:
+        foreign.change_refs(shard.tx, name, 1)
+
+
+def release(shard: Shard, name: BlockId, at: At) -> None:
+    """Drops one reference."""
+    disown(shard, name)
+    if member := members.find(shard.tx, name):
+        if member.refs > 1:
+            members.change_refs(shard, name, -1)
+        elif members.remove(shard, member, at):
+            release(shard, member.bundle, at)
+    elif row := blocks.find_named(shard.tx, name):
+        if row[blocks.REFS] > 1:
+            blocks.change_refs(shard, row, -1)
+        else:
+            blocks.collect(shard, row, at)
+    else:
+        foreign.change_refs(shard.tx, name, -1)
+
+
+def reclass(shard: Shard, names: Iterable[BlockId], storage_class: str, *, shared: bool = False) -> None:
+    """Gives another class to the blocks that extents of one object name. A block that others name too stays as it is,
+    unless it is to change for all who have `shared` it. One of another shard always stays.
+    """
+    for name, own in Counter(names).items():
+        disown(shard, name)
+        if member := members.find(shard.tx, name):
+            if shared or member.refs == own:
+                members.reclass(shard, name, storage_class)
+        elif (row := blocks.find_named(shard.tx, name)) and (shared or row[blocks.REFS] == own):
+            classes.note(shard.tx, (BlockId(row[0]),), storage_class, due=True)
+
+
+def claim(shard: Shard, name: BlockId) -> None:
+    """Keeps an own name alive for other shards. A foreign one is its owner's to keep."""
+    disown(shard, name)
+    if is_own(shard, name) and not foreign.is_claimed(shard.tx, name):
+        shard.tx.run("INSERT INTO claims VALUES (?)", (name,))
+        share(shard, name)
+
+
+def end_claim(shard: Shard, name: BlockId, at: At) -> bool:
+    """Returns whether there was one."""
+    shard.tx.run("DELETE FROM claims WHERE name = ?", (name,))
+    if ended := bool(shard.tx.changed()):
+        release(shard, name, at)
+    return ended
+
+
+def is_own(shard: Shard, name: BlockId) -> bool:
+    """Returns whether the name has its row here. While the shard trims, `disown` comes first."""
+    return bool(members.find(shard.tx, name) or blocks.find_named(shard.tx, name))
+
+
+def disown(shard: Shard, name: BlockId) -> None:
+    """Makes a foreign name of a row that a split has left here, and that is the sibling's."""
+    if found := take_out(shard, name):
+        foreign.keep(shard.tx, found)
+
+
+def take_out(shard: Shard, name: BlockId) -> foreign.ForeignRow | None:
+    """Removes the name's row if it is the sibling's, and returns the foreign name that has to take its place."""
+    if not shard.trims():
+        return None
+    member = members.find(shard.tx, name)
+    row = blocks.find_named(shard.tx, member.bundle if member else name)
+    if row is None or shard.bounds().holds(row[blocks.BUCKET], row[blocks.KEY]):
+        return None
+    if member is None or members.take_out(shard, member):
+        blocks.forget(shard, row)
+    content, refs = (member.member, member.refs) if member else (blocks.stored_block(row), row[blocks.REFS])
+    return foreign.ForeignRow(name, row[blocks.BUCKET], row[blocks.KEY], content.plain_length, refs)

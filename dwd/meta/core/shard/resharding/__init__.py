@@ -1,0 +1,1 @@
+"""What a shard does when it is split or merged (docs/design/splits.md)."""

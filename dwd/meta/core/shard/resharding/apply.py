@@ -1,0 +1,53 @@
+"""Carries out the commands of splits and merges."""
+
+from __future__ import annotations
+
+from typing import assert_never
+
+from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard import references
+from dwd.meta.core.shard.resharding import bounds, commands, trim
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import At
+from dwd.raft.core.configuration_codec import encode_configuration
+from dwd.raft.core.types import Configuration, MemberRole
+
+
+def apply(shard: Shard, command: commands.ReshardingCommand, at: At) -> Receipt:
+    """Raises the DwError the command earned, before its first write."""
+    count = 0
+    if len(getattr(command, "names", ())) > commands.NAMES_MAX:
+        raise InvalidArgument("meta.limit", f"at most {commands.NAMES_MAX} names")
+    match command:
+        case commands.CloseShard():
+            _close(shard, command, at)
+        case commands.CallOff():
+            shard.tx.run("UPDATE bounds SET called_off = max(called_off, ?)", (command.resharding,))
+        case commands.TrimShard():
+            return trim.trim(shard, command, at)
+        case commands.EndClaims():
+            bounds.require_trimmed(shard.tx)  # a claim that is yet to be made would never end
+            count = sum(references.end_claim(shard, name, at) for name in command.names)
+        case commands.ForgetNames():
+            unused = [(name,) for name in command.names]
+            shard.tx.run_many("DELETE FROM foreign_names WHERE name = ? AND refs = 0", unused)
+        case _:
+            assert_never(command)
+    return Receipt(index=at.index, stamp=at.stamp, count=count)
+
+
+def data_voters(configuration: Configuration) -> Configuration:
+    """Returns what the children of a shard begin with: its voters that have its rows."""
+    return Configuration(members=tuple(one for one in configuration.voters() if one.role is MemberRole.VOTER))
+
+
+def _close(shard: Shard, command: commands.CloseShard, at: At) -> None:
+    voters = data_voters(at.configuration)
+    if command.voters:
+        if shard.tx.row("SELECT 1 FROM bounds WHERE called_off >= ?", (command.resharding,)):
+            raise Conflict("meta.called_off", "the split or merge was called off")
+        bounds.require_trimmed(shard.tx)
+        if at.configuration.is_joint or {one.node for one in voters.members} != set(command.voters):
+            raise Busy("meta.voters_differ", "the voters of the shard are changing")
+    shard.close(command.resharding, encode_configuration(voters), at)

@@ -1,0 +1,92 @@
+"""Which keys are a shard's own, and whether it still serves them.
+
+A child of a split begins as a copy of its parent, and *trims* the rows of its sibling afterwards. Until then every
+statement that goes over many keys has to leave those out: by `keys_of` where it goes by key, else by `own_rows`.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from dwd.base.errors import Busy, WrongShard
+from dwd.meta.core.shard.ranges import LAST, first_after, successor
+from dwd.meta.core.shard.resharding import schema
+from dwd.meta.core.tx import Reader
+
+TRIMMING = "meta.shard_trimming"
+OWN = (
+    "(+{bucket}, +{key}) >= (SELECT start_bucket, start_key FROM trimming)"
+    " AND (+{bucket}, +{key}) < (SELECT end_bucket, end_key FROM trimming)"
+)
+"""Holds for own rows while the shard trims. The plus signs keep SQLite from choosing its index by this."""
+
+
+class Bounds(NamedTuple):
+    """The shard keys (`dwd.meta.core.control.rows.shard_key`) in [start, end). The end of the last shard is LAST."""
+
+    start: bytes = b""
+    end: bytes = LAST
+
+    def holds(self, bucket: str, key: bytes) -> bool:
+        return self.start <= bucket.encode() + b"\0" + key < self.end
+
+    def keys_of(self, bucket: str) -> tuple[bytes, bytes]:
+        """Returns the first key of the bucket that lies inside, and the first one behind. Both are equal for none."""
+        prefix = bucket.encode() + b"\0"
+
+        def among_keys(bound: bytes) -> bytes:
+            return bound[len(prefix) :] if bound.startswith(prefix) else b"" if bound < prefix else LAST
+
+        return among_keys(self.start), among_keys(self.end)
+
+    def meets(self, bucket: str) -> bool:
+        """Returns whether any key of the bucket lies inside."""
+        first, end = self.keys_of(bucket)
+        return first < end
+
+
+EVERYTHING = Bounds()
+
+
+def bounds_of(reader: Reader) -> Bounds:
+    row = reader.row("SELECT start, end FROM bounds") if schema.are_kept(reader) else None
+    return EVERYTHING if row is None else Bounds(*row)
+
+
+def trimming_to(reader: Reader) -> Bounds | None:
+    """Returns the bounds while the shard has rows outside them."""
+    row = reader.row("SELECT start, end FROM trimming, bounds") if schema.are_kept(reader) else None
+    return None if row is None else Bounds(*row)
+
+
+def own_rows(reader: Reader) -> str:
+    """Returns the condition that a row with the columns `bucket` and `key` is the shard's own."""
+    return "TRUE" if trimming_to(reader) is None else OWN.format(bucket="bucket", key="key")
+
+
+def keys_of(reader: Reader, bucket: str) -> tuple[bytes, bytes]:
+    """Returns [first, end) such that the rows of the bucket with these keys are exactly the shard's own."""
+    return (trimming_to(reader) or EVERYTHING).keys_of(bucket)
+
+
+def stretch(reader: Reader, bucket: str, prefix: bytes, after: bytes, delimiter: bytes = b"") -> tuple[bytes, bytes]:
+    """Returns [first, end) of the own keys that a listing behind `after` goes over."""
+    first, end = keys_of(reader, bucket)
+    return max(first, first_after(after, prefix, delimiter)), min(end, successor(prefix))
+
+
+def require_trimmed(reader: Reader) -> None:
+    """Raises Busy TRIMMING while the shard has rows of its sibling."""
+    if trimming_to(reader) is not None:
+        raise Busy(TRIMMING, "the shard was split a moment ago, and still trims", hint="see `dwctl job list`")
+
+
+def is_closed(reader: Reader) -> bool:
+    """Returns whether children have taken over, or are about to."""
+    return schema.are_kept(reader) and reader.row("SELECT 1 FROM closing") is not None
+
+
+def closed(group: int = 0) -> WrongShard:
+    """Returns the answer of a closed shard to every command and question. The shard does not say its `group`."""
+    message = "the shard was split or merged, and others have its keys"
+    return WrongShard("meta.wrong_shard", message, hint="try again", group=group)

@@ -1,0 +1,49 @@
+"""Foreign names and claims: how objects go on sharing blocks once a cut lies between their keys.
+
+The row of a block, and those of a bundle's members, stay with the key beside the fragments. So one shard alone repairs
+and collects it. Another shard counts its own references in a *foreign name*, and for all of those together the owner
+holds one reference, a *claim*.
+
+Invariant: only a split makes a shard use a foreign name. So once no open shard uses it, none ever will, and the claim
+may end (`dwd.sharding.claims`).
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from dwd.base.errors import InvariantViolation
+from dwd.base.ids import BlockId
+from dwd.meta.core.shard.resharding import schema
+from dwd.meta.core.tx import Reader, Tx
+
+
+class ForeignRow(NamedTuple):
+    name: BlockId
+    bucket: str
+    key: bytes
+    length: int
+    refs: int
+
+
+def find(reader: Reader, name: BlockId) -> ForeignRow | None:
+    """Returns a foreign name that is in use."""
+    statement = "SELECT * FROM foreign_names WHERE name = ? AND refs > 0"
+    row = reader.row(statement, (name,)) if schema.are_kept(reader) else None
+    return None if row is None else ForeignRow(*row)
+
+
+def keep(tx: Tx, row: ForeignRow) -> None:
+    tx.run("INSERT OR REPLACE INTO foreign_names VALUES (?, ?, ?, ?, ?)", row)
+
+
+def change_refs(tx: Tx, name: BlockId, change: int) -> None:
+    """Counts references to a name that has no row here, and so must be foreign."""
+    found = find(tx, name)
+    if found is None:
+        raise InvariantViolation("an object names a block that is not there", block=name.hex())
+    keep(tx, found._replace(refs=found.refs + change))
+
+
+def is_claimed(reader: Reader, name: BlockId) -> bool:
+    return schema.are_kept(reader) and reader.row("SELECT 1 FROM claims WHERE name = ?", (name,)) is not None

@@ -1,0 +1,131 @@
+"""Makes one shard of the copies of two closed ones: `prepare` on both, then `absorb` into the left one.
+
+Invariant: every replica makes the same of it, so whatever is numbered here is numbered in the order of a primary key.
+"""
+
+from __future__ import annotations
+
+from dwd.base.errors import InvariantViolation
+from dwd.base.ids import LogIndex
+from dwd.meta.core import sessions
+from dwd.meta.core.shard import blocks, drain
+from dwd.meta.core.shard.bundles import members
+from dwd.meta.core.shard.commands import AckGc, Drain
+from dwd.meta.core.shard.history import holds
+from dwd.meta.core.shard.history.commands import ReleaseHold
+from dwd.meta.core.shard.resharding import merge_followers
+from dwd.meta.core.shard.resharding.bounds import Bounds
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import At, Tx
+
+DISJOINT = (
+    *("objects", "versions", "displaced", "drafts", "inline_data", "tombstones", "restores"),
+    *("uploads", "parts", "completed_uploads", "lists", "list_rows", "manifests"),
+    *("blocks", "renamed", "block_classes", "gc", "members", "bundles", "claims"),
+    *("entries", "debts", "votes", "news"),
+)
+"""Tables in which no row of one parent stands in the other, once both are prepared."""
+COMBINED = {
+    "spent_bundles": "NOTHING",
+    "fences": "UPDATE SET epoch = max(epoch, excluded.epoch)",
+    "layout_use": "UPDATE SET blocks = blocks + excluded.blocks",
+    "bucket_blocks": "UPDATE SET blocks = blocks + excluded.blocks",
+    "foreign_names": "UPDATE SET refs = refs + excluded.refs",
+    "counters": """UPDATE SET value = CASE
+        WHEN name = 'feed_start' THEN min(value, excluded.value)
+        WHEN name IN ('layout_fence', 'job_floor') THEN max(value, excluded.value)
+        ELSE value + excluded.value END""",
+    "buckets": """UPDATE SET
+        epoch = max(epoch, excluded.epoch),
+        sealed = iif((epoch, sealed) > (excluded.epoch, excluded.sealed), sealed, excluded.sealed),
+        objects = objects + excluded.objects, bytes = bytes + excluded.bytes, uploads = uploads + excluded.uploads,
+        packed = packed + excluded.packed, stored = stored + excluded.stored""",
+}
+"""Tables in which both may have a row of one primary key, and what is done then."""
+EMPTIED = ("closing", "trimming", "drains", "holds", "history", "vigils", "touches")
+"""Tables that the child begins without rows in. A backup then takes a new base, and a restore has to begin again."""
+BY_HAND = ("bounds", "sessions", "answered", *merge_followers.TABLES)
+"""The rest. A test holds that these four name every table of a shard."""
+
+_NAMING_INLINE = ("objects", "versions", "displaced", "drafts")
+_ANSWERS = """
+INSERT OR REPLACE INTO main.answered
+SELECT ? + row_number() OVER (ORDER BY answered_ms, key), key, request, max(answered_ms), outcome
+FROM (SELECT * FROM main.answered UNION ALL SELECT * FROM other.answered) GROUP BY key
+"""
+
+
+def prepare(left: Tx, right: Tx, at: At) -> None:
+    """Finishes what both have begun to give up, and leaves to the left one what both have got from one ancestor."""
+    one, other = Shard(left), Shard(right)
+    for shard in (one, other):
+        if shard.trims():
+            raise InvariantViolation("a shard that trims was closed")
+        for (hold,) in list(shard.tx.rows("SELECT hold FROM holds ORDER BY hold")):
+            while holds.apply(shard, ReleaseHold(hold=hold), at).more:
+                continue
+        _drain(shard, at)
+    for manifest, refs in list(right.rows("SELECT manifest, refs FROM manifests ORDER BY manifest")):
+        left.run("UPDATE manifests SET refs = refs + ? WHERE manifest = ?", (refs, manifest))
+        if left.changed():
+            right.run("UPDATE manifests SET refs = 1 WHERE manifest = ?", (manifest,))
+            drain.release_manifest(other, manifest)
+    _drain(other, at)
+    given_up = [block for (block,) in right.rows("SELECT block FROM gc")]
+    twice = tuple(block for block in given_up if left.row("SELECT 1 FROM gc WHERE block = ?", (block,)))
+    blocks.ack_gc(other, AckGc(blocks=twice), at)
+    one.flush()
+    other.flush()
+
+
+def absorb(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
+    """Takes in the right parent, which is attached as `other`. `at` lies behind the last entry of both.
+
+    Returns the log index at which the child begins: inline bytes are known by such, and need new ones.
+    """
+    index = _renumber_inline(tx, at.index)
+    merge_followers.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end), At(index=index, stamp=at.stamp))
+    for table in DISJOINT:
+        tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table}")  # noqa: S608 - constants
+    for table, action in COMBINED.items():
+        tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table} WHERE TRUE ON CONFLICT DO {action}")  # noqa: S608
+    for table in EMPTIED:
+        tx.run(f"DELETE FROM main.{table}")  # noqa: S608 - constants
+    tx.run("UPDATE main.bounds SET start = ?, end = ?", bounds)
+    sessions.absorb(tx, list(tx.rows("SELECT session, used, lowest, results FROM other.sessions")))
+    tx.run(_ANSWERS, tx.row("SELECT coalesce(max(number), 0) FROM main.answered") or ())
+    _take_back(Shard(tx), bounds)
+    return index
+
+
+def _drain(shard: Shard, at: At) -> None:
+    while drain.drain(shard, Drain(limit=drain.DRAIN_LIMIT_MAX), at).more:
+        continue
+
+
+def _renumber_inline(tx: Tx, after: LogIndex) -> LogIndex:
+    ids = [
+        (after + rank, old) for rank, (old,) in enumerate(tx.rows("SELECT id FROM other.inline_data ORDER BY id"), 1)
+    ]
+    tx.run("CREATE TEMP TABLE renumbered (new INTEGER NOT NULL, old INTEGER PRIMARY KEY)")
+    tx.run_many("INSERT INTO renumbered VALUES (?, ?)", ids)
+    tx.run_many("UPDATE other.inline_data SET id = ? WHERE id = ?", ids)
+    for table in _NAMING_INLINE:
+        tx.run(f"UPDATE other.{table} SET inline_id = new FROM renumbered WHERE inline_id = old")  # noqa: S608
+    tx.run("DROP TABLE renumbered")
+    return LogIndex(after + len(ids) + 1)
+
+
+def _take_back(shard: Shard, bounds: Bounds) -> None:
+    """Foreign names that are own again count in their rows. They stay as unused ones, so that their claims end."""
+    tx = shard.tx
+    for name, bucket, key, refs in list(tx.rows("SELECT name, bucket, key, refs FROM foreign_names WHERE refs > 0")):
+        if not bounds.holds(bucket, key):
+            continue
+        if members.find(tx, name):
+            members.change_refs(shard, name, refs)
+        elif row := blocks.find_named(tx, name):
+            blocks.change_refs(shard, row, refs)
+        else:
+            raise InvariantViolation("a foreign name has no row in its owner", block=name.hex())
+        tx.run("UPDATE foreign_names SET refs = 0 WHERE name = ?", (name,))

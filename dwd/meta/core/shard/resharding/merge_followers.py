@@ -1,0 +1,102 @@
+"""Where those who follow two shards stand in their child: other regions, webhooks, and the charter.
+
+Each goes on from the parent in which it was furthest behind. So it may get something twice, and never misses anything.
+The left parent is `main`, the right one `other`; the rows of objects and entries are not joined yet.
+"""
+
+from __future__ import annotations
+
+from dwd.meta.core.shard import cursors
+from dwd.meta.core.shard.resharding.bounds import Bounds
+from dwd.meta.core.shard.shared import entries
+from dwd.meta.core.tx import At, Row, Tx
+
+TABLES = ("shares", "feeds", "leaves", "decisions", "write_gate", "pacts", "cursors")
+
+_SIDES = ("main", "other")
+_OF_A_SHARE = ("shares", "feeds", "entries", "leaves", "debts", "decisions")
+_LAST_CHANGE = """
+SELECT max(coalesce((SELECT max(changed) FROM {0}.objects), 0), coalesce((SELECT max(changed) FROM {0}.versions), 0),
+    coalesce((SELECT max(changed) FROM {0}.tombstones), 0))
+"""
+_DECISIONS = """
+INSERT INTO main.decisions
+SELECT bucket, number + ?2, key, dot, keep, who, decided, suffix, loser_region, current_region
+FROM other.decisions WHERE bucket = ?1
+"""
+
+
+def absorb(tx: Tx, left: Bounds, right: Bounds, at: At) -> None:
+    """Writes the child's rows of TABLES into `main`. `at` is where the child begins."""
+    for (bucket,) in list(tx.rows("SELECT bucket FROM main.shares UNION SELECT bucket FROM other.shares")):
+        _share(tx, bucket, [side for side, held in zip(_SIDES, (left, right), strict=True) if held.meets(bucket)])
+    for bucket, leaf, digest, versions in list(tx.rows("SELECT * FROM other.leaves")):
+        entries.add_to_leaf(tx, bucket, leaf, int.from_bytes(digest), versions)
+    _charter(tx, right)
+    _cursors(tx, at)
+
+
+def _share(tx: Tx, bucket: str, holders: list[str]) -> None:
+    shares = _rows(
+        tx, "created, identity, own, head, horizon, walk_key IS NULL FROM {}.shares WHERE bucket = ?", bucket
+    )
+    created = max(row[0] for row in shares.values())
+    for side in [side for side, row in shares.items() if row[0] < created]:  # of an earlier bucket of that name
+        del shares[side]
+        for table in _OF_A_SHARE:
+            tx.run(f"DELETE FROM {side}.{table} WHERE bucket = ?", (bucket,))  # noqa: S608 - constants
+    _, identities, owns, heads, horizons, adopted = zip(*shares.values(), strict=True)
+    everywhere = shares.keys() >= set(holders)
+    regions = "SELECT region FROM main.feeds WHERE bucket = ?1 UNION SELECT region FROM other.feeds WHERE bucket = ?1"
+    for (region,) in list(tx.rows(regions, (bucket,))):
+        _feed(tx, bucket, region, {side: row[3] for side, row in shares.items()})
+    identity = identities[0] if len(set(identities)) == 1 else 0  # the sender then offers the bucket anew
+    tx.run(
+        "INSERT OR REPLACE INTO main.shares VALUES (?, ?, ?, ?, ?, ?, ?, 0)",
+        (bucket, created, identity, min(owns), max(heads), max(horizons), None if everywhere and all(adopted) else b""),
+    )
+    ((decided,),) = tx.rows("SELECT coalesce(max(number), 0) FROM main.decisions WHERE bucket = ?", (bucket,))
+    tx.run(_DECISIONS, (bucket, decided))
+
+
+def _feed(tx: Tx, bucket: str, region: int, heads: dict[str, int]) -> None:
+    feeds = _rows(tx, "cursor, filters, sifted FROM {}.feeds WHERE bucket = ? AND region = ?", bucket, region)
+    reached, filters, sifted = zip(*feeds.values(), strict=True)
+    if feeds.keys() == heads.keys() and len(set(filters)) == 1:
+        behind = [row[0] for side, row in feeds.items() if row[0] < heads[side]]
+        row = (min(behind, default=max(heads.values())), filters[0], max(sifted))
+    else:  # only one parent had heard of the region, or of its rules: it is offered everything again
+        row = (0, filters[0], max(*sifted, *reached) if any(filters) else max(sifted))
+    tx.run("INSERT OR REPLACE INTO main.feeds VALUES (?, ?, ?, ?, ?)", (bucket, region, *row))
+
+
+def _charter(tx: Tx, right: Bounds) -> None:
+    """The later revision says which pacts there are. The shard of a bucket's first key has the marks of its pact."""
+    revisions = _rows(tx, "revision FROM {}.write_gate")
+    later, earlier = _SIDES if revisions.get("main", (0,)) >= revisions.get("other", (0,)) else reversed(_SIDES)
+    for (era,) in list(tx.rows("SELECT era FROM main.pacts UNION SELECT era FROM other.pacts")):
+        pacts = _rows(tx, "* FROM {}.pacts WHERE era = ?", era)
+        pact = pacts[later][:5] if later in pacts else (*pacts[earlier][:4], None)
+        marked = pacts.get("other" if right.holds(pact[1], b"") else "main")
+        marks = (0, 0, 0, 0) if marked is None else marked[5:]
+        tx.run("INSERT OR REPLACE INTO main.pacts VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", (*pact, *marks))
+    if later == "other":
+        tx.run("INSERT OR REPLACE INTO main.write_gate SELECT * FROM other.write_gate")
+
+
+def _cursors(tx: Tx, at: At) -> None:
+    """Walks over a bucket begin anew. Those who follow the change feed go on."""
+    tx.run("DELETE FROM main.cursors WHERE bucket != ?", (cursors.NO_BUCKET,))
+    last = {side: (tx.row(_LAST_CHANGE.format(side)) or (0,))[0] for side in _SIDES}
+    names = "SELECT name FROM main.cursors UNION SELECT name FROM other.cursors WHERE bucket = ?"
+    for (name,) in list(tx.rows(names, (cursors.NO_BUCKET,))):
+        kept = _rows(tx, "value FROM {}.cursors WHERE bucket = ? AND name = ?", cursors.NO_BUCKET, name)
+        places = {side: place for side, (value,) in kept.items() if (place := cursors.decode_place(value))}
+        behind = [place for side, place in places.items() if place[0] < last[side]] or [(at.index, at.stamp)]
+        value = cursors.encode_place(min(index for index, _ in behind), min(stamp for _, stamp in behind))
+        tx.run("INSERT OR REPLACE INTO main.cursors VALUES (?, ?, ?)", (cursors.NO_BUCKET, name, value))
+
+
+def _rows(tx: Tx, selected: str, *bindings: str | int) -> dict[str, Row]:
+    """Returns the row of each side that has one."""
+    return {side: row for side in _SIDES if (row := tx.row(f"SELECT {selected.format(side)}", bindings))}

@@ -1,0 +1,59 @@
+"""Answers about splits and merges."""
+
+from __future__ import annotations
+
+from typing import assert_never
+
+from dwd.base.errors import InvalidArgument
+from dwd.meta.core.shard import read_objects
+from dwd.meta.core.shard.resharding import bounds, commands, foreign, schema
+from dwd.meta.core.shard.resharding.commands import ForeignName, ForeignNames
+from dwd.meta.core.tx import Reader
+
+_MIDDLE = "SELECT bucket, key FROM objects ORDER BY bucket, key LIMIT 1 OFFSET ?"
+_UNUSED = "SELECT name, bucket, key FROM foreign_names WHERE refs = 0 AND name > ? ORDER BY name LIMIT ?"
+
+
+def answer(reader: Reader, query: commands.ReshardingQuery) -> object:
+    """Raises what the query names."""
+    if len(getattr(query, "names", ())) > commands.NAMES_MAX:
+        raise InvalidArgument("meta.limit", f"at most {commands.NAMES_MAX} names")
+    match query:
+        case commands.GetShardStanding():
+            return _standing(reader)
+        case commands.FindMedian():
+            return _median(reader)
+        case commands.FindClaimed():
+            return commands.ClaimedAnswer(blocks=tuple(read_objects.place(reader, b"".join(query.names), 0, 0, b"")))
+        case commands.ListUnusedNames():
+            tells = schema.are_kept(reader) and bounds.trimming_to(reader) is None
+            rows = reader.rows(_UNUSED, (query.after, commands.NAMES_MAX)) if tells else ()
+            return ForeignNames(names=tuple(ForeignName(name=n, bucket=b, key=k.decode()) for n, b, k in rows))
+        case commands.FindUsedNames():
+            bounds.require_trimmed(reader)
+            used = filter(None, (foreign.find(reader, name) for name in query.names))
+            return ForeignNames(names=tuple(ForeignName(name=n, bucket=b, key=k.decode()) for n, b, k, _, _ in used))
+        case _:
+            assert_never(query)
+
+
+def _standing(reader: Reader) -> commands.ShardStanding:
+    ((configuration, version),) = reader.rows("SELECT configuration, version FROM position")
+    if version < schema.VERSION:
+        return commands.ShardStanding(configuration=configuration, version=version)
+    trimming = reader.row("SELECT trimmed FROM trimming")
+    closing = reader.row("SELECT configuration FROM closing")
+    return commands.ShardStanding(
+        configuration=closing[0] if closing else configuration,
+        version=version,
+        closed=closing is not None,
+        trimming=trimming is not None,
+        trimmed=trimming[0] if trimming else 0,
+    )
+
+
+def _median(reader: Reader) -> commands.MedianAnswer:
+    bounds.require_trimmed(reader)
+    ((keys,),) = reader.rows("SELECT count(*) FROM objects")
+    middle = reader.row(_MIDDLE, (keys // 2,)) if keys > 1 else None
+    return commands.MedianAnswer(keys=keys, key=b"" if middle is None else middle[0].encode() + b"\0" + middle[1])

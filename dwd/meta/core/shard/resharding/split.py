@@ -1,0 +1,56 @@
+"""Makes the copy of a closed shard one of its two children. All rows stay for now, and `trim` does the rest.
+
+Invariant: every replica makes the same of it. Nothing here goes over all rows but one count of the bucket that is cut.
+"""
+
+from __future__ import annotations
+
+from dwd.meta.core.shard.ranges import LAST
+from dwd.meta.core.shard.resharding.bounds import Bounds
+from dwd.meta.core.tx import Tx
+
+_INSIDE = "bucket = ?1 AND key >= ?2 AND key < ?3"
+_RECOUNT = f"""
+UPDATE buckets SET
+    (objects, bytes) = (
+        SELECT sum(found), sum(size) FROM (
+            SELECT count(*) AS found, coalesce(sum(size), 0) AS size FROM versions WHERE {_INSIDE}
+            UNION ALL SELECT count(*), coalesce(sum(size), 0) FROM objects WHERE {_INSIDE}
+                AND (?4 OR NOT EXISTS (SELECT 1 FROM versions WHERE bucket = ?1 AND key = objects.key)))),
+    uploads = (SELECT count(*) FROM uploads WHERE {_INSIDE})
+WHERE bucket = ?1
+"""  # noqa: S608 - constant
+_BY_BUCKET = ("shares", "feeds", "cursors")
+"""Both children keep these rows of a bucket that is cut, and go on from where their parent stood."""
+
+
+def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
+    """`cut` is the one of the bounds that the parent did not have."""
+    tx.run("DELETE FROM closing")
+    tx.run("UPDATE bounds SET start = ?, end = ?", bounds)
+    tx.run(
+        "INSERT INTO trimming VALUES (1, ?, ?, ?, ?, 0, 0, NULL, NULL, NULL, NULL)",
+        (*_as_columns(bounds.start), *_as_columns(bounds.end)),
+    )
+    tx.run("UPDATE holds SET broken = 1")  # a backup follows shards by their ids, so it has to take a new base
+    for table in _BY_BUCKET:
+        tx.run_many(f"DELETE FROM {table} WHERE bucket = ?", _outside(tx, table, bounds))  # noqa: S608 - constant
+    tx.run_many(
+        "UPDATE buckets SET epoch = 0, sealed = 0, objects = 0, bytes = 0, uploads = 0 WHERE bucket = ?",
+        _outside(tx, "buckets", bounds),
+    )
+    bucket = cut.partition(b"\0")[0].decode()
+    unversioned = tx.row("SELECT 1 FROM versions WHERE bucket = ?", (bucket,)) is None
+    tx.run(_RECOUNT, (bucket, *bounds.keys_of(bucket), unversioned))
+    tx.run("DELETE FROM buckets WHERE NOT (epoch OR objects OR bytes OR uploads OR packed OR stored)")
+
+
+def _as_columns(bound: bytes) -> tuple[str | bytes, bytes]:
+    bucket, _, key = bound.partition(b"\0")
+    return LAST if bound == LAST else bucket.decode(), key
+
+
+def _outside(tx: Tx, table: str, bounds: Bounds) -> list[tuple[str]]:
+    """Returns the buckets of which the child has no key. Cursors of no bucket, those of webhooks, stay."""
+    found = tx.rows(f"SELECT DISTINCT bucket FROM {table} WHERE bucket != ''")  # noqa: S608 - constant
+    return [(bucket,) for (bucket,) in found if not bounds.meets(bucket)]

@@ -1,0 +1,97 @@
+"""Copies of a live database that keep up with it, so that a split stops no request for the time of a copy.
+
+SQLite's backup runs on the writer's own connection here, which then writes each changed page to the copy as well. The
+last page is held back, or the backup would end. All calls are made on the group's thread, between batches.
+
+Source: SQLite, "Online Backup API": modifications by the connection that a backup reads from.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from pathlib import Path
+
+import apsw
+
+from dwd.base.errors import DwError, NoSpace
+from dwd.base.ids import GroupId
+from dwd.meta.store import database
+from dwd.meta.store.copying import SPACE_LEFT_BYTES
+from dwd.meta.store.database import translated
+from dwd.meta.store.generations import MIRROR
+from dwd.runtime.files import Files
+
+PAGES_A_STEP = 256
+"""The group applies nothing for the time that so many take to be written and synced."""
+
+
+class Mirrors:
+    """The copies of one group's database, one for each child. None outlives the writer's connection."""
+
+    def __init__(self, directory: Path, files: Files, vfs: str, writer: Callable[[], apsw.Connection]) -> None:
+        self._directory, self._files, self._vfs, self._writer = directory, files, vfs, writer
+        self._running: dict[GroupId, tuple[apsw.Connection, apsw.Backup]] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._running)
+
+    def advance(self, children: Iterable[GroupId]) -> bool:
+        """Copies some more pages. Returns whether all copies have caught up. Raises NoSpace, Busy, StorageFailed."""
+        for child in children:
+            backup = self._backup(child)
+            with translated("copying the database"):
+                backup.step(0)
+                behind = backup.remaining - 1
+                backup.step(min(behind, PAGES_A_STEP))
+            self._sync(child)
+            if behind > PAGES_A_STEP:
+                return False
+        return True
+
+    def finish(self, child: GroupId) -> Path:
+        """Returns a whole copy of the database as it is now, which is the caller's. Raises as `advance` does."""
+        backup = self._backup(child)
+        with translated("copying the database"):
+            backup.step()
+            backup.finish()
+            self._running.pop(child)[0].close()
+        return self._path(child)
+
+    def discard(self) -> None:
+        """Gives up the copies that are not finished."""
+        while self._running:
+            child, (copy, backup) = self._running.popitem()
+            backup.close(force=True)
+            copy.close(force=True)
+            with suppress(DwError):  # it goes with the next sweep then
+                self._files.remove(self._path(child))
+
+    def _backup(self, child: GroupId) -> apsw.Backup:
+        if child not in self._running:
+            source = self._writer()
+            with translated("beginning a copy of the database"):
+                self._require_space(database.size(source))
+                for suffix in ("", "-wal", "-shm"):
+                    if self._files.exists(left := Path(f"{self._path(child)}{suffix}")):
+                        self._files.remove(left)
+                copy = apsw.Connection(str(self._path(child)), vfs=self._vfs or None)
+                copy.execute("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF").fetchall()
+                self._running[child] = (copy, copy.backup("main", source, "main"))
+        return self._running[child][1]
+
+    def _require_space(self, size: int) -> None:
+        free, _ = self._files.free_bytes(self._directory)
+        if free < size + SPACE_LEFT_BYTES:
+            raise NoSpace("meta.no_space", "no space for a copy of the database", free_bytes=free, needed_bytes=size)
+
+    def _sync(self, child: GroupId) -> None:
+        """What is on the disk by now need not be waited for while the shard is closed."""
+        opened = self._files.open(self._path(child))
+        try:
+            opened.sync()
+        finally:
+            opened.close()
+
+    def _path(self, child: GroupId) -> Path:
+        return self._directory / f"{MIRROR}{child}.db"
