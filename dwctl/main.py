@@ -54,6 +54,7 @@ GROUPS = {
     "worker": ("dwctl.commands.worker", "Background work (repair, collection, layout): list, set, gateways."),
     "settings": ("dwctl.commands.settings.verbs", "Settings of the cluster: list, set, explain, history, rollback."),
     "config": ("dwctl.commands.config", "What the nodes' own files say: show."),
+    "debug": ("dwctl.commands.diagnosis.debug", "Finding the cause: bundle, perf."),
     "validate": ("dwctl.commands.validate", "What is accepted from outside: explain, test."),
     "context": ("dwctl.commands.context", "Which cluster dwctl talks to: list, use, login, show, find, forget, trust."),
     "dev": ("dwctl.dev.commands", "A development cluster on this machine: run it, watch it, break it."),
@@ -61,6 +62,8 @@ GROUPS = {
 """The module whose `app` is each group of verbs, and what the group is for, in the order of the help."""
 VERBS = {
     "status": "dwctl.commands.cluster",
+    "top": "dwctl.commands.diagnosis.top",
+    "doctor": "dwctl.commands.diagnosis.doctor",
     "events": "dwctl.commands.events",
     "why": "dwctl.commands.why",
     "wait": "dwctl.commands.wait",

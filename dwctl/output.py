@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 from dwctl import forms
 from dwctl.invocation import Form, current
-from dwctl.tables import Table, laid_out, names, plain
+from dwctl.tables import Line, Table, laid_out, names, plain
 from dwctl.terminal import has_colours, styled, width_of
 from dwd.base.errors import DwError, FieldValue, SafetyRefused
 from dwd.base.exits import report
@@ -87,11 +87,14 @@ class Output:
         elif not sys.stdout.isatty():
             print_exact("\n".join(plain(found)))
         elif found.rows:
-            paint = styled if has_colours(sys.stdout) else lambda text, _style: text
-            lines = laid_out(found, width_of(sys.stdout))
-            print_exact("\n".join("".join(paint(*piece) for piece in line) for line in lines))
+            self.lines(laid_out(found, width_of(sys.stdout)))
         else:
             print_line(f"no {found.title}")
+
+    def lines(self, lines: Iterable[Line]) -> None:
+        """Prints lines for people that are laid out already, with their styles where the terminal has colours."""
+        paint = styled if has_colours(sys.stdout) else lambda text, _style: text
+        print_exact("\n".join("".join(paint(*piece) for piece in line) for line in lines))
 
     def page(self, lines: Iterable[str], tables: Sequence[Table], document: Mapping[str, Any]) -> None:
         """Prints sentences, then tables. CSV and --quiet show the first table alone."""

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
         conflicts_pb2_grpc,
         consensus_pb2_grpc,
         devices_pb2_grpc,
+        diagnosis_pb2_grpc,
         drills_pb2_grpc,
         events_pb2_grpc,
         failover_pb2_grpc,
@@ -82,6 +83,8 @@ class Services:
     access: cached_property[access_pb2_grpc.BucketAccessStub] = _stub("access", "BucketAccessStub")
     devices_pb = _messages("devices")
     devices: cached_property[devices_pb2_grpc.DevicesStub] = _stub("devices", "DevicesStub")
+    diagnosis_pb = _messages("diagnosis")
+    diagnosis: cached_property[diagnosis_pb2_grpc.DiagnosisStub] = _stub("diagnosis", "DiagnosisStub")
     operators_pb = _messages("operators")
     operators: cached_property[operators_pb2_grpc.OperatorsStub] = _stub("operators", "OperatorsStub")
     runbooks_pb = _messages("runbooks")

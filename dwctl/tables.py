@@ -40,6 +40,7 @@ COLOURS = {
     "lost": "red",
     "missing": "red",
     "none": "red",
+    "ok": "green",
     "paused": "yellow",
     "probe": "yellow",
     "quarantined": "red",
@@ -48,6 +49,7 @@ COLOURS = {
     "retired": "dim",
     "running": "green",
     "sending": "green",
+    "slow": "yellow",
     "snapshot": "yellow",
     "stopped": "red",
     "throttled": "green",
@@ -93,7 +95,7 @@ def plain(found: Table) -> Iterator[str]:
     """Yields tab-separated lines with all columns, names first. One row is one line."""
     yield "\t".join(column.name for column in found.columns)
     for row in found.rows:
-        yield "\t".join(map(_printable, row))
+        yield "\t".join(map(printable, row))
 
 
 def names(found: Table) -> list[str]:
@@ -135,7 +137,7 @@ def for_terminal(found: Table, width: int) -> Text:
     return Text("\n", no_wrap=True).join(Text.assemble(*line) for line in laid_out(found, width))
 
 
-def _printable(cell: str) -> str:
+def printable(cell: str) -> str:
     """Returns the cell on one line, and without characters that would steer a terminal."""
     if cell.isprintable():
         return cell
@@ -144,7 +146,7 @@ def _printable(cell: str) -> str:
 
 def _cells(found: Table) -> list[list[str]]:
     cut = [ID_CHARS if column.is_id else None for column in found.columns]
-    return [[_printable(cell)[:end] for cell, end in zip(row, cut, strict=True)] for row in found.rows]
+    return [[printable(cell)[:end] for cell, end in zip(row, cut, strict=True)] for row in found.rows]
 
 
 def _widths(columns: Sequence[Column], cells: Sequence[Sequence[str]]) -> list[int]:

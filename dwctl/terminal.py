@@ -12,7 +12,8 @@ COLUMNS_UNKNOWN = 80
 """For pipes, and for terminals that do not tell their size."""
 COLUMNS_MIN = 20
 """On a terminal that is narrower, lines break anywhere."""
-_CODES = {"bold": "1", "dim": "2", "red": "31", "green": "32", "yellow": "33"}
+_CODES = {"bold": "1", "dim": "2", "reverse": "7"}
+_CODES |= {"red": "31", "green": "32", "yellow": "33", "magenta": "35", "cyan": "36"}
 
 
 def width_of(stream: TextIO) -> int:

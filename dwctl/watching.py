@@ -27,10 +27,11 @@ def follow(
     ask: Callable[[AdminClient], Answer],
     *,
     patient: bool = False,
+    seconds: float | None = None,
 ) -> Iterator[Answer | DwError]:
-    """What `ask` returns, each REFRESH_SECONDS; the error instead while no node answers, and then another node is
-    sought. Raises what no other node would answer better and, unless `patient`, what goes wrong before the first
-    answer.
+    """What `ask` returns, each `seconds` or REFRESH_SECONDS; the error instead while no node answers, and then another
+    node is sought. Raises what no other node would answer better and, unless `patient`, what goes wrong before the
+    first answer.
     """
     answered = patient
     while True:
@@ -40,7 +41,7 @@ def follow(
                     found = ask(client)
                     answered = True
                     yield found
-                    time.sleep(REFRESH_SECONDS)
+                    time.sleep(seconds or REFRESH_SECONDS)
         except (Unavailable, DeadlineExceeded) as error:
             if not answered:
                 raise

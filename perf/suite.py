@@ -27,6 +27,7 @@ QUICK = {
     "bulk": "--objects 30_000",
     "policies": "",
     "groups": "--groups 50 100",
+    "top": "--seconds 10",
     "regions": "--quick",
     "backup": "--large 16 --small 3_000 --no-small-peers",
 }

@@ -15,6 +15,7 @@ from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
 from dwd.blocks.latency import Latencies
 from dwd.conflicts.hook import Webhooks
 from dwd.devices.scrub_worker import ScrubWorker
+from dwd.diagnosis.installation import Installation
 from dwd.dr.parts import DrParts
 from dwd.failover.parts import FailoverParts
 from dwd.federation.council import Council
@@ -174,6 +175,7 @@ class AdminContext:
     gateway_workers: Callable[[], Iterable[GatewayWorker]]
     keyring: Callable[[], Keyring]
     loop_lag: Callable[[], float]
+    installation: Installation
     settings: Callable[[], Iterable[Setting]]
     recovery: Execution
     certificate: Callable[[], CertificateStanding]

@@ -24,6 +24,7 @@ from dwd.node.essentials import Essentials
 from dwd.node.gateway_options import gateway_options
 from dwd.node.gateway_workers.outside.crew import Crew
 from dwd.node.gateway_workers.outside.desk import Desk
+from dwd.node.installation import installation_of
 from dwd.node.keyring import KeyringKeeper
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
@@ -137,6 +138,7 @@ def _admin_context(
         gateway_workers=crew.status,
         keyring=lambda: essentials.keyring,
         loop_lag=lag.seconds,
+        installation=installation_of(essentials),
         settings=lambda: listing(essentials.settings),
         recovery=metadata.recovery,
         certificate=network.certificate.standing,

@@ -14,6 +14,7 @@ from dwd.admin.rpc.cluster_settings.servicer import ClusterSettingsServicer
 from dwd.admin.rpc.conflicts import ConflictsServicer
 from dwd.admin.rpc.consensus import ConsensusServicer
 from dwd.admin.rpc.devices import DevicesServicer
+from dwd.admin.rpc.diagnosis.servicer import DiagnosisServicer
 from dwd.admin.rpc.dr.backups import BackupsServicer
 from dwd.admin.rpc.dr.drills import DrillsServicer
 from dwd.admin.rpc.dr.repositories import RepositoriesServicer
@@ -52,6 +53,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         ConflictsServicer(context),
         ConsensusServicer(context),
         DevicesServicer(context),
+        DiagnosisServicer(context),
         DrillsServicer(context),
         EventsServicer(context),
         GeoServicer(context),

@@ -24,17 +24,13 @@ import structlog
 from structlog.tracebacks import ExceptionDictTransformer
 from structlog.typing import EventDict, Processor, WrappedLogger
 
-from dwd.observability import metrics
+from dwd.base.redaction import REDACTED, SECRET_NAME
+from dwd.observability import metrics, recent_lines
 
-REDACTED = "[redacted]"
 REDACT_DEPTH_MAX = 6
 """Nested deeper than this a value is replaced as a whole."""
 
-_SECRET = re.compile(
-    r"(^|[_\-.])(secret|password|passphrase|passwd|token|authorization|signature|cookie|credentials?|private[_\-]?key"
-    r"|secret[_\-]?(access[_\-]?)?key|key[_\-]?material|customer[_\-]?key)s?([_\-.](key|value|hex|bytes))?$",
-    re.IGNORECASE,
-)
+_SECRET = re.compile(rf"(^|[_\-.]){SECRET_NAME}$", re.IGNORECASE)
 _DROPPED = metrics.counter("dwd.logs.dropped", "Log lines that could not be written", "{line}")
 
 
@@ -101,6 +97,7 @@ class _Line:
         self._stream = stream
 
     def msg(self, line: str) -> None:
+        recent_lines.ALL.add(line)
         try:
             with _writing:
                 self._stream.write(line + "\n")
@@ -108,7 +105,12 @@ class _Line:
         except (OSError, ValueError):
             _DROPPED.add()
 
-    debug = info = warning = error = critical = msg
+    def warning(self, line: str) -> None:
+        recent_lines.WARNINGS.add(line)
+        self.msg(line)
+
+    debug = info = msg
+    error = critical = warning
 
 
 _writing = Lock()
@@ -123,7 +125,7 @@ class _StandardLines(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            self._line.msg(self.format(record))
+            self._line.warning(self.format(record))
         except Exception:  # noqa: BLE001 - a library's malformed log call must not reach the code that made it
             _DROPPED.add()
 

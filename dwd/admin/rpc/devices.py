@@ -41,7 +41,7 @@ class DevicesServicer(devices_pb2_grpc.DevicesServicer):
     async def ListDevices(self, request: pb.ListDevicesRequest, context: Context) -> pb.ListDevicesReply:
         if request.local:
             return await _here(self._context)
-        return await _everywhere(self._context)
+        return await list_devices(self._context)
 
     async def SetScrubPeriod(self, request: pb.SetScrubPeriodRequest, context: Context) -> pb.SetScrubPeriodReply:
         wished = wish(PERIOD_DAYS, str(request.days) if request.days else None)
@@ -81,7 +81,7 @@ async def _here(context: AdminContext) -> pb.ListDevicesReply:
     return reply
 
 
-async def _everywhere(context: AdminContext) -> pb.ListDevicesReply:
+async def list_devices(context: AdminContext) -> pb.ListDevicesReply:
     """In order of the nodes' names and the devices' paths."""
     topology = context.meta.view.topology()
     replies = await asyncio.gather(*(_ask(context, row.node) for row in topology.nodes))

@@ -86,17 +86,19 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
             limit=request.limit or LIST_DEFAULT,
             deadline=self._context.deadline(),
         )
-        return pb.ListJobsReply(jobs=[self._message(row) for row in page.jobs], more=page.more)
+        return pb.ListJobsReply(jobs=[job_info(self._context, row) for row in page.jobs], more=page.more)
 
     async def GetJob(self, request: pb.GetJobRequest, context: Context) -> pb.JobInfo:
-        return self._message(await self._context.jobs.get(_job(request.job), deadline=self._context.deadline()))
+        return job_info(
+            self._context, await self._context.jobs.get(_job(request.job), deadline=self._context.deadline())
+        )
 
     async def WatchJob(self, request: pb.WatchJobRequest, context: Context) -> AsyncIterator[pb.JobInfo]:
         peer, job, deadline = peer_of(context), _job(request.job), self._context.deadline(TRANSFER_SECONDS)
         async with aclosing(self._context.jobs.watch(job, deadline=deadline)) as rows:
             async for row in rows:
                 _ = self._context.role_of(peer)  # raises for who was revoked while watching
-                yield self._message(row)
+                yield job_info(self._context, row)
 
     async def SetJob(self, request: pb.SetJobRequest, context: Context) -> pb.JobInfo:
         wish = _WISHES.get(request.action)
@@ -109,7 +111,7 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
         if found.kind == RUNBOOK_KIND:
             await Journal(self._context.dr).require_say(role, found)
         row = await self._context.jobs.ask(found.job, wish, deadline=deadline)
-        return self._message(row)
+        return job_info(self._context, row)
 
     async def Explain(self, request: pb.ExplainRequest, context: Context) -> pb.ExplainReply:
         found = await explain(self._context, request.id, partial(look, self._context))
@@ -121,37 +123,38 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
             events=map(event_message, found.events),
         )
 
-    def _message(self, row: JobRow) -> pb.JobInfo:
-        runner = self._context.meta.view.topology().node(row.runner) if row.runner else None
-        return pb.JobInfo(
-            job=job_name(row.job),
-            kind=row.kind,
-            arguments={argument.name: argument.value for argument in row.arguments},
-            state=row.state.name.lower(),
-            step=row.step,
-            steps=row.plan.steps,
-            step_name="" if row.over else row.step_name,
-            done=row.done,
-            total=row.total,
-            unit=row.plan.unit,
-            blocker=row.blocker,
-            result=row.result,
-            error_code=row.error_code,
-            error=row.error,
-            runner=hex_id(row.runner) if row.runner else "",
-            runner_name=runner.name if runner is not None else _unnamed(row.runner),
-            epoch=row.epoch,
-            attempts=row.attempts,
-            asked_by=row.asked_by,
-            created_unix_ms=stamp_ms(row.created),
-            updated_unix_ms=stamp_ms(row.updated),
-            lines=row.plan.lines,
-            estimates=row.plan.estimates,
-            warnings=row.plan.warnings,
-            plan_hash=row.plan_hash,
-            over=row.over,
-            now_unix_ms=self._context.clock.unix_ms(),
-        )
+
+def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
+    runner = context.meta.view.topology().node(row.runner) if row.runner else None
+    return pb.JobInfo(
+        job=job_name(row.job),
+        kind=row.kind,
+        arguments={argument.name: argument.value for argument in row.arguments},
+        state=row.state.name.lower(),
+        step=row.step,
+        steps=row.plan.steps,
+        step_name="" if row.over else row.step_name,
+        done=row.done,
+        total=row.total,
+        unit=row.plan.unit,
+        blocker=row.blocker,
+        result=row.result,
+        error_code=row.error_code,
+        error=row.error,
+        runner=hex_id(row.runner) if row.runner else "",
+        runner_name=runner.name if runner is not None else _unnamed(row.runner),
+        epoch=row.epoch,
+        attempts=row.attempts,
+        asked_by=row.asked_by,
+        created_unix_ms=stamp_ms(row.created),
+        updated_unix_ms=stamp_ms(row.updated),
+        lines=row.plan.lines,
+        estimates=row.plan.estimates,
+        warnings=row.plan.warnings,
+        plan_hash=row.plan_hash,
+        over=row.over,
+        now_unix_ms=context.clock.unix_ms(),
+    )
 
 
 def _job(text: str) -> JobId:

@@ -42,6 +42,9 @@ class ShardsServicer(shards_pb2_grpc.ShardsServicer):
         shards_pb2_grpc.add_ShardsServicer_to_server(self, server)
 
     async def ListShards(self, request: pb.ListShardsRequest, context: Context) -> pb.ListShardsReply:
+        return await self.listing()
+
+    async def listing(self) -> pb.ListShardsReply:
         shards, rules = await self._context.shards.survey.shards(), self._rules()
         return pb.ListShardsReply(shards=self._infos(shards, rules), mode=rules.mode)
 

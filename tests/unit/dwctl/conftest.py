@@ -24,6 +24,7 @@ from dwd.pb.admin.v1 import (
     conflicts_pb2,
     consensus_pb2,
     devices_pb2,
+    diagnosis_pb2,
     drills_pb2,
     events_pb2,
     failover_pb2,
@@ -64,6 +65,7 @@ class Node:
     backups_pb = backups_pb2
     jobs_pb = jobs_pb2
     devices_pb = devices_pb2
+    diagnosis_pb = diagnosis_pb2
     geo_pb = geo_pb2
     heal_pb = heal_pb2
     operators_pb = operators_pb2
@@ -179,6 +181,10 @@ class Node:
 
     @property
     def drills(self) -> Node:
+        return self
+
+    @property
+    def diagnosis(self) -> Node:
         return self
 
     @property

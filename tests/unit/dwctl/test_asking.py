@@ -26,6 +26,7 @@ Dwctl = Callable[..., Ran]
 
 READ = """
     access explain; access show;
+    debug bundle; debug perf; doctor; top;
     backup list; backup open; backup repo list; backup repo show; backup show;
     bucket list; bucket rules show; bucket rules test; bucket show; cluster authority show; cluster recover history;
     cluster recover plan; cluster status; completion; config show; context list; context show; dev env; dev status;

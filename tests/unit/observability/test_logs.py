@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 import structlog
 
-from dwd.observability import logs, metrics
-from dwd.observability.logs import REDACTED, Level
+from dwd.base.redaction import REDACTED
+from dwd.observability import logs, metrics, recent_lines
+from dwd.observability.logs import Level
 
 
 class Terminal(io.StringIO):
@@ -198,3 +199,16 @@ def test_daemon_goes_on_and_counts_when_lines_cannot_be_written() -> None:
     closed.close()
     structlog.get_logger("dwd.raft").info("elected")
     assert dropped.values()[()] - before == 3
+
+
+def test_warning_is_remembered_when_a_flood_of_lines_follows() -> None:
+    logs.configure(stream=io.StringIO())
+    log = structlog.get_logger("dwd.test")
+    log.warning("the needle", password="hunter2")
+    for number in range(600):
+        log.info("hay", number=number, load="x" * 1_000)
+    log.info("huge", load="x" * recent_lines.LINE_BYTES_MAX)
+    warnings, lines = recent_lines.WARNINGS.text(), recent_lines.ALL.text()
+    assert json.loads(warnings.splitlines()[-1])["password"] == REDACTED
+    assert (b"the needle" in lines, len(lines) <= 512 * 1024) == (False, True)
+    assert [json.loads(line).get("number") for line in lines.splitlines()[-2:]] == [599, None]

@@ -51,11 +51,10 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
         self, request: pb.ListBackupPoliciesRequest, context: Context
     ) -> pb.ListBackupPoliciesReply:
         parts = self._context.dr
-        if request.name:
-            found = [(request.name, await require_policy(parts, request.name))]
-        else:
-            found = [(kept.name, kept.value) async for kept in policies(parts).each()]
-        return pb.ListBackupPoliciesReply(policies=[await _info(parts, *one) for one in found])
+        if not request.name:
+            return pb.ListBackupPoliciesReply(policies=await policy_infos(parts))
+        policy = await require_policy(parts, request.name)
+        return pb.ListBackupPoliciesReply(policies=[await _info(parts, request.name, policy)])
 
     async def RemoveBackupPolicy(
         self, request: pb.RemoveBackupPolicyRequest, context: Context
@@ -106,6 +105,11 @@ def _settings(policy: Policy, schedule: Schedule | None) -> pb.BackupSettings:
         keep_yearly=keep.yearly,
         keep_point_in_time_days=keep.point_in_time_days,
     )
+
+
+async def policy_infos(parts: DrParts) -> list[pb.BackupPolicyInfo]:
+    """Tells how every policy stands. Raises what asking control raises."""
+    return [await _info(parts, kept.name, kept.value) async for kept in policies(parts).each()]
 
 
 async def _info(parts: DrParts, name: str, policy: Policy) -> pb.BackupPolicyInfo:

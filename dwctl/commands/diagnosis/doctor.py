@@ -1,0 +1,36 @@
+"""dwctl doctor: the likely faults of a set-up."""
+
+from __future__ import annotations
+
+import sys
+from typing import Annotated
+
+import typer
+
+from dwctl.diagnosis import doctor_page
+from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.terminal import width_of
+from dwd.base.exits import Exit
+
+EXAMPLE = "Example: dwctl doctor; dwctl doctor --skip one-zone --skip plain-http"
+PIPE_COLUMNS = 10_000
+"""Nothing is folded in a pipe, so that grep finds whole sentences."""
+
+
+def doctor(
+    everything: Annotated[bool, typer.Option("--all", help="List every check and every finding.")] = False,
+    skip: Annotated[list[str] | None, typer.Option(help="Leave this check out; may be repeated.")] = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Check the set-up for likely faults. Exits 1 on a warning or worse, or if facts were missing."""
+    sink = output(as_json)
+    with admin(context) as client:
+        found = client.ask(client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest(skip=skip or ()))
+    if sink.as_json:
+        sink.table(doctor_page.findings(found), as_document(found))
+    else:
+        width = width_of(sys.stdout) if sink.on_terminal else PIPE_COLUMNS
+        sink.lines(doctor_page.lines(found, width, everything=everything))
+    if doctor_page.needs_attention(found):
+        raise typer.Exit(Exit.FAILED)

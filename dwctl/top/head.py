@@ -1,0 +1,90 @@
+"""The lines above the panels: health, traffic, latency, healing, and what needs attention."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dwctl import heal_page, status_page
+from dwctl.tables import Line
+from dwctl.top import cells
+from dwctl.top.lines import spread, width_of_line
+from dwctl.top.panels import clock_time
+from dwctl.top.rates import HISTORY_MAX, Flow, Rates
+from dwd.base.units import format_bytes
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import diagnosis_pb2
+
+LABEL_CHARS = 9
+FIGURES_CHARS = 57
+"""The sparklines begin here, so that they stand still while the figures change."""
+SPARKLINE_CELLS_MIN = 8
+
+
+def head(found: diagnosis_pb2.Overview, rates: Rates, width: int, *, reasons_max: int) -> list[Line]:
+    lines = [_title(found, width), *_traffic(rates, width), _healing(found)]
+    if found.status.regions:
+        lines.append([_label("regions"), (found.status.regions, "")])
+    reasons = [*found.status.reasons, *found.heal.alarms]
+    for number, reason in enumerate(reasons[:reasons_max], 1):
+        more = len(reasons) - number if number == reasons_max else 0
+        lines.append(spread([(f" ▲ {reason}", "yellow")], [(f"+{more} more " if more else "", "dim")], width))
+    return lines
+
+
+def sentences(found: diagnosis_pb2.Overview, rates: Rates) -> list[str]:
+    """Returns the same for a pipe, where nothing is drawn and nothing is cut."""
+    status = found.status
+    figures = (" ".join("".join(text for text, _ in line).split()) for line in (*_traffic(rates, 0), _healing(found)))
+    return [status_page.title(status), status_page.usage_line(status), *figures, *status.reasons, *found.heal.alarms]
+
+
+def _title(found: diagnosis_pb2.Overview, width: int) -> Line:
+    status = found.status
+    up = sum(node.state == "up" for node in status.nodes)
+    usage = status.usage
+    held = f"{usage.objects:,} objects, {format_bytes(usage.bytes)}" if usage.HasField("objects") else ""
+    left: Line = [
+        (f" {status.cluster_name or status.cluster_id} ", "bold reverse"),
+        (f" ● {status.health}", status_page.HEALTH_COLOURS.get(status.health, "yellow")),
+        (f"   {up}/{len(status.nodes)} nodes", "" if up == len(status.nodes) else "yellow"),
+    ]
+    right: Line = [(f"{clock_time(status.now_unix_ms)} ", "dim")]
+    if width_of_line([*left, *right]) + len(held) + 4 <= width:
+        left.append((f"   {held}", ""))
+    return spread(left, right, width) if width_of_line([*left, *right]) < width else left
+
+
+def _traffic(rates: Rates, width: int) -> list[Line]:
+    flow = rates.total or Flow()
+    known = rates.total is not None
+    requests = [
+        *_figure("", cells.count(flow.requests if known else None), "/s"),
+        *_figure("in", cells.size(flow.received if known else None), "/s"),
+        *_figure("out", cells.size(flow.sent if known else None), "/s"),
+        *(_figure("5xx", cells.count(flow.failed, alarming=True), "/s") if flow.failed else ()),
+    ]
+    latency = [piece for n in (50, 90, 99) for piece in _figure(f"p{n}", cells.seconds(flow.percentile(n / 100)))]
+    lines: list[Line] = []
+    for position, (name, figures, style) in enumerate(
+        (("requests", requests, "cyan"), ("latency", latency, "magenta"))
+    ):
+        line = [_label(name), *figures[:-1]]
+        room = min(HISTORY_MAX, width - max(FIGURES_CHARS, width_of_line(line) + 1) - 1)
+        drawn = cells.sparkline((one[position] for one in rates.history), room)
+        lines.append(spread(line, [(f"{drawn} ", style)], width) if room >= SPARKLINE_CELLS_MIN else line)
+    return lines
+
+
+def _healing(found: diagnosis_pb2.Overview) -> Line:
+    heal = found.heal
+    fine = heal.HasField("degraded") and not heal.degraded and not heal.todo_bytes
+    return [_label("heal"), (heal_page.title(heal), "red" if heal.violated else "" if fine else "yellow")]
+
+
+def _label(name: str) -> tuple[str, str]:
+    return f" {name:<{LABEL_CHARS}}", "dim"
+
+
+def _figure(name: str, cell: cells.Cell, unit: str = "") -> Line:
+    return [(f"{name} " if name else "", "dim"), (cell.text, cell.style or "bold"), (unit, "dim"), ("   ", "")]

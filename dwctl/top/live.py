@@ -1,0 +1,76 @@
+"""The loop of `dwctl top`. A thread asks the cluster, so that keys work while a node hangs."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from dwctl.top.page import Picture, page
+from dwctl.top.panels import panels
+from dwctl.top.rates import Rates
+from dwctl.top.screen import Screen
+from dwctl.top.view import View
+from dwd.base.errors import DwError
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import diagnosis_pb2
+
+LATE_SECONDS = 3.0
+"""An answer may be so much later than its interval: the node that is asked waits two seconds for a silent one."""
+
+
+class Asker:
+    """Runs through the answers in a thread, and keeps the newest."""
+
+    def __init__(self, answers: Iterator[diagnosis_pb2.Overview | DwError], screen: Screen) -> None:
+        self._newest: deque[diagnosis_pb2.Overview | DwError] = deque(maxlen=1)
+        self._failure: Exception | None = None
+        threading.Thread(target=self._run, args=(answers, screen), name="asker", daemon=True).start()
+
+    def take(self) -> diagnosis_pb2.Overview | DwError | None:
+        """Returns what came since the last call. Raises what ended the answers."""
+        if self._failure is not None:
+            raise self._failure
+        return self._newest.pop() if self._newest else None
+
+    def _run(self, answers: Iterator[diagnosis_pb2.Overview | DwError], screen: Screen) -> None:
+        try:
+            for answer in answers:
+                self._newest.append(answer)
+                screen.wake()
+        except Exception as error:  # noqa: BLE001 - the main thread raises it
+            self._failure = error
+            screen.wake()
+
+
+def picture_of(found: diagnosis_pb2.Overview, rates: Rates) -> Picture:
+    """Feeds `rates`, and makes the panels."""
+    rates.take(found)
+    return Picture(found=found, rates=rates, panels=panels(found, rates))
+
+
+def run(answers: Iterator[diagnosis_pb2.Overview | DwError], view: View, interval_seconds: float) -> None:
+    """Shows the answers until the person quits. The screen is taken only once there is a first one."""
+    first = next(answers)
+    if isinstance(first, DwError):
+        raise first
+    picture, heard, error = picture_of(first, Rates()), time.monotonic(), ""
+    with Screen() as screen, suppress(EOFError):
+        asker = Asker(answers, screen)
+        while not view.done:
+            answer = asker.take()
+            if isinstance(answer, DwError):
+                error = f", trying other nodes: {answer.message}"
+            elif answer is not None:
+                picture, heard, error = picture_of(answer, picture.rates), time.monotonic(), ""
+            age = time.monotonic() - heard
+            patience = interval_seconds + LATE_SECONDS - age
+            trouble = f"not up to date for {age:.0f} s{error}" if error or patience <= 0 else ""
+            screen.draw(page(replace(picture, trouble=trouble), view, *screen.size()))
+            for key in screen.wait(1.0 if trouble else patience):
+                view.press(key, picture.panels)

@@ -1,0 +1,185 @@
+"""Lays the head, the panels and the line of keys out on a screen of any size."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from dwctl.tables import PADDING, Column, Line, Table, printable, shown
+from dwctl.terminal import folded
+from dwctl.top.cells import NUMBER_CHARS
+from dwctl.top.head import head
+from dwctl.top.lines import cut, spread, width_of_line, width_of_text
+from dwctl.top.panels import Panel, Row
+from dwctl.top.rates import Rates
+from dwctl.top.view import KEYS, View
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import diagnosis_pb2
+
+AIRY_LINES = 36
+"""From this height on, an empty line stands above each panel."""
+FIGURE_CHARS = 16
+TURNS = {"nodes": 3, "shards": 2, "jobs": 2}
+"""The rows that a panel gets in each round of sharing out the screen. Other panels get one."""
+HINTS = (
+    ("q", "quit"),
+    ("?", "keys"),
+    ("tab", "panel"),
+    ("enter", "open"),
+    ("s", "sort"),
+    ("/", "filter"),
+    ("z", "zoom"),
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Picture:
+    """What is known. `trouble` says why it is not up to date."""
+
+    found: diagnosis_pb2.Overview
+    rates: Rates
+    panels: Sequence[Panel]
+    trouble: str = ""
+
+
+def page(picture: Picture, view: View, width: int, height: int) -> list[Line]:
+    """Returns exactly `height` lines, none wider than `width`."""
+    lines = head(picture.found, picture.rates, width, reasons_max=max(1, height // 12))
+    if picture.trouble:
+        lines[0] = spread([(f" {picture.trouble}", "bold red reverse")], [], width, fill=(" ", "red reverse"))
+    room = max(0, height - 1 - len(lines))
+    if view.helping:
+        lines += _sheet("keys", KEYS, view, width, room)
+    elif view.opened:
+        lines += _opened(picture.panels[view.focus], view, width, room)
+    else:
+        lines += _panels(picture.panels, view, width, room, airy=height >= AIRY_LINES)
+    body = (lines + [[]] * height)[: max(0, height - 1)]
+    return [cut(line, width) for line in (*body, _footer(view, width))][:height]
+
+
+def still(picture: Picture, view: View, width: int) -> list[Line]:
+    """Returns the head and every row, for output that scrolls."""
+    lines = head(picture.found, picture.rates, width, reasons_max=len(picture.found.status.reasons) + 1)
+    for number, panel in enumerate(picture.panels):
+        rows = view.rows(panel)
+        lines += [[], *_panel(number, panel, rows, view, width, len(rows), live=False)]
+    return [cut(line, width) for line in lines]
+
+
+def _panels(panels: Sequence[Panel], view: View, width: int, room: int, *, airy: bool) -> Iterator[Line]:
+    rows = {number: view.rows(panel) for number, panel in enumerate(panels) if number == view.focus or not view.zoomed}
+    given: dict[int, int] = {}
+    for number in sorted(rows, key=lambda one: one != view.focus):
+        least = airy + 1 + (panels[number].headed + 1 if rows[number] else 0)
+        if least <= room:
+            given[number], room = min(1, len(rows[number])), room - least
+    while room and (wanting := [number for number in sorted(given) if given[number] < len(rows[number])]):
+        for number in wanting:
+            more = min(room, TURNS.get(panels[number].name, 1), len(rows[number]) - given[number])
+            given[number], room = given[number] + more, room - more
+    for number in sorted(given):
+        yield from [[]] * airy
+        yield from _panel(number, panels[number], rows[number], view, width, given[number], live=True)
+
+
+def _panel(number: int, panel: Panel, rows: list[Row], view: View, width: int, count: int, *, live: bool) -> list[Line]:
+    focused = live and number == view.focus
+    position = view.position(panel, rows) if focused else 0
+    first = max(0, min(position - count // 2, len(rows) - count))
+    visible = rows[first : first + count]
+    column, descending = view.sorting(panel)
+    told = f"{first + 1}-{first + count} of {len(rows)}" if count < len(rows) else str(len(rows) or "none")
+    sorting = f"by {panel.columns[column].name} {'↓' if descending else '↑'}" if focused and rows else ""
+    lines = [_rule(f"{number + 1} {panel.name}" if live else panel.name, told, sorting, width, focused=focused)]
+    if not visible:
+        return lines
+    sizes = _sizes(panel, visible, width - 2, keep=column)
+    if panel.headed:
+        names = [(one.name, "bold cyan" if focused and i == column else "dim") for i, one in enumerate(panel.columns)]
+        lines.append([(" ", ""), *_cells(panel, sizes, names)])
+    for place, row in enumerate(visible, first):
+        line = _cells(panel, sizes, [(printable(cell.text), cell.style) for cell in row.cells])
+        if focused and place == position:
+            text = "".join(text for text, _ in line)
+            lines.append(spread([(f">{text}", "reverse")], [], width, fill=(" ", "reverse")))
+        else:
+            lines.append([(" ", ""), *line])
+    return lines
+
+
+def _sizes(panel: Panel, rows: Sequence[Row], width: int, *, keep: int) -> dict[int, int]:
+    """Returns the widths of the columns that fit, by position. The column that sorts is always among them."""
+    widths = [
+        max(
+            len(column.name) * panel.headed,
+            NUMBER_CHARS * column.is_number,
+            *(width_of_text(printable(row.cells[i].text)) for row in rows),
+        )
+        for i, column in enumerate(panel.columns)
+    ]
+    columns = tuple(Column(name="", rank=0 if i == keep else one.rank) for i, one in enumerate(panel.columns))
+    sketch = Table(title=panel.name, columns=columns, rows=(tuple("x" * size for size in widths),))
+    return {i: widths[i] for i in shown(sketch, width)}
+
+
+def _cells(panel: Panel, sizes: dict[int, int], cells: Line) -> Line:
+    line: Line = []
+    for i, size in sizes.items():
+        text, style = cells[i]
+        free = " " * (size - width_of_text(text))
+        before, after = (free, "") if panel.columns[i].is_number else ("", free)
+        line += [(before, ""), (text, style), (after + " " * PADDING, "")]
+    return line[:-1]
+
+
+def _rule(title: str, told: str, remark: str, width: int, *, focused: bool) -> Line:
+    style = "cyan" if focused else "dim"
+    left: Line = [("─ ", style), (title, "bold cyan" if focused else "bold"), (f" · {told} " if told else " ", "dim")]
+    right: Line = [(f" {remark} ", "dim"), ("─", style)] if remark else []
+    return spread(left, right if width_of_line([*left, *right]) < width else [], width, fill=("─", style))
+
+
+def _opened(panel: Panel, view: View, width: int, room: int) -> list[Line]:
+    row = next((one for one in panel.rows if one.key == view.cursor.get(panel.name)), None)
+    if row is None:
+        return _sheet(panel.name, [("gone", "This row is no longer there.")], view, width, room)
+    pairs = list(zip(panel.columns, row.cells, strict=True))[1:]
+    words = [(one.name, cell.text.strip()) for one, cell in pairs if not one.is_number]
+    figures = [f"{one.name} {cell.text}".ljust(FIGURE_CHARS) for one, cell in pairs if one.is_number]
+    across = max(1, width * 2 // 3 // FIGURE_CHARS)
+    grid = [("" if n else "figures", "".join(figures[n : n + across]).rstrip()) for n in range(0, len(figures), across)]
+    facts = [*words, *grid, *row.details()]
+    return _sheet(f"{panel.columns[0].name} {row.cells[0].text}", facts, view, width, room)
+
+
+def _sheet(title: str, facts: Sequence[tuple[str, str]], view: View, width: int, room: int) -> list[Line]:
+    """Shows named facts, one below the other. It also keeps the view from scrolling past their end."""
+    labels = min(max(len(name) for name, _ in facts), width // 3)
+    lines: list[Line] = []
+    for name, text in facts:
+        for number, part in enumerate(folded(printable(text), max(1, width - labels - PADDING - 2))):
+            label = spread([("" if number else name, "dim")], [], labels)
+            lines.append([(" ", ""), *label, (" " * PADDING, ""), (part, "")])
+    view.scrolled = max(0, min(view.scrolled, len(lines) - (room - 1)))
+    more = "more ↓" if view.scrolled + room - 1 < len(lines) else ""
+    return [_rule(title, "", more, width, focused=True), *lines[view.scrolled :]][:room]
+
+
+def _footer(view: View, width: int) -> Line:
+    if view.typing:
+        return [
+            (" filter: ", "bold cyan"),
+            (view.wanted, "bold"),
+            (" ", "reverse"),
+            ("  enter keeps, esc drops", "dim"),
+        ]
+    line: Line = [(f" /{view.wanted} ", "bold yellow reverse")] if view.wanted else []
+    back = view.opened or view.helping
+    for key, does in (("q", "quit"), ("esc", "back"), ("↑↓", "scroll")) if back else HINTS:
+        hint = [(f" {key}", "bold cyan"), (f" {does} ", "dim")]
+        if width_of_line([*line, *hint]) <= width:
+            line += hint
+    return line

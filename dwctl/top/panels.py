@@ -1,0 +1,263 @@
+"""The panels of `dwctl top`: what each column holds, and what opening a row adds."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from dwctl import job_display
+from dwctl.status_page import group_state
+from dwctl.tables import ID_CHARS, Column, Table, table
+from dwctl.text import natural, when
+from dwctl.top import cells
+from dwctl.top.cells import UNKNOWN, Cell
+from dwctl.top.rates import Flow, Rates
+from dwd.base.units import format_bytes, format_duration
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2, events_pb2, jobs_pb2, shards_pb2
+
+HISTORY_CELLS = 24
+SLOW_LOOP_SECONDS = 0.1
+SLOW_SYNC_SECONDS = 0.05
+CLOCK_SECONDS = 0.25
+DRAWN = frozenset({"requests", "pressure", "share", "progress"})
+"""These columns draw what another one says in figures."""
+_GROUP_STATES = {
+    "working": Cell("working", "green"),
+    "asleep": Cell("asleep", "dim"),
+    "without a leader": Cell("no leader", "red"),
+    "with a replica in quarantine": Cell("quarantine", "red"),
+    "alarmed": Cell("alarmed", "red"),
+}
+_SHARD_JOBS = {"shard.split": "splitting", "shard.merge": "merging", "shard.move": "moving"}
+Facts = Iterable[tuple[str, str]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Row:
+    """`key` stays the same from one overview to the next. `details` is called only for a row that is opened."""
+
+    key: str
+    cells: tuple[Cell, ...]
+    details: Callable[[], Facts] = tuple
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Panel:
+    """`order` is the column that sorts until another is chosen. Rows that explain themselves are not `headed`."""
+
+    name: str
+    columns: tuple[Column, ...]
+    rows: tuple[Row, ...]
+    order: int = 0
+    headed: bool = True
+
+
+def as_table(panel: Panel, rows: Iterable[Row]) -> Table:
+    """Returns the rows for a pipe, which gets no drawings."""
+    kept = [position for position, column in enumerate(panel.columns) if column.name not in DRAWN]
+    return table(panel.name, (panel.columns[i] for i in kept), ([row.cells[i].text for i in kept] for row in rows))
+
+
+def _figure(name: str, rank: int) -> Column:
+    return Column(name=name, rank=rank, is_number=True)
+
+
+NODE_COLUMNS = (
+    *(Column(name="node"), Column(name="state"), Column(name="zone", rank=5)),
+    *(_figure("req/s", 0), _figure("5xx/s", 6), _figure("in/s", 3), _figure("out/s", 3)),
+    *(_figure("p50", 7), _figure("p99", 1), _figure("cpu", 2), _figure("mem", 4), _figure("loop", 4)),
+    *(_figure("sync", 6), _figure("behind", 7), _figure("clock", 8), _figure("leads", 6)),
+    *(_figure("stored", 8), _figure("disk", 4), Column(name="version", rank=10), Column(name="requests", rank=9)),
+)
+SHARD_COLUMNS = (
+    *(Column(name="shard"), Column(name="state", rank=1), Column(name="leader", rank=1)),
+    *(_figure("ops/s", 0), _figure("reads", 6), _figure("writes", 6), _figure("cpu", 5)),
+    *(_figure("objects", 2), _figure("size", 4), _figure("limit", 1), Column(name="pressure", rank=3)),
+    *(_figure("behind", 4), _figure("term", 9), _figure("log", 9), Column(name="voters", rank=7)),
+    Column(name="keys", rank=8),
+)
+TRAFFIC_COLUMNS = (
+    *(Column(name="operation"), _figure("req/s", 0), _figure("4xx/s", 3), _figure("5xx/s", 2)),
+    *(_figure("p50", 2), _figure("p90", 4), _figure("p99", 1), Column(name="share", rank=5)),
+)
+JOB_COLUMNS = (
+    *(Column(name="job"), Column(name="kind"), Column(name="progress", rank=2), _figure("done", 1)),
+    *(_figure("age", 3), Column(name="runner", rank=4), Column(name="step")),
+)
+EVENT_COLUMNS = (_figure("time", 0), Column(name="event", rank=2), Column(name="kind", rank=1), Column(name="what"))
+
+
+def panels(found: diagnosis_pb2.Overview, rates: Rates) -> tuple[Panel, ...]:
+    names = {node.id: node.name or node.id for node in found.status.nodes}
+    loads = {shard.group: shard for shard in found.shards}
+    shards = tuple(_shard(group, loads.get(group.group), names) for group in found.status.groups)
+    return (
+        Panel(name="nodes", columns=NODE_COLUMNS, rows=tuple(_nodes(found.status, rates))),
+        Panel(name="shards", columns=SHARD_COLUMNS, rows=shards, order=3),
+        Panel(name="traffic", columns=TRAFFIC_COLUMNS, rows=tuple(_operations(rates)), order=1),
+        Panel(name="jobs", columns=JOB_COLUMNS, rows=tuple(map(_job, found.jobs)), headed=False),
+        Panel(name="events", columns=EVENT_COLUMNS, rows=tuple(map(_event, found.events)), headed=False),
+    )
+
+
+def _nodes(status: admin_pb2.ClusterStatusReply, rates: Rates) -> Iterator[Row]:
+    leads = Counter(group.leader for group in status.groups)
+    behind: dict[str, int] = {}
+    for group in status.groups:
+        for node_id, entries in _behind(group).items():
+            behind[node_id] = max(behind.get(node_id, 0), entries)
+    devices: dict[str, list[admin_pb2.DeviceInfo]] = {}
+    for device in status.devices:
+        devices.setdefault(device.node, []).append(device)
+    busiest = max((max(list(one)[-HISTORY_CELLS:]) for one in rates.node_history.values()), default=0.0)
+    for node in status.nodes:
+        up, own = node.state == "up", [device for device in devices.get(node.id, []) if device.total_bytes]
+        drawn = cells.sparkline(rates.node_history.get(node.id, ()), HISTORY_CELLS, top=busiest)
+        row = (
+            *(Cell(node.name or node.id, "bold"), _node_state(node), Cell(node.zone or "-")),
+            *_flow(rates.nodes.get(node.id)),
+            cells.share(rates.cores.get(node.id)),
+            cells.size(node.memory_bytes if up else None),
+            cells.seconds(node.loop_lag_seconds if up else None, slow=SLOW_LOOP_SECONDS),
+            cells.seconds(node.sync_seconds or None, slow=SLOW_SYNC_SECONDS),
+            cells.count(behind.get(node.id)),
+            cells.seconds(node.clock_offset_seconds if up else None, slow=CLOCK_SECONDS),
+            cells.count(leads[node.id]),
+            cells.size(sum(device.used_bytes for device in own) if own else None),
+            cells.share(max((1 - device.free_bytes / device.total_bytes for device in own), default=None)),
+            *(Cell(node.version or "-", "dim"), Cell(drawn, "cyan")),
+        )
+        yield Row(key=node.id, cells=row, details=partial(_node_details, node, devices.get(node.id, [])))
+
+
+def _node_state(node: admin_pb2.NodeInfo) -> Cell:
+    if node.state != "up":
+        return cells.state(node.state)
+    if node.full:
+        return Cell("full", "red")
+    return cells.state("up") if node.standing in {"", "active"} else Cell(node.standing, "yellow")
+
+
+def _flow(flow: Flow | None) -> tuple[Cell, ...]:
+    if flow is None:
+        return (UNKNOWN,) * 6
+    return (
+        *(cells.count(flow.requests), cells.count(flow.failed, alarming=True)),
+        *(cells.size(flow.received), cells.size(flow.sent)),
+        *(cells.seconds(flow.percentile(0.5)), cells.seconds(flow.percentile(0.99))),
+    )
+
+
+def _node_details(node: admin_pb2.NodeInfo, devices: Iterable[admin_pb2.DeviceInfo]) -> Facts:
+    yield from (("gRPC", node.grpc), ("S3", node.s3), ("admin", node.admin))
+    if node.HasField("uptime_seconds"):
+        yield "running for", format_duration(node.uptime_seconds)
+    for device in devices:
+        room = f", {format_bytes(device.used_bytes)} used, {format_bytes(device.free_bytes)} free"
+        reason = f": {device.reason}" if device.reason else ""
+        yield f"device {device.id[:ID_CHARS]}", f"{device.state}{room if device.total_bytes else ''}{reason}"
+    yield "see", f"dwctl why {node.name or node.id}"
+
+
+def _behind(group: admin_pb2.GroupInfo) -> dict[str, int]:
+    """Counts the committed entries that each member lacks. Only a leader knows that."""
+    if not any(member.state == "leader" for member in group.members):
+        return {}
+    return {one.node: 0 if one.leader else max(0, group.commit_index - one.match_index) for one in group.members}
+
+
+def _shard(group: admin_pb2.GroupInfo, shard: shards_pb2.ShardInfo | None, names: Mapping[str, str]) -> Row:
+    """Control has a row too, without load or size."""
+    standing = _GROUP_STATES.get(group_state(group), Cell("degraded", "yellow"))
+    if shard is not None and shard.job and group.leader:
+        standing = Cell(_SHARD_JOBS.get(shard.job_kind, shard.job_kind), "cyan")
+    voters = sorted((names.get(one.node, one.node) for one in group.members if one.role == "voter"), key=natural)
+    row = (
+        *(Cell(str(group.group) if group.group else "control", "bold"), standing, Cell(names.get(group.leader, "-"))),
+        *_load(shard),
+        cells.count(max(_behind(group).values(), default=None)),
+        *(cells.count(group.term), cells.size(group.log_bytes), Cell(" ".join(voters), "dim")),
+        Cell("-" if shard is None else f"{shard.start or 'first'} → {shard.end or 'last'}", "dim"),
+    )
+    return Row(key=str(group.group), cells=row, details=partial(_shard_details, group, names))
+
+
+def _load(shard: shards_pb2.ShardInfo | None) -> tuple[Cell, ...]:
+    if shard is None or not shard.leader:
+        return (UNKNOWN,) * 8
+    load = shard.load
+    return (
+        *(cells.count(load.operations), cells.count(load.reads), cells.count(load.writes), cells.share(load.processor)),
+        *(cells.count(shard.objects), cells.size(shard.bytes), cells.share(shard.pressure), cells.bar(shard.pressure)),
+    )
+
+
+def _shard_details(group: admin_pb2.GroupInfo, names: Mapping[str, str]) -> Facts:
+    behind = _behind(group)
+    if group.alarm or group.quarantined:
+        yield "trouble", group.alarm or group.quarantined
+    for member in group.members:
+        lag = f", {behind[member.node]:,} entries behind" if behind.get(member.node) else ""
+        yield f"on {names.get(member.node, member.node)}", f"{member.role}, {member.state}{lag}"
+    yield "see", f"dwctl shard show {group.group}" if group.group else "dwctl raft status 0"
+
+
+def _operations(rates: Rates) -> Iterator[Row]:
+    total = rates.total.requests if rates.total else 0.0
+    for name, flow in sorted(rates.operations.items()):
+        row = (
+            *(Cell(name, "bold" if flow.requests else "dim"), cells.count(flow.requests if rates.total else None)),
+            *(cells.count(flow.refused), cells.count(flow.failed, alarming=True)),
+            *(cells.seconds(flow.percentile(part)) for part in (0.5, 0.9, 0.99)),
+            cells.bar(flow.requests / total if total else 0.0, high=2),
+        )
+        yield Row(key=name, cells=row, details=partial(_durations, flow))
+
+
+def _durations(flow: Flow) -> Facts:
+    for position, rate in enumerate(flow.durations):
+        if rate:
+            side, bound = ("up to", flow.bounds[position]) if position < len(flow.bounds) else ("over", flow.bounds[-1])
+            part = rate / flow.requests
+            yield f"{side} {cells.seconds(bound).text}", f"{cells.bar(part, 20).text} {part:.1%}"
+
+
+def _job(job: jobs_pb2.JobInfo) -> Row:
+    done = min(1.0, job.done / job.total) if job.total else job.step / max(1, len(job.steps))
+    waits = job_display.waits_for(job_display.Seen(job=job))
+    doing = "  ".join(filter(None, (job_display.step_of(job), job_display.counts_of(job), waits)))
+    row = (
+        *(Cell(job.job, "bold"), Cell(job.kind), cells.bar(done, high=2), cells.share(done, high=2)),
+        *(cells.seconds(max(0, job.now_unix_ms - job.created_unix_ms) / 1000), Cell(job.runner_name or "-")),
+        Cell(doing, "yellow" if waits or job.state == "paused" else ""),
+    )
+    return Row(key=job.job, cells=row, details=partial(_job_details, job))
+
+
+def _job_details(job: jobs_pb2.JobInfo) -> Facts:
+    yield from sorted(job.arguments.items())
+    yield "asked by", job.asked_by
+    yield from (("plan", line) for line in job.lines)
+    yield "see", f"dwctl job watch {job.job}"
+
+
+def _event(event: events_pb2.Event) -> Row:
+    number = int(event.id.lstrip("e"))
+    style = "yellow" if event.severity == "warning" else ""
+    row = (Cell(clock_time(event.unix_ms), "dim", number), Cell(event.id, "dim"), Cell(event.kind, "cyan"))
+    facts = {"at": when(event.unix_ms), "about": ", ".join(event.about), "caused by": event.cause, "by": event.by}
+    return Row(
+        key=event.id,
+        cells=(*row, Cell(event.text, style)),
+        details=lambda: [*((name, text) for name, text in facts.items() if text), ("see", f"dwctl why {event.id}")],
+    )
+
+
+def clock_time(unix_ms: int) -> str:
+    """Renders the time of day in UTC: "12:00:00Z"."""
+    return when(unix_ms).rpartition(" ")[2]

@@ -1,0 +1,144 @@
+"""Rates and latencies, as the differences between the counters of two overviews.
+
+Each node's difference is divided by that node's own time, so that no late answer and no wrong clock bends a rate.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import zip_longest
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import diagnosis_pb2
+
+HISTORY_MAX = 120
+
+
+@dataclass(slots=True, kw_only=True)
+class Flow:
+    """Requests and bytes a second. `durations` has the requests a second in each bucket that `bounds` make."""
+
+    refused: float = 0.0
+    failed: float = 0.0
+    received: float = 0.0
+    sent: float = 0.0
+    bounds: Sequence[float] = ()
+    durations: list[float] = field(default_factory=list)
+
+    @property
+    def requests(self) -> float:
+        return sum(self.durations)
+
+    def add(self, other: Flow) -> None:
+        self.refused += other.refused
+        self.failed += other.failed
+        self.received += other.received
+        self.sent += other.sent
+        self.bounds = self.bounds or other.bounds
+        self.durations = [a + b for a, b in zip_longest(self.durations, other.durations, fillvalue=0.0)]
+
+    def percentile(self, share: float) -> float | None:
+        """Returns seconds, interpolated inside a bucket, and the last bound beyond it. It is None without requests."""
+        left = share * self.requests
+        if not left:
+            return None
+        for low, high, count in zip((0.0, *self.bounds), self.bounds, self.durations, strict=False):
+            if count >= left:
+                return low + (high - low) * left / count
+            left -= count
+        return self.bounds[-1]
+
+    def document(self) -> dict[str, Any]:
+        rates = {"requests": self.requests, "refused": self.refused, "failed": self.failed}
+        latencies = {"p50_seconds": self.percentile(0.5), "p99_seconds": self.percentile(0.99)}
+        return {f"{name}_per_second": rate for name, rate in rates.items()} | latencies
+
+
+class Rates:
+    """What the newest two overviews tell. A node is in no figure unless its daemon ran through both."""
+
+    def __init__(self) -> None:
+        self.total: Flow | None = None
+        self.nodes: dict[str, Flow] = {}
+        self.operations: dict[str, Flow] = {}
+        """All that any node ever served, so that rows do not come and go."""
+        self.cores: dict[str, float] = {}
+        """Processor seconds a second, of each daemon."""
+        self.history: deque[tuple[float, float]] = deque(maxlen=HISTORY_MAX)
+        """Requests a second and their 99th percentile, the newest last."""
+        self.node_history: dict[str, deque[float]] = {}
+        self._last: diagnosis_pb2.Overview | None = None
+
+    def take(self, now: diagnosis_pb2.Overview) -> None:
+        last, self._last = self._last, now
+        self.nodes, self.operations = {}, {op.name: Flow() for node in now.traffic for op in node.operations}
+        if last is None:
+            return
+        before = {one.node: one for one in last.traffic}
+        for one in now.traffic:
+            if one.node in before:
+                self._take_node(before[one.node], one)
+        self.total = _sum(self.nodes.values())
+        self.history.append((self.total.requests, self.total.percentile(0.99) or 0.0))
+        self.node_history = {
+            node.id: self.node_history.get(node.id, deque(maxlen=HISTORY_MAX)) for node in now.status.nodes
+        }
+        for node, history in self.node_history.items():
+            history.append(self.nodes[node].requests if node in self.nodes else 0.0)
+        used = {node.id: node for node in last.status.nodes if node.HasField("cpu_seconds")}
+        self.cores = {
+            node.id: max(0.0, node.cpu_seconds - old.cpu_seconds) / (node.uptime_seconds - old.uptime_seconds)
+            for node in now.status.nodes
+            if (old := used.get(node.id)) is not None and node.uptime_seconds > old.uptime_seconds
+        }
+
+    def document(self) -> dict[str, Any]:
+        """The gateway counts bytes for each node, but not for each operation."""
+
+        def with_bytes(flow: Flow) -> dict[str, Any]:
+            return flow.document() | {"received_bytes_per_second": flow.received, "sent_bytes_per_second": flow.sent}
+
+        return {
+            "total": with_bytes(self.total or Flow()),
+            "nodes": [
+                {"node": node, "cores": self.cores.get(node)} | with_bytes(flow) for node, flow in self.nodes.items()
+            ],
+            "operations": [{"operation": name} | flow.document() for name, flow in sorted(self.operations.items())],
+        }
+
+    def _take_node(self, old: diagnosis_pb2.NodeTraffic, new: diagnosis_pb2.NodeTraffic) -> None:
+        seconds = new.uptime_seconds - old.uptime_seconds
+        if seconds <= 0:
+            return
+        earlier, bounds = {one.name: one for one in old.operations}, tuple(new.bounds_seconds)
+        whole = self.nodes[new.node] = Flow(
+            received=_rate(new.received_bytes, old.received_bytes, seconds),
+            sent=_rate(new.sent_bytes, old.sent_bytes, seconds),
+        )
+        for one in new.operations:
+            was = earlier.get(one.name) or type(one)()
+            if one != was:
+                flow = Flow(
+                    refused=_rate(one.refused, was.refused, seconds),
+                    failed=_rate(one.failed, was.failed, seconds),
+                    bounds=bounds,
+                    durations=[
+                        _rate(*pair, seconds) for pair in zip_longest(one.durations, was.durations, fillvalue=0)
+                    ],
+                )
+                whole.add(flow)
+                self.operations[one.name].add(flow)
+
+
+def _rate(new: int, old: int, seconds: float) -> float:
+    return max(0, new - old) / seconds
+
+
+def _sum(flows: Iterable[Flow]) -> Flow:
+    total = Flow()
+    for flow in flows:
+        total.add(flow)
+    return total

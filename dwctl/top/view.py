@@ -1,0 +1,107 @@
+"""What the person has chosen to see, and how each key changes that."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from dwctl.top.panels import Panel, Row
+
+FILTER_CHARS_MAX = 64
+PAGE_ROWS = 10
+FAR = 1 << 30
+MOVES = {"up": -1, "k": -1, "down": 1, "j": 1, "page up": -PAGE_ROWS, "page down": PAGE_ROWS, "home": -FAR, "end": FAR}
+KEYS = (
+    ("tab, 1 to 5", "Choose a panel."),
+    ("↑ ↓, j k", "Choose a row, or scroll an open one. Page keys, Home and End move further."),
+    ("enter", "Open the row, and close it again."),
+    ("← →, s", "Sort by another column."),
+    ("r", "Reverse the order."),
+    ("/", "Show only the rows that hold a text, in all panels."),
+    ("z", "Give the whole screen to the panel, and take it back."),
+    ("esc", "Go back: close the row, drop the filter, show all panels."),
+    ("q", "Quit."),
+)
+
+
+@dataclass(slots=True, kw_only=True)
+class View:
+    """The cursor holds a row's key, so that it stays on that row while the order changes."""
+
+    focus: int = 0
+    cursor: dict[str, str] = field(default_factory=dict)
+    order: dict[str, tuple[int, bool]] = field(default_factory=dict)
+    """The column of a panel, and whether it is reversed."""
+    wanted: str = ""
+    typing: bool = False
+    zoomed: bool = False
+    opened: bool = False
+    helping: bool = False
+    scrolled: int = 0
+    """Lines of the open row or of the help that are above the screen."""
+    done: bool = False
+
+    def sorting(self, panel: Panel) -> tuple[int, bool]:
+        """Returns the column, and whether it descends. Figures descend unless reversed, and words ascend."""
+        column, flipped = self.order.get(panel.name, (panel.order, False))
+        return column, panel.columns[column].is_number != flipped
+
+    def rows(self, panel: Panel) -> list[Row]:
+        """Returns the rows that pass the filter, in order."""
+        column, descending = self.sorting(panel)
+        wanted = self.wanted.casefold()
+        found = (row for row in panel.rows if not wanted or any(wanted in cell.text.casefold() for cell in row.cells))
+        return sorted(found, key=lambda row: row.cells[column].order, reverse=descending)
+
+    def position(self, panel: Panel, rows: Sequence[Row]) -> int:
+        key = self.cursor.get(panel.name)
+        return next((number for number, row in enumerate(rows) if row.key == key), 0)
+
+    def press(self, key: str, panels: Sequence[Panel]) -> None:
+        if self.typing:
+            self._type(key)
+        elif key == "q":
+            self.done = True
+        elif not (self.opened or self.helping):
+            self._steer(key, panels)
+        elif key in MOVES:
+            self.scrolled = max(0, self.scrolled + MOVES[key])
+        elif key in {"enter", "escape", "?"}:
+            self.opened = self.helping = False
+
+    def _type(self, key: str) -> None:
+        if key in {"enter", "escape"}:
+            self.typing, self.wanted = False, self.wanted if key == "enter" else ""
+        elif key == "backspace":
+            self.wanted = self.wanted[:-1]
+        elif len(key) == 1 and key.isprintable():
+            self.wanted = (self.wanted + key)[:FILTER_CHARS_MAX]
+
+    def _steer(self, key: str, panels: Sequence[Panel]) -> None:
+        panel = panels[self.focus]
+        column, flipped = self.order.get(panel.name, (panel.order, False))
+        match key:
+            case "tab" | "back tab":
+                self.focus = (self.focus + (1 if key == "tab" else -1)) % len(panels)
+            case "s" | "right" | "left":
+                self.order[panel.name] = ((column + (-1 if key == "left" else 1)) % len(panel.columns), False)
+            case "r":
+                self.order[panel.name] = (column, not flipped)
+            case "/":
+                self.typing = True
+            case "z":
+                self.zoomed = not self.zoomed
+            case "?":
+                self.helping, self.scrolled = True, 0
+            case "escape":
+                self.zoomed, self.wanted = self.zoomed and bool(self.wanted), ""
+            case _ if key in map(str, range(1, len(panels) + 1)):
+                self.focus = int(key) - 1
+            case _:
+                self._choose(key, panel)
+
+    def _choose(self, key: str, panel: Panel) -> None:
+        if (key in MOVES or key == "enter") and (rows := self.rows(panel)):
+            position = self.position(panel, rows) + MOVES.get(key, 0)
+            self.cursor[panel.name] = rows[max(0, min(len(rows) - 1, position))].key
+            self.opened, self.scrolled = key == "enter", 0

@@ -1,0 +1,1 @@
+"""The Diagnosis service: `dwctl doctor`, `top` and `debug`."""

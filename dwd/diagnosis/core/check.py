@@ -1,0 +1,67 @@
+"""What a check is, and what it finds."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from enum import IntEnum
+
+from dwd.diagnosis.core.facts import Facts, Source
+
+NAMED_MAX = 6
+
+
+class Severity(IntEnum):
+    ADVICE = 1
+    """It may be what the operator wants."""
+    WARNING = 2
+    """It costs speed now, or safety at the next fault."""
+    CRITICAL = 3
+    """Data or service is at stake now."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Finding:
+    """`evidence` says what was seen, with its figures. `command` helps; a remark may follow it after " # "."""
+
+    severity: Severity
+    subject: str
+    evidence: str
+    command: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Check:
+    """`fault` names what is looked for, and `consequence` what it leads to."""
+
+    name: str
+    fault: str
+    consequence: str
+    needs: tuple[Source, ...]
+    look: Callable[[Facts], Iterable[Finding]]
+
+
+def check(
+    name: str, fault: str, consequence: str, *needs: Source
+) -> Callable[[Callable[[Facts], Iterable[Finding]]], Check]:
+    """Makes a check of the function that looks for its fault."""
+    return lambda look: Check(name=name, fault=fault, consequence=consequence, needs=needs, look=look)
+
+
+def advice(subject: str, evidence: str, command: str) -> Finding:
+    return Finding(severity=Severity.ADVICE, subject=subject, evidence=evidence, command=command)
+
+
+def warning(subject: str, evidence: str, command: str) -> Finding:
+    return Finding(severity=Severity.WARNING, subject=subject, evidence=evidence, command=command)
+
+
+def critical(subject: str, evidence: str, command: str) -> Finding:
+    return Finding(severity=Severity.CRITICAL, subject=subject, evidence=evidence, command=command)
+
+
+def some(names: Iterable[object]) -> str:
+    """Names the first few and counts the rest: "n1, n2, n3, n4, n5, n6 and 4 more"."""
+    listed = [str(name) for name in names]
+    more = len(listed) - NAMED_MAX
+    return ", ".join(listed[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")

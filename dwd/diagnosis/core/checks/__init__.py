@@ -1,0 +1,1 @@
+"""The checks of `dwctl doctor`, one module for each area."""

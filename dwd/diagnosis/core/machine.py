@@ -1,0 +1,79 @@
+"""What a node tells of its own machine and configuration. Sizes are bytes.
+
+Hazard: these values travel between nodes as JSON. A type may only gain fields, and those need defaults.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Disk:
+    """The disk below one directory. What the kernel does not tell is empty or None."""
+
+    path: str
+    holds_log: bool = False
+    """This is the data directory. Every other directory is a device."""
+    name: str = ""
+    """The whole disk, like "sda". Where there is none, the number of the file system stands for it."""
+    file_system: str = ""
+    rotational: bool | None = None
+    scheduler: str = ""
+    free: int = 0
+    total: int = 0
+    sync_seconds: float | None = None
+    """The median of a few small writes until they were durable."""
+    error: str = ""
+    """Why the disk could not be examined."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Listener:
+    """An HTTP listener. `name` is its key in `[listen]`."""
+
+    name: str
+    address: str
+    loopback: bool
+    encrypted: bool
+    """It has a certificate, or is declared to stand behind a proxy that has one."""
+    certificate: str = ""
+    """The path of its certificate."""
+    begins_unix_ms: int = 0
+    ends_unix_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Process:
+    """What the system allows the daemon, and what it uses."""
+
+    descriptors_limit: int
+    descriptors_open: int
+    memory_limit: int
+    """The machine's memory, or the limit of a control group where that is lower."""
+    resident: int
+    swapped: int
+    cores: float
+    """Those it may run on, or the quota of a control group where that is lower."""
+    boot: str = ""
+    """It is equal for processes that share a kernel."""
+    system: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Machine:
+    """One node."""
+
+    node: str
+    process: Process
+    descriptors_needed: int
+    gateway_workers: int = 0
+    loopback: bool = False
+    """Other nodes call it on loopback, as in a development cluster."""
+    disks: tuple[Disk, ...] = ()
+    listeners: tuple[Listener, ...] = ()
+    settings: Mapping[str, str] = field(default_factory=dict)
+    """Those of its file that checks look at, by `section.key`."""
+    unreached: Mapping[str, str] = field(default_factory=dict)
+    """The nodes that it called in vain, with the errors."""

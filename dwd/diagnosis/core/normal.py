@@ -1,0 +1,71 @@
+"""What `dwctl debug perf` measures, and the figure at which each measure stops being normal.
+
+The bounds are rules of thumb for modest servers in one site. They are wide on purpose: a figure beyond one is worth
+a look on any hardware.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from dwd.base.units import MIB
+
+SECONDS = "s"
+RATE = "B/s"
+
+
+class Part(StrEnum):
+    DISK = "disk"
+    NETWORK = "network"
+    CODEC = "codec"
+    COMMIT = "commit"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Measure:
+    """A time is normal up to `bound`, and a rate from `bound` on. `advice` is for a figure that is not."""
+
+    name: str
+    unit: str
+    bound: float
+    advice: str
+
+    def is_normal(self, value: float) -> bool:
+        return value <= self.bound if self.unit == SECONDS else value >= self.bound
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Figure:
+    """`target` is the directory, peer or profile. A time is a median, and `worst` the slowest of its samples."""
+
+    measure: Measure
+    target: str
+    value: float
+    worst: float | None = None
+
+
+_BUSY_DISK = "Look for other users of the disk (iostat -x 1) and for its errors (smartctl -a)."
+_BUSY_CORES = "The daemon gets too little processor time: look for other processes and for a quota."
+_WAY = "Look at the link (ping, iperf3). If that is fine, the nodes are short of processor time."
+
+SYNC = Measure(name="sync 4 KiB", unit=SECONDS, bound=0.010, advice=f"Every write waits for a sync. {_BUSY_DISK}")
+WRITE = Measure(name="write", unit=RATE, bound=80 * MIB, advice=_BUSY_DISK)
+READ = Measure(name="read", unit=RATE, bound=80 * MIB, advice=_BUSY_DISK)
+ROUND_TRIP = Measure(name="round trip", unit=SECONDS, bound=0.005, advice=_WAY)
+SEND = Measure(name="send", unit=RATE, bound=80 * MIB, advice=_WAY)
+ENCODE = Measure(name="encode", unit=RATE, bound=1_024 * MIB, advice=_BUSY_CORES)
+REBUILD = Measure(name="rebuild", unit=RATE, bound=512 * MIB, advice=_BUSY_CORES)
+CHECKSUM = Measure(name="checksum", unit=RATE, bound=1_024 * MIB, advice=_BUSY_CORES)
+COMMIT = Measure(
+    name="commit",
+    unit=SECONDS,
+    bound=0.025,
+    advice="A commit takes a sync on most voters and up to two round trips: see which of those is slow.",
+)
+QUORUM_READ = Measure(
+    name="quorum read",
+    unit=SECONDS,
+    bound=0.015,
+    advice="A read takes up to two round trips and no disk: see the network, and the loop lag in `dwctl top`.",
+)

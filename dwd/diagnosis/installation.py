@@ -1,0 +1,81 @@
+"""How this node is installed, and the examination of its directories and certificates."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError
+from dwd.diagnosis import measuring, system
+from dwd.diagnosis.core.machine import Disk, Listener, Machine
+from dwd.diagnosis.probes import Probes
+from dwd.runtime.system_errors import Meaning, meaning
+from dwd.security.peers import load_certificate
+from dwd.security.renewal import life_of
+
+LOOK_SECONDS = 3.0
+SYNC_SAMPLES = 5
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Installation:
+    """What the settings of this node say, as far as diagnosis needs it."""
+
+    name: str
+    data: Path
+    devices: tuple[Path, ...]
+    listeners: tuple[Listener, ...]
+    loopback: bool
+    descriptors_needed: int
+    gateway_workers: int
+    probes: Probes = field(default_factory=Probes)
+
+    async def examine(self, clock: Clock) -> Machine:
+        """Looks at everything at once, for LOOK_SECONDS at most. A disk that fails is told as such. Raises DwError."""
+        process, listeners, disks = await asyncio.gather(
+            self.probes.run("process", system.process, seconds=LOOK_SECONDS),
+            asyncio.gather(*map(self._listener, self.listeners)),
+            asyncio.gather(*(self._disk(path, clock) for path in (self.data, *self.devices))),
+        )
+        return Machine(
+            node=self.name,
+            process=process,
+            descriptors_needed=self.descriptors_needed,
+            gateway_workers=self.gateway_workers,
+            loopback=self.loopback,
+            disks=(replace(disks[0], holds_log=True), *disks[1:]),
+            listeners=tuple(listeners),
+        )
+
+    async def _disk(self, path: Path, clock: Clock) -> Disk:
+        try:
+            return await self.probes.run(f"look at {path}", partial(_looked_at, path, clock), seconds=LOOK_SECONDS)
+        except Busy:  # the process is short of something, which says nothing of the disk
+            return Disk(path=str(path))
+        except DwError as error:
+            return Disk(path=str(path), error=error.message)
+
+    async def _listener(self, listener: Listener) -> Listener:
+        if not listener.certificate:
+            return listener
+        path = Path(listener.certificate)
+        try:
+            life = life_of(
+                load_certificate(await self.probes.run(f"read {path}", path.read_bytes, seconds=LOOK_SECONDS))
+            )
+        except DwError:  # the listener keeps the certificate that it has, and logs why
+            return listener
+        return replace(listener, begins_unix_ms=life.begins_unix_ms, ends_unix_ms=life.ends_unix_ms)
+
+
+def _looked_at(path: Path, clock: Clock) -> Disk:
+    found = system.disk(path)
+    try:
+        return replace(found, sync_seconds=measuring.sync(path, clock, samples=SYNC_SAMPLES).value)
+    except OSError as error:
+        if meaning(error.errno) is not Meaning.FULL:
+            raise
+        return replace(found, free=0)

@@ -1,0 +1,36 @@
+"""Tells diagnosis what the settings of this node say."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from dwd.config.values import Address
+from dwd.diagnosis.core.machine import Listener
+from dwd.diagnosis.installation import Installation
+from dwd.node.essentials import Essentials
+
+
+def installation_of(essentials: Essentials) -> Installation:
+    settings = essentials.settings
+    return Installation(
+        name=settings.node.name,
+        data=settings.node.data_dir,
+        devices=tuple(device.path for device in settings.devices),
+        listeners=(
+            _listener("s3", settings.listen.s3, settings.tls.s3_certificate),
+            _listener("admin", settings.listen.admin, settings.tls.admin_certificate, proxied=settings.rest.tls_proxy),
+        ),
+        loopback=settings.advertise.is_loopback,
+        descriptors_needed=essentials.descriptors.needed,
+        gateway_workers=settings.gateway.workers,
+    )
+
+
+def _listener(name: str, address: Address, certificate: Path | None, *, proxied: bool = False) -> Listener:
+    return Listener(
+        name=name,
+        address=str(address),
+        loopback=address.is_loopback,
+        encrypted=proxied or certificate is not None,
+        certificate=str(certificate or ""),
+    )

@@ -1,0 +1,43 @@
+"""The newest lines of this process's log, kept in memory for support bundles.
+
+A daemon logs to standard error and cannot read that back. Warnings are kept apart, so that a flood of requests does
+not push them out.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from threading import Lock
+
+from dwd.base.units import KIB
+
+LINE_BYTES_MAX = 32 * KIB
+TOO_LONG = b'{"event":"a line was too long to be kept"}'
+
+
+class RecentLines:
+    """Holds whole lines of at most `bytes_max` together. Safe for use from several threads."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self._bytes_max = bytes_max
+        self._bytes = 0
+        self._lines: deque[bytes] = deque()
+        self._lock = Lock()
+
+    def add(self, line: str) -> None:
+        encoded = line.encode(errors="replace")
+        kept = encoded if len(encoded) <= LINE_BYTES_MAX else TOO_LONG
+        with self._lock:
+            self._lines.append(kept)
+            self._bytes += len(kept) + 1
+            while self._bytes > self._bytes_max:
+                self._bytes -= len(self._lines.popleft()) + 1
+
+    def text(self) -> bytes:
+        """Returns the lines, the oldest first."""
+        with self._lock:
+            return b"".join(line + b"\n" for line in self._lines)
+
+
+ALL = RecentLines(512 * KIB)
+WARNINGS = RecentLines(256 * KIB)
