@@ -24,10 +24,12 @@ from dwd.geo import anti_entropy, sharing
 from dwd.geo.tree import CompareRoot, TellLeaves, TellSightings
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.shard.shared import survey
+from dwd.rpc.guard import calling
 from dwd.runtime.pacing import TokenBucket
 from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.regions import BUCKET, USER, Site, World, federation
 from tests.twins.waiting import until
+from tests.unit.admin.settings.desk import operator
 
 Geo = Callable[..., Awaitable[Any]]
 TABLES = ("objects", "inline_data", "tombstones", "buckets", "shares", "entries", "leaves", "feeds", "debts")
@@ -53,7 +55,8 @@ def geo(dwctl: Callable[..., Any], node: Any, monkeypatch: pytest.MonkeyPatch) -
         ).result()
         printed: list[str] = []  # apart from standard output, where the regions log meanwhile
         monkeypatch.setattr("dwctl.output.print_exact", printed.append)
-        ran = await asyncio.to_thread(dwctl, "geo", *arguments)
+        with calling(operator("ann")):
+            ran = await asyncio.to_thread(dwctl, "geo", *arguments)
         return replace(ran, out="\n".join(printed))
 
     return run
