@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
+from itertools import starmap
 from typing import TYPE_CHECKING
 
 from dwctl import job_display
@@ -101,7 +102,7 @@ def panels(found: diagnosis_pb2.Overview, rates: Rates) -> tuple[Panel, ...]:
         Panel(name="shards", columns=SHARD_COLUMNS, rows=shards, order=3),
         Panel(name="traffic", columns=TRAFFIC_COLUMNS, rows=tuple(_operations(rates)), order=1),
         Panel(name="jobs", columns=JOB_COLUMNS, rows=tuple(map(_job, found.jobs)), headed=False),
-        Panel(name="events", columns=EVENT_COLUMNS, rows=tuple(map(_event, found.events)), headed=False),
+        Panel(name="events", columns=EVENT_COLUMNS, rows=tuple(starmap(_event, enumerate(found.events))), headed=False),
     )
 
 
@@ -246,8 +247,7 @@ def _job_details(job: jobs_pb2.JobInfo) -> Facts:
     yield "see", f"dwctl job watch {job.job}"
 
 
-def _event(event: events_pb2.Event) -> Row:
-    number = int(event.id.lstrip("e"))
+def _event(number: int, event: events_pb2.Event) -> Row:
     style = "yellow" if event.severity == "warning" else ""
     row = (Cell(clock_time(event.unix_ms), "dim", number), Cell(event.id, "dim"), Cell(event.kind, "cyan"))
     facts = {"at": when(event.unix_ms), "about": ", ".join(event.about), "caused by": event.cause, "by": event.by}

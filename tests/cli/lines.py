@@ -52,6 +52,8 @@ INSTEAD = (
     Line("context find 10.0.0.7:7400"),
     Line("context trust a.pem"),
     Line(f"device show {ID}"),
+    Line("doctor", {"CheckResult.state": "warning", "CheckResult.fault": "A node does not answer"}),
+    Line("doctor --json", piped=True),
     Line("geo conflict get photos index.json lost.json --side loser", EMPTY),
     Line("geo conflict replay photos 2026/03/cat.jpg"),
     Line("geo lag photos 2026/cat.jpg"),
@@ -80,6 +82,8 @@ INSTEAD = (
     Line("runbook show region-failover"),
     Line("shard history"),
     Line("shard history 3", piped=True),
+    Line("top --once"),
+    Line("top", piped=True),
     Line("validate explain"),
     Line("validate explain bucket"),
     Line("wait node/n2=up job/j142=done"),
@@ -87,7 +91,7 @@ INSTEAD = (
 """These take the place of the examples of their verbs."""
 UNPLAYED = frozenset(
     {"backup open", "completion", "context list", "context show", "dev env", "dev link show", "dev status"}
-    | {"drill check", "drill report", "drill run"}
+    | {"debug bundle", "drill check", "drill report", "drill run"}
     | set(effects.LOCAL)
 )
 """These verbs work on files or processes of this machine, or print a signed report, so no sample shows them."""

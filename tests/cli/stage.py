@@ -98,6 +98,8 @@ def play(words: Sequence[str], node: SampleNode, *, columns: int = 0) -> Played:
         patch.setattr(sys, "stdout", out)
         patch.setattr(sys, "stderr", err)
         patch.setenv("COLUMNS", str(columns or 80))
+        if list(found.path) == ["top"]:  # it sleeps once, between its two looks
+            patch.setattr("time.sleep", lambda _: None)
         try:
             with found.command.make_context("dwctl", list(found.rest)) as context:
                 found.command.invoke(context)

@@ -36,6 +36,8 @@ NOT_OFFERED = {
     "Conflicts/GetConflictSide",  # a stream of bytes
     "Consensus/TellEpoch",  # what dwctl asks before it believes a node
     "Consensus/Inspect",  # documents that nodes alone read
+    "Diagnosis/GetPiece",  # dwctl redacts these, and REST would not
+    "Diagnosis/MeasurePart",  # puts load on a node
     "Operators/RenewOperator",  # of the certificate that calls
 }
 
