@@ -165,10 +165,11 @@ def concluded(job: jobs_pb2.JobInfo, sink: Output, more: More | None = None) -> 
 
 
 def require_done(job: jobs_pb2.JobInfo) -> None:
-    """Raises DwError when a job that is over failed, and Conflict when it was cancelled."""
+    """Raises DwError when a job that is over failed, and Conflict when it was cancelled or overtaken."""
     see = f"see `dwctl job show {job.job}`"
     if job.state == "failed":
-        raise DwError(job.error_code or "job.failed", f"{job.job} failed: {job.error}", hint=see, job=job.job)
+        kind = Conflict if job.error_code == "job.plan_changed" else DwError  # another operator came first
+        raise kind(job.error_code or "job.failed", f"{job.job} failed: {job.error}", hint=see, job=job.job)
     if job.state == "cancelled":
         raise Conflict("job.cancelled", f"{job.job} was cancelled", hint=see, job=job.job)
 

@@ -25,8 +25,9 @@ COLLECT_AFTER_OBJECTS = 100_000
 """A start makes fewer objects than this and hardly any garbage, so the collector does not run in it."""
 GROUPS = {
     "cluster": ("dwctl.commands.cluster", "The cluster as a whole: status, tier, verify, recover."),
-    "node": ("dwctl.commands.node", "Nodes: list, show, let in, drain, replace, remove."),
+    "node": ("dwctl.commands.node", "Nodes: list, show, let in, maintenance, drain, replace, remove."),
     "device": ("dwctl.commands.device", "Devices: list, show, drain, undrain, retire."),
+    "topology": ("dwctl.commands.topology", "Failure domains and what is survived: tree, goals, autopilot."),
     "layout": ("dwctl.commands.layout", "Which devices hold what: show, plan, apply, revert, auto."),
     "heal": ("dwctl.commands.heal", "Repair and rebalance: status, list, retry, pace."),
     "scrub": ("dwctl.commands.scrub", "Verifying what is stored: start, status, period."),
@@ -39,7 +40,7 @@ GROUPS = {
     "object": ("dwctl.commands.object_", "Objects: put, get, list, stat, cp, delete."),
     "lifecycle": ("dwctl.commands.lifecycle", "Lifecycle rules of buckets: show, set-day."),
     "region": ("dwctl.commands.region", "Regions: found a federation, join it, change it."),
-    "failover": ("dwctl.commands.failover", "Move the clients of a region to another, and back."),
+    "failover": ("dwctl.commands.failover", "Fail over a leader, a node, a zone or a region, and back."),
     "drill": ("dwctl.commands.dr.drill", "Rehearse disasters, and measure the recovery."),
     "geo": ("dwctl.commands.geo", "Replication between regions: watch it, prove it, steer it."),
     "backup": ("dwctl.commands.dr.backup", "Backups: repositories, policies, runs, verification."),

@@ -39,6 +39,7 @@ if TYPE_CHECKING:
         settings_pb2_grpc,
         shards_pb2_grpc,
         tokens_pb2_grpc,
+        topology_pb2_grpc,
         validation_pb2_grpc,
     )
 
@@ -95,6 +96,8 @@ class Services:
     drills: cached_property[drills_pb2_grpc.DrillsStub] = _stub("drills", "DrillsStub")
     events_pb = _messages("events")
     events: cached_property[events_pb2_grpc.EventsStub] = _stub("events", "EventsStub")
+    topology_pb = _messages("topology")
+    topology: cached_property[topology_pb2_grpc.TopologyStub] = _stub("topology", "TopologyStub")
     tokens_pb = _messages("tokens")
     tokens: cached_property[tokens_pb2_grpc.TokensStub] = _stub("tokens", "TokensStub")
     shards_pb = _messages("shards")

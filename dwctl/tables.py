@@ -22,6 +22,7 @@ NUMBERED = frozenset({"group", "shard", "epoch"})
 """Columns whose numbers are names."""
 COLOURS = {
     "active": "green",
+    "at risk": "yellow",
     "backing_off": "yellow",
     "busy": "green",
     "current": "green",
@@ -36,11 +37,14 @@ COLOURS = {
     "fenced": "red",
     "healthy": "green",
     "idle": "green",
+    "kept": "green",
     "leader": "bold green",
     "lost": "red",
+    "maintenance": "yellow",
     "missing": "red",
     "none": "red",
     "ok": "green",
+    "not kept": "red",
     "paused": "yellow",
     "probe": "yellow",
     "quarantined": "red",
@@ -48,12 +52,14 @@ COLOURS = {
     "replicate": "green",
     "retired": "dim",
     "running": "green",
+    "safe": "green",
     "sending": "green",
     "slow": "yellow",
     "snapshot": "yellow",
     "stopped": "red",
     "throttled": "green",
     "unreachable": "red",
+    "unreadable": "red",
     "unhealthy": "red",
     "up": "green",
 }
@@ -179,7 +185,7 @@ def _squeezed(widths: Sequence[int], width: int) -> list[int]:
 
 
 def _style(column: Column, cell: str) -> str:
-    return COLOURS.get(cell.partition(" ")[0], "") if column.is_state else ""
+    return COLOURS.get(cell, COLOURS.get(cell.partition(" ")[0].rstrip(",:"), "")) if column.is_state else ""
 
 
 def _row(columns: Sequence[Column], sizes: Sequence[int], cells: Line) -> Iterator[Line]:

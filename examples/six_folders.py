@@ -25,7 +25,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.exits import exit_code, report
 from dwd.base.ids import BlockId, ClusterId, DeviceId, LayoutEpoch, NodeId, hex_id, parse_hex_id
-from dwd.base.policy import Policy
+from dwd.base.policy import Goal, Policy
 from dwd.base.units import MIB
 from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.device import Device
@@ -66,6 +66,10 @@ class Folders:
 
     def layout_of(self, epoch: LayoutEpoch) -> Layout | None:
         return self.planned if epoch == self.planned.epoch else None
+
+    def goal(self, bucket: str) -> Goal:
+        del bucket
+        return Goal.NONE
 
 
 @asynccontextmanager

@@ -26,6 +26,7 @@ QUICK = {
     "buckets": "--rounds 2 --keys 100_000 --seconds 3",
     "bulk": "--objects 30_000",
     "policies": "",
+    "topology": "",
     "groups": "--groups 50 100",
     "top": "--seconds 10",
     "regions": "--quick",

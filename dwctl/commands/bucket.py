@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.commands import bucket_rules, transfer
+from dwctl.commands import bucket_rules, bucket_survive, transfer
 from dwctl.commands.profile import CriticalityOption, TierOption, explanation_lines
 from dwctl.compression import CompressionOption, compression_name, parse_compression
 from dwctl.holding import ask_holding, holding_document, holding_lines
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(bucket_rules.app)
+app.add_typer(bucket_survive.app)
 EncryptionOption = Annotated[
     str, typer.Option(help="Encrypt what is stored: on, off; default as the cluster has it (`dwctl keyring`).")
 ]
@@ -98,6 +99,7 @@ def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = 
         request = client.profiles_pb.ExplainProfileRequest(what=name, is_bucket=True)
         why = client.ask(client.profiles.ExplainProfile, request)
         held = ask_holding(client, name)
+        goal = bucket_survive.ask_goal(client, name) if found.survival_goal else None
         limit = ask_bucket_quota(client, name)
         federal = ask_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
     lines = [
@@ -108,12 +110,14 @@ def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = 
         *_at_rest(found),
         *explanation_lines(why),
         *(holding_lines(held) if held is not None else ()),
+        *([f"goal      {goal.goal}, {bucket_survive.goal_words(goal)}"] if goal else ()),
     ]
     holding = None if held is None else holding_document(held)
     document = {
         **as_document(found),
         "explanation": as_document(why),
         "holding": holding,
+        "survival": None if goal is None else as_document(goal),
         "quota": None if limit is None else as_document(limit),
         "quota_all_regions": None if federal is None else as_document(federal),
     }

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands import failover_local
+from dwctl.commands.failover_local import ReasonOption, given
 from dwctl.commands.region_health import health
 from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
 from dwctl.session import ContextOption, JsonFlag, RegionArgument, YesFlag, admin, as_document, output
@@ -17,8 +19,8 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import failover_pb2
 
 app = typer.Typer(no_args_is_help=True)
+app.add_typer(failover_local.app)
 ToOption = Annotated[str, typer.Option(help="The region that takes the clients; else the one of highest priority.")]
-ReasonOption = Annotated[str, typer.Option(help="Why, for the record.")]
 AFTER_SECONDS_MAX = 86_400
 
 
@@ -44,7 +46,7 @@ def region(
     as_json: JsonFlag = False,
 ) -> None:
     """Send the clients of a region to another. It refuses writes until that has them all, then opens as a secondary."""
-    kind, arguments = "region.fence" if unplanned else "region.failover", _given(region=name, to=to, reason=reason)
+    kind, arguments = "region.fence" if unplanned else "region.failover", given(region=name, to=to, reason=reason)
     with admin(context) as client:
         run_job(client, kind, arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
 
@@ -61,14 +63,14 @@ def back(
     as_json: JsonFlag = False,
 ) -> None:
     """Give a region its clients back. The region that has them refuses writes until all have arrived."""
-    arguments = _given(region=name, reason=reason)
+    arguments = given(region=name, reason=reason)
     with admin(context) as client:
         run_job(client, "region.failback", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
 
 
 @app.command(epilog="Example: dwctl failover history --json")
 def history(context: ContextOption = None, as_json: JsonFlag = False) -> None:
-    """List the latest failovers: how long clients could not write (RTO), what was at risk (RPO), who and why."""
+    """List the latest failovers of all kinds: the interruption (RTO), what was at risk (RPO), who and why."""
     with admin(context) as client:
         found = client.ask(client.failovers.ListFailovers, client.failover_pb.ListFailoversRequest())
     columns = (
@@ -114,7 +116,7 @@ def drain(
     as_json: JsonFlag = False,
 ) -> None:
     """Stop the writes of a region, and deliver all that it has taken. It goes on serving reads."""
-    arguments = _given(region=name, to=to, reason=reason)
+    arguments = given(region=name, to=to, reason=reason)
     with admin(context) as client:
         run_job(client, "region.drain", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
 
@@ -137,7 +139,7 @@ def remove(
     as_json: JsonFlag = False,
 ) -> None:
     """Take a drained region out of the federation, for good. One that is lost needs --force."""
-    arguments = _given(region=name)
+    arguments = given(region=name)
     with admin(context) as client:
         run_job(
             client,
@@ -152,14 +154,10 @@ def remove(
         )
 
 
-def _given(**arguments: str) -> dict[str, str]:
-    return {name: value for name, value in arguments.items() if value}
-
-
 def _row(one: failover_pb2.FailoverInfo) -> tuple[str, ...]:
     known = one.HasField("rpo_seconds")
     return (
-        *(when(one.began_unix_ms), one.manner, one.source, one.target, one.outcome),
+        *(when(one.began_unix_ms), one.manner, one.source, one.target or "-", one.outcome),
         format_duration(one.rto_seconds) if one.HasField("rto_seconds") else "-",
         format_duration(one.rpo_seconds) if known else "-",
         f"{one.changes_at_risk if known else '-'}{' (returned)' if one.returned_unix_ms else ''}",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands import node_maintenance
 from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, cluster_status, output
 from dwctl.tables import Column, table
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2
 
 app = typer.Typer(no_args_is_help=True)
+app.add_typer(node_maintenance.app)
 
 GROUPS_NAMED_MAX = 12
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Its name or id.")]
@@ -45,7 +47,7 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
             n.name,
             n.id,
             f"{n.state}, full" if n.full else n.state,
-            n.standing or "-",
+            _standing(n) or "-",
             n.zone or "-",
             n.grpc,
             n.s3,
@@ -77,15 +79,31 @@ def show(node: NodeArgument, context: ContextOption = None, as_json: JsonFlag = 
     output(as_json).value(document, "\n".join(_lines(shown, devices, groups)))
 
 
+def _standing(node: admin_pb2.NodeInfo) -> str:
+    """Returns what operators have said of the node. "active" gives way to anything else."""
+    said = [node.standing] if node.standing != "active" else []
+    said += ["failed over"] if node.failed_over else []
+    said += ["maintenance"] if node.maintenance_until_unix_ms else []
+    return ", ".join(filter(None, said)) or node.standing
+
+
+def _maintenance(node: admin_pb2.NodeInfo) -> str:
+    if not node.maintenance_until_unix_ms:
+        return ""
+    reason = f": {node.maintenance_reason}" if node.maintenance_reason else ""
+    return f"in maintenance until {when(node.maintenance_until_unix_ms)}{reason}"
+
+
 def _lines(
     node: admin_pb2.NodeInfo, devices: list[admin_pb2.DeviceInfo], groups: list[admin_pb2.GroupInfo]
 ) -> Iterator[str]:
     """The node for people."""
-    yield f"{node.name}  {node.id}  {node.state}{', ' + node.standing if node.standing else ''}"
+    yield f"{node.name}  {node.id}  {node.state}{', ' + _standing(node) if node.standing else ''}"
     place = [f"{what} {value}" for what, value in (("zone", node.zone), ("rack", node.rack)) if value]
     led = [str(one.group) for one in groups if one.leader == node.id]
     facts = (
         ("place", ", ".join(place)),
+        ("away", _maintenance(node)),
         ("grpc", node.grpc),
         ("s3", node.s3),
         ("admin", node.admin),

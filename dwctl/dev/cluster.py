@@ -53,6 +53,7 @@ def up(
     report: Report,
     shards: int = 1,
     devices: int = 1,
+    zones: int = 0,
     command: Sequence[str] = (),
     founding: Sequence[str] = (),
 ) -> dict[str, Any]:
@@ -65,7 +66,7 @@ def up(
         if len(plan.nodes) != nodes:
             report(f"{folder.root} holds a cluster of {len(plan.nodes)} nodes: going on with it")
     else:
-        plan = make_plan(folder, nodes=nodes, profile=profile, shards=shards, devices=devices)
+        plan = make_plan(folder, nodes=nodes, profile=profile, shards=shards, devices=devices, zones=zones)
     bring_up(folder, plan, report, command, founding)
     remember(folder.root.resolve().name, folder.cluster)
     return write_cluster(folder, plan)
@@ -184,8 +185,11 @@ def _check_running(folder: DevFolder, nodes: list[DevNode]) -> None:
 
 
 def is_ready(node: DevNode) -> bool:
-    """Whether the node says that it serves and its S3 listener answers."""
-    return has_started(node.admin) and status_of(node.s3, "/") in {200, 403}
+    """Whether the node says that it serves and its S3 listener answers. One that is failed over answers 503."""
+    if not has_started(node.admin):
+        return False
+    status = status_of(node.s3, "/")
+    return status in {200, 403} or (status == 503 and status_of(node.admin, "/health/ready") == 503)
 
 
 def has_started(admin: str) -> bool:

@@ -67,6 +67,7 @@ def up(
     profile: ProfileOption = "auto",
     shards: ShardsOption = 1,
     devices: Annotated[int, typer.Option(min=1, max=16, help="Devices of each node.")] = 1,
+    zones: Annotated[int, typer.Option(min=0, help="Zones of a new cluster; default: one for each node.")] = 0,
     directory: Annotated[Path, typer.Option("--dir", help="Where the cluster lives.")] = DEFAULT_DIR,
     from_backup: Annotated[str, typer.Option(help="Restore this repository, and return once that is proven.")] = "",
     identity: Annotated[str, typer.Option(help="The identity file that opens the repository.")] = "",
@@ -77,6 +78,7 @@ def up(
 ) -> None:
     """Start a cluster or a federation, or bring back one that was stopped. Returns once S3 answers on every node."""
     names = region_names(regions, witness)
+    _check_zones(zones, nodes or 6, federation=bool(names))
     folder, sink = DevFolder(root=directory), output(as_json)
     said = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
     founding = founding_options(folder, said, nodes=nodes or 6, federation=bool(names))
@@ -94,6 +96,7 @@ def up(
                 report=report,
                 shards=shards,
                 devices=devices,
+                zones=zones,
                 founding=founding,
             )
         if founding:
@@ -112,6 +115,12 @@ def up(
         f"{members}next: dwctl {'region list' if members else 'cluster status'}; for S3 clients: dwctl dev env; "
         f"stop it with: dwctl dev down --dir {folder.root}",
     )
+
+
+def _check_zones(zones: int, nodes: int, *, federation: bool) -> None:
+    if zones > nodes or (zones and federation):
+        why = "in a federation every node is a zone" if federation else f"{nodes} nodes do not fill {zones} zones"
+        raise InvalidArgument("dev.bad_zones", why, hint="leave --zones out, or give one cluster more --nodes")
 
 
 @app.command(epilog="Example: dwctl dev run --dir data")

@@ -157,13 +157,15 @@ def daemon_names(folder: DevFolder) -> list[str]:
     return [*planned, *(name for name in strays if name not in planned)]
 
 
-def make_plan(folder: DevFolder, *, nodes: int, profile: str, shards: int = 1, devices: int = 1) -> Plan:
-    """Choose free ports, spread nodes over zones, write the plan durably."""
+def make_plan(
+    folder: DevFolder, *, nodes: int, profile: str, shards: int = 1, devices: int = 1, zones: int = 0
+) -> Plan:
+    """Choose free ports, deal the nodes out to the zones, write the plan durably. `zones` 0: one for each node."""
     addresses = [f"127.0.0.1:{port}" for port in free_ports(3 * nodes)]
     planned = tuple(
         DevNode(
             name=f"n{i + 1}",
-            zone=f"z{i + 1}",
+            zone=f"z{i % (zones or nodes) + 1}",
             grpc=addresses[3 * i],
             s3=addresses[3 * i + 1],
             admin=addresses[3 * i + 2],

@@ -17,6 +17,8 @@ from dwd.conflicts.hook import Webhooks
 from dwd.devices.scrub_worker import ScrubWorker
 from dwd.diagnosis.installation import Installation
 from dwd.dr.parts import DrParts
+from dwd.failover.local.door import Door
+from dwd.failover.local.history import History
 from dwd.failover.parts import FailoverParts
 from dwd.federation.council import Council
 from dwd.federation.enrolment import Enrolment
@@ -43,6 +45,9 @@ from dwd.security.peers import Peer
 from dwd.security.renewal import Life
 from dwd.sharding.parts import ShardParts
 from dwd.strong.switch import Switch
+from dwd.survival.assessor import Assessor
+from dwd.survival.autopilot import Autopilot
+from dwd.survival.maintenance import Maintenance
 from dwd.transfer.depots import RemoteDepots
 
 PEER_SECONDS = 2.0
@@ -148,6 +153,17 @@ class RegionParts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SurvivalParts:
+    """What a node has for surviving losses inside its region."""
+
+    assessor: Assessor
+    autopilot: Autopilot
+    maintenance: Maintenance
+    failovers: History
+    door: Door
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class AdminContext:
     """Everything the verbs use. `loop_lag` is in seconds."""
 
@@ -169,6 +185,7 @@ class AdminContext:
     regions: RegionParts
     dr: DrParts
     shards: ShardParts
+    survival: SurvivalParts
     jobs: JobBook
     channels: Channels
     workers: WorkerRunner

@@ -18,6 +18,7 @@ from dwd.healing.walker import Survival
 from dwd.meta.core.shard.queries import GetHoldings, Holding
 from dwd.placement.core.depots import is_depot
 from dwd.placement.core.profiles import parse_scheme
+from dwd.placement.goals import policy_of
 from dwd.placement.policies import choice_on
 
 
@@ -53,7 +54,8 @@ async def bucket_holding(
     row = next((row for row in context.meta.view.buckets() if row.name == bucket), None)
     if row is None:
         raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket}", hint="see `dwctl bucket list`")
-    choice = choice_on(row.policy, context.topology.layout(), context.meta.view.topology())
+    topology = context.meta.view.topology()
+    choice = choice_on(policy_of(row, topology), context.topology.layout(), topology)
     found = BucketHolding(promised=choice.profile.losses_survived)
     known: Mapping[GroupId, Survival] = {one.group: one for one in said}
     for group in sorted(context.meta.holders(bucket)):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from dwd.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
@@ -86,6 +86,7 @@ async def explain(
             tier=asked.tier or row.tier,
             criticality=asked.criticality or row.criticality,
             allow_fallback=row.allow_fallback,
+            goal=context.topology.goal(row.name),
         )
     elif what:
         policy = Policy(profile=what, tier=asked.tier, criticality=asked.criticality)
@@ -93,13 +94,13 @@ async def explain(
     return Explanation(bucket=bucket, policy=policy, choice=choose(policy, where, tier(context)), domains=where)
 
 
-def stored_as(context: AdminContext, policy: Policy) -> str:
+def stored_as(context: AdminContext, bucket: str, policy: Policy) -> str:
     """The scheme that the policy means today; empty while there is no layout."""
     try:
         here = domains(context)
     except Unavailable:
         return ""
-    chosen = choose(policy, here, tier(context))
+    chosen = choose(replace(policy, goal=context.topology.goal(bucket)), here, tier(context))
     return (chosen.meanwhile or chosen.profile).scheme
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 
 AUTO = "auto"
 """The profile that is chosen from tier, criticality and failure domains, for every write anew."""
@@ -30,11 +30,22 @@ class Criticality(IntEnum):
     CRITICAL = 3
 
 
+class Goal(StrEnum):
+    """A survival goal: any one failure domain of this kind may be lost."""
+
+    NONE = "none"
+    DEVICE = "device"
+    NODE = "node"
+    RACK = "rack"
+    ZONE = "zone"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy:
     """`profile` is a name of `dwd.placement.core.profiles`, AUTO or empty (which means AUTO). `allow_fallback`: a
     write may use a weaker profile, to be made good later, rather than be refused for lack of devices. `thrifty`: of
-    what survives as much, store what costs least to keep, however much it costs to rebuild.
+    what survives as much, store what costs least to keep, however much it costs to rebuild. `goal` comes from
+    the bucket's setting (`dwd.placement.goals`).
     """
 
     profile: str = AUTO
@@ -42,6 +53,7 @@ class Policy:
     criticality: Criticality = Criticality.NORMAL
     allow_fallback: bool = False
     thrifty: bool = False
+    goal: Goal = Goal.NONE
 
 
 TIERS = {tier.name.lower().replace("_", "-"): tier for tier in Tier if tier}

@@ -16,25 +16,26 @@ from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Busy, DwError, InvalidArgument, NoSpace, Unavailable
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, hex_id, stamp_of
 from dwd.base.limits import PACKED_BLOCK_BYTES_MAX, SMALL_BLOCK_BYTES
-from dwd.base.policy import Policy, Tier
+from dwd.base.policy import Goal, Policy, Tier
 from dwd.base.units import MIB
 from dwd.blocks.codec import encode
 from dwd.blocks.depots import AWAY, Depots
 from dwd.blocks.latency import Latencies
+from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.reading import BlockReader, locations
 from dwd.blocks.repair_reading import repair_reader
 from dwd.blocks.reports import Reports
 from dwd.blocks.setbacks import Setback
-from dwd.blocks.writing import NO_PLACEMENT, BlockWriter, Encoded, Leftovers, NoPlacement, Terms
+from dwd.blocks.writing import NO_PLACEMENT, BlockWriter, Encoded, NoPlacement, Terms
 from dwd.devices.fragments import Fragments, Purpose
 from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.observability import metrics
 from dwd.placement.core.choice import TIER_DEFAULT, Choice, choose, in_place_of, shortfall, stand_ins, validate, weaker
 from dwd.placement.core.depots import is_depot
-from dwd.placement.core.domains import Domains, domains_of
+from dwd.placement.core.domains import Domains, keeps
 from dwd.placement.core.layout import Layout
 from dwd.placement.core.profiles import Kind, Profile, parse_scheme, scheme_for
-from dwd.placement.policies import layout_domains
+from dwd.placement.policies import device_domains, layout_domains
 from dwd.placement.topology import Topology
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
@@ -107,7 +108,7 @@ class ErasureBlockStore:
         began = self._clock.monotonic()
         layout = self._topology.layout()
         wanted = self.scheme(self.choice(policy).profile, len(data))
-        stored = await self._write(data, wanted, layout, owner, deadline, fall_back=policy.allow_fallback)
+        stored = await self._write(data, wanted, layout, owner, deadline, policy.goal, fall_back=policy.allow_fallback)
         _WRITE_SECONDS.record(self._clock.monotonic() - began, scheme=stored.profile)
         return stored
 
@@ -123,7 +124,8 @@ class ErasureBlockStore:
             )
             await self._depot_of(stored).write(data, stored, owner=owner, deadline=deadline)
             return stored
-        return await self._write(data, scheme, self._topology.layout(), owner, deadline, exactly=True)
+        goal = self._topology.goal(owner.bucket)
+        return await self._write(data, scheme, self._topology.layout(), owner, deadline, goal, exactly=True)
 
     async def _write(
         self,
@@ -132,6 +134,7 @@ class ErasureBlockStore:
         layout: Layout,
         owner: Owner,
         deadline: float,
+        goal: Goal,
         *,
         fall_back: bool = False,
         exactly: bool = False,
@@ -139,7 +142,13 @@ class ErasureBlockStore:
         if not 0 < len(data) <= PACKED_BLOCK_BYTES_MAX:
             raise InvalidArgument("blocks.block_size", f"a block of {len(data)} bytes")
         refusers: dict[DeviceId, Setback] = {}
-        for scheme, terms in self._ways(wanted, refusers, fall_back=fall_back, exactly=exactly):
+        goals = (goal, Goal.NONE) if fall_back and goal is not Goal.NONE else (goal,)
+        ways = (
+            (scheme, replace(terms, goal=kept) if kept is not terms.goal else terms)
+            for kept in goals
+            for scheme, terms in self._ways(wanted, refusers, fall_back=fall_back, exactly=exactly)
+        )
+        for scheme, terms in ways:
             encoded = encode_block(self.new_block_id(), scheme, data, layout, owner)
             try:
                 stored = await self._writer.write(encoded, layout, deadline, terms)
@@ -150,7 +159,7 @@ class ErasureBlockStore:
                 return stored
             _STOOD_IN.add(1, wanted=wanted.scheme, scheme=scheme.scheme)
             return replace(stored, wanted=wanted.scheme)
-        raise self._refusal(wanted, refusers)
+        raise self._refusal(wanted, goal, refusers)
 
     def _ways(
         self, wanted: Profile, refusers: Mapping[DeviceId, Setback], *, fall_back: bool, exactly: bool
@@ -182,7 +191,7 @@ class ErasureBlockStore:
             if not shortfall(scheme, self._domains_of(careful)):
                 yield scheme, Terms(willing=careful)
 
-    def _refusal(self, wanted: Profile, refusers: Mapping[DeviceId, Setback]) -> DwError:
+    def _refusal(self, wanted: Profile, goal: Goal, refusers: Mapping[DeviceId, Setback]) -> DwError:
         """Why the block cannot be stored as promised now: which devices do not take it, and for what reason."""
         known, why = self._topology.devices(), {}
         for device in self._topology.layout().devices:
@@ -194,8 +203,9 @@ class ErasureBlockStore:
         more = f" and {len(why) - REFUSERS_SHOWN} more" if len(why) > REFUSERS_SHOWN else ""
         lacking = shortfall(wanted, self.domains())
         reasons = "; ".join([*([lacking] if lacking else []), *named]) + more
+        besides = "" if goal is Goal.NONE else f", and that of a {goal},"
         message = (
-            f"a block of {wanted.scheme} would not survive {wanted.losses_survived} losses now: "
+            f"a block of {wanted.scheme} would not survive {wanted.losses_survived} losses{besides} now: "
             f"{reasons or 'too few devices take data'}"
         )
         if Setback.FULL.value in why.values():
@@ -228,20 +238,24 @@ class ErasureBlockStore:
         other = in_place_of(wanted, self.domains(), allow_fallback=policy.allow_fallback)
         return (wanted, "") if other is None else (other, wanted.scheme)
 
-    def holds(self, scheme: Profile) -> bool:
+    def holds(self, scheme: Profile, goal: Goal = Goal.NONE) -> bool:
         """Whether a block of this scheme could be written now as it should be: each fragment on a device of its own."""
-        return not shortfall(scheme, self.domains()) and not shortfall(scheme, self._domains_of(self._writer.usable))
+        return all(
+            not shortfall(scheme, domains) and keeps(goal, domains, data=scheme.data, parity=scheme.parity)
+            for domains in (self.domains(), self._domains_of(self._writer.usable))
+        )
 
-    def better(self, row: StoredBlock) -> Profile | None:
+    def better(self, row: StoredBlock, bucket: str) -> Profile | None:
         """Another scheme the block is to be stored anew as: what it should have been, where there are devices for that
         now; what survives as much in fewer fragments, where the layout has fewer devices than the block fragments.
         """
         wanted, present = parse_scheme(row.wanted or row.profile), parse_scheme(row.profile)
-        if row.wanted and self.holds(wanted):
+        goal = self._topology.goal(bucket)
+        if row.wanted and self.holds(wanted, goal):
             return wanted
         if self.domains().devices >= present.fragments:
             return None
-        return next((scheme for scheme in stand_ins(wanted) if self.holds(scheme)), None)
+        return next((scheme for scheme in stand_ins(wanted) if self.holds(scheme, goal)), None)
 
     def domains(self) -> Domains:
         """Of the layout's devices. Raises Unavailable blocks.no_layout."""
@@ -258,7 +272,7 @@ class ErasureBlockStore:
     def _domains_of(self, willing: Callable[[DeviceId], bool]) -> Domains:
         """Returns the failure domains of the devices that take data, those of no layout yet among them."""
         views = self._topology.devices().values()
-        return domains_of((v.zone, v.node) for v in views if v.weight > 0 and willing(v.device))
+        return device_domains([view for view in views if view.weight > 0 and willing(view.device)])
 
     async def read(
         self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float

@@ -17,7 +17,6 @@ what a failed or hedged write may have left goes to `Leftovers`.
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
@@ -26,17 +25,20 @@ from dwd.base.blocks import Handoff, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, DeadlineExceeded, DwError, NoSpace
 from dwd.base.ids import BlockId, DeviceId
+from dwd.base.policy import Goal
 from dwd.blocks import latency
 from dwd.blocks.latency import Latencies
+from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.setbacks import Setback, Setbacks
 from dwd.blocks.under_way import UnderWay
 from dwd.devices.fragments import Fragments, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.observability import metrics
 from dwd.placement.core.layout import Layout
+from dwd.placement.core.losses import domains_by_device, outlives
 from dwd.placement.core.profiles import Profile
 from dwd.placement.core.substitutes import apart, one_more_loss, substitute
-from dwd.placement.topology import DeviceHealth, Topology
+from dwd.placement.topology import DeviceHealth, Topology, goal_domains
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
@@ -44,7 +46,6 @@ ATTEMPTS_MAX = 4
 """Devices tried for one fragment."""
 LOOK_SECONDS = 1.0
 """How often a write looks whether those it waits for are still up."""
-LEFTOVERS_MAX = 10_000
 SILENT_FACTOR = 4.0
 """A destination nobody can stand in for is waited for so many times as long as the slowest of the others took."""
 NO_PLACEMENT = "blocks.no_placement"
@@ -64,27 +65,12 @@ class NoPlacement(Busy):
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Terms:
     """How a block is to be written. `willing`: whom to ask. `short`: fragments whose devices are out of reach may be
-    left out.
+    left out. `goal`: the block must survive the loss of one more domain of this kind.
     """
 
     willing: Callable[[DeviceId], bool]
     short: bool = False
-
-
-class Leftovers:
-    """Fragments that no row will name: deleted when somebody gets to it, found by the orphan sweep otherwise."""
-
-    def __init__(self) -> None:
-        self._queue: deque[tuple[DeviceId, FragmentKey]] = deque(maxlen=LEFTOVERS_MAX)
-
-    def add(self, device: DeviceId, key: FragmentKey) -> None:
-        self._queue.append((device, key))
-
-    def take(self, limit: int) -> list[tuple[DeviceId, FragmentKey]]:
-        return [self._queue.popleft() for _ in range(min(limit, len(self._queue)))]
-
-    def __len__(self) -> int:
-        return len(self._queue)
+    goal: Goal = Goal.NONE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -205,7 +191,7 @@ class _Writing:
         """Each fragment's own device where that takes it; for the others one that holds no other fragment."""
         willing = self.terms.willing
         self._places = [device if device is not None and willing(device) else None for device in apart(self._intended)]
-        if None not in self._places:
+        if None not in self._places and self._keeps_goal(self._places):
             return
         for index, device in enumerate(self._places):
             if device is None:
@@ -333,6 +319,7 @@ class _Writing:
             {device: view.node for device, view in devices.items()},
             self.terms.willing,
             avoid=frozenset(chain(self._refusers, avoid, self._tried.get(index, ()))),
+            domains=goal_domains(self.writer.topology, self.terms.goal),
         )
 
     def _second(self, besides: int) -> list[DeviceId]:
@@ -357,7 +344,17 @@ class _Writing:
 
     def _tolerant(self, places: Sequence[DeviceId | None], second: Sequence[DeviceId]) -> bool:
         nodes = {device: view.node for device, view in self.writer.topology.devices().items()}
-        return one_more_loss([*places, *second], self._intended, nodes, self.encoded.profile.parity)
+        every = [*places, *second]
+        return one_more_loss(every, self._intended, nodes, self.encoded.profile.parity) and self._keeps_goal(every)
+
+    def _keeps_goal(self, places: Sequence[DeviceId | None]) -> bool:
+        if self.terms.goal is Goal.NONE:
+            return True
+        views = self.writer.topology.devices()
+        domains = domains_by_device(
+            (views[device] for device in places if device is not None and device in views), self.terms.goal
+        )
+        return outlives(places, domains, self.encoded.profile.parity)
 
     def _no_placement(self) -> NoPlacement:
         return NoPlacement(self.encoded.profile.scheme, self._refusers)

@@ -10,6 +10,7 @@ from typing import TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId, NodeId
+from dwd.base.policy import Goal, Policy
 from dwd.fleet.core.departure import Departure, plan_departure
 from dwd.fleet.core.facts import Facts
 from dwd.fleet.ports import Fleet
@@ -18,6 +19,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import NodeRow
 from dwd.placement.core.layout import Layout
 from dwd.placement.core.movement import Load
+from dwd.placement.goals import policy_of
 from dwd.placement.stored import stored_by_profile
 from dwd.placement.topology import Topology
 
@@ -57,7 +59,13 @@ class Survey:
             loads=await self._loads(layout) if layout is not None else (),
             held_blocks=held.blocks,
             held_bytes=held.bytes,
+            goals={policy: bucket for policy, bucket in self.policies().items() if policy.goal is not Goal.NONE},
         )
+
+    def policies(self) -> dict[Policy, str]:
+        """Returns each policy that buckets have, with the first bucket that has it."""
+        topology = self.meta.view.topology()
+        return {policy_of(row, topology): row.name for row in reversed(self.meta.view.buckets())}
 
     def devices(self, node: NodeId) -> tuple[DeviceId, ...]:
         """All that the node has or had, given up or not."""

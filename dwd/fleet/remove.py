@@ -94,6 +94,8 @@ class RemoveKind:
             return
         if not details.dead and row.standing is not NodeStanding.DRAINED:
             raise Conflict("node.taken_back", f"{details.name} was taken back meanwhile")
+        if row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP and not details.forced:
+            raise Conflict("node.came_back", f"{details.name} has come back, so nothing of it is given up")
         if row.standing is NodeStanding.ACTIVE:
             await self._mover.stand(job, details.node_id, NodeStanding.DRAINING)
         await give_up_devices(job, self._mover, details)

@@ -153,6 +153,7 @@ BY_CODE = {
     "s3.signature_does_not_match": S3Error("SignatureDoesNotMatch", 403),
     "s3.unexpected_content": S3Error("UnexpectedContent", 400),
     "s3.slow_down": S3Error("SlowDown", 503),
+    "s3.failed_over": S3Error("ServiceUnavailable", 503),
     "s3.stopping": S3Error("ServiceUnavailable", 503),
 }
 

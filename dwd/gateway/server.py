@@ -13,13 +13,14 @@ from __future__ import annotations
 import asyncio
 import secrets
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from itertools import chain
 
 from aiohttp import web
 
+from dwd.base.admission import Admission
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, Unavailable
 from dwd.connections.gate import Gate, grouped
@@ -90,6 +91,8 @@ class S3Server:
         self._main_server = main_server
         self.keeps_connections = True
         """While this is false each answer ends its connection, so that the client comes back to another process."""
+        self.admission: Callable[[], Admission] = lambda: Admission.OPEN
+        """Says whether the node is failed over."""
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
         self._gate = Gate("s3", self._options.gate, clock)
@@ -164,7 +167,8 @@ class S3Server:
             reply = await self._reply(request, headers, body, record) if place else self._shed(request, record)
             if "origin" in headers:
                 reply = told(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
-            close = not self.keeps_connections or body.withheld or body.silent or not can_be_kept(request, headers)
+            stays = self.keeps_connections and self.admission() is Admission.OPEN
+            close = not stays or body.withheld or body.silent or not can_be_kept(request, headers)
             record.status = reply.status
             return await send(request, reply, record, close=close, idle_seconds=self._options.idle_seconds)
         finally:
@@ -237,6 +241,8 @@ class S3Server:
     def _admit(self) -> None:
         if self._stopping:
             raise Unavailable("s3.stopping", "This node is shutting down. Please try another one.")
+        if self.admission() is Admission.CLOSED:
+            raise Unavailable("s3.failed_over", "This node is out of service. Please try another one.")
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
         """Answer a request that a worker process has admitted. That process sends, counts and logs the answer."""

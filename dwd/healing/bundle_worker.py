@@ -24,6 +24,7 @@ from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.settled import Settled
 from dwd.observability import metrics
 from dwd.placement.core.profiles import parse_scheme
+from dwd.placement.goals import policy_of
 from dwd.runtime.worker import Progress
 
 STEP_SECONDS = 30.0
@@ -92,8 +93,9 @@ class BundleWorker:
         """Writes the members into a block that `key` owns. What metadata may have taken is left to the orphan sweep."""
         owner, members = Owner(bucket=bucket.name, key=key), [one.member for one in moving]
         kept = b"".join([cut_member(data, one) for one in members])
+        policy = policy_of(bucket, self._meta.view.topology())
         try:
-            new = await self._store.write(kept, policy=bucket.policy, owner=owner, deadline=self._soon())
+            new = await self._store.write(kept, policy=policy, owner=owner, deadline=self._soon())
         except DwError:
             self._unwritable.add(bucket.name)
             raise

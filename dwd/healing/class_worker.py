@@ -19,6 +19,7 @@ from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.settled import Settled
 from dwd.placement.core.profiles import Profile
+from dwd.placement.goals import policy_of
 from dwd.runtime.worker import Progress
 
 CALL_SECONDS = 10.0
@@ -95,7 +96,8 @@ class ClassWorker:
         it, or it is being deleted.
         """
         bucket = self._meta.view.bucket(owned.bucket)
-        return None if bucket is None else aim(self._store, owned, bucket.policy, self._meta.view.topology())
+        topology = self._meta.view.topology()
+        return None if bucket is None else aim(self._store, owned, policy_of(bucket, topology), topology)
 
     async def _store_anew(self, group: GroupId, owned: OwnedBlock, scheme: Profile, wanted: str) -> bool:
         """Whether it was. Raises what may pass by itself."""

@@ -16,7 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, stamp_of
 from dwd.blocks.depots import Depots
-from dwd.blocks.writing import Leftovers
+from dwd.blocks.leftovers import Leftovers
 from dwd.devices.fragments import BLOCKS_ASKED_MAX, Fragments
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.meta.catalogue import BlockCatalogue

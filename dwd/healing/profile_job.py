@@ -37,6 +37,7 @@ from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.usage import usage
 from dwd.placement.core.choice import Choice, validate
+from dwd.placement.goals import policy_of
 from dwd.placement.policies import choice_on, layout_domains
 from dwd.placement.topology import Topology
 from dwd.runtime.pacing import TokenBucket
@@ -101,10 +102,11 @@ class ProfileKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         row = await self._bucket(arguments.get("bucket", ""))
-        policy, convert = wished(row.policy, arguments)
         layout, topology = self._topology.layout(), self._meta.view.topology()
+        present = policy_of(row, topology)
+        policy, convert = wished(present, arguments)
         domains, tier = layout_domains(layout), TIER.of(topology)
-        before, after = choice_on(row.policy, layout, topology), validate(policy, domains, tier)
+        before, after = choice_on(present, layout, topology), validate(policy, domains, tier)
         total = 0
         for group in self._meta.holders(row.name) if convert else ():
             total += (await self._meta.read_group(group, GetCounts(), deadline=self._soon())).blocks
@@ -173,7 +175,7 @@ class ProfileKind:
         row = await self._bucket(job.arguments["bucket"])
         if wished(row.policy, job.arguments)[0] != row.policy:
             raise Conflict("bucket.policy_changed", f"somebody gave bucket {row.name} another policy meanwhile")
-        return row.policy
+        return policy_of(row, self._meta.view.topology())
 
     async def _store_anew(self, job: RunningJob) -> None:
         walk = Walk.decode(job.cursor)
@@ -310,7 +312,8 @@ def wished(policy: Policy, arguments: Mapping[str, str]) -> tuple[Policy, bool]:
     ):
         if value and value not in names:
             raise InvalidArgument("bucket.arguments", f"{what} is one of {', '.join(names)}, not {value[:40]!r}")
-    wish = Policy(
+    wish = replace(
+        policy,
         profile=arguments.get("profile") or policy.profile,
         tier=TIERS[tier] if tier else policy.tier,
         criticality=CRITICALITIES[criticality] if criticality else policy.criticality,

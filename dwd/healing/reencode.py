@@ -99,7 +99,7 @@ class Reencoder:
         old = owned.stored
         if old.wanted == old.profile:
             return await _unless_gone(catalogue.update_block(group, old, replace(old, wanted=""), deadline=deadline))
-        scheme = self._store.better(old)
+        scheme = self._store.better(old, owned.bucket)
         if scheme is None:
             return None
         wanted = old.wanted or old.profile

@@ -42,7 +42,7 @@ from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.placement.core.layout import Layout
 from dwd.placement.core.profiles import parse_scheme
 from dwd.placement.core.substitutes import substitute
-from dwd.placement.topology import DeviceHealth, Topology
+from dwd.placement.topology import DeviceHealth, Topology, goal_domains
 
 DEAD_AFTER_MS = 600_000
 DELETE_SECONDS = 10.0
@@ -323,9 +323,10 @@ class Repairer:
         devices = self._topology.devices()
         order = dict.fromkeys(chain(work.layout.device_list(work.layout.partition_of(work.row.block)), sorted(devices)))
         nodes = {device: view.node for device, view in devices.items()}
+        domains = goal_domains(self._topology, self._topology.goal(work.owned.bucket))
         for index, place in enumerate(final):
             if place is None:
-                found = substitute(index, final, order, nodes, lambda device: self._takes(device, work))
+                found = substitute(index, final, order, nodes, lambda one: self._takes(one, work), domains=domains)
                 if found is not None:
                     final[index] = found
                     make.append(index)

@@ -11,6 +11,7 @@ from functools import partial
 import structlog
 
 from dwd.addresses.finder import Finder
+from dwd.admin.context import SurvivalParts
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
@@ -63,6 +64,7 @@ from dwd.node.removal import ASK_SECONDS, RemovalWorker, write_removed
 from dwd.node.renewal import certificate_worker
 from dwd.node.sharding import shard_parts, shard_workers
 from dwd.node.storage import Storage
+from dwd.node.survival import survival_parts
 from dwd.objects.service import ObjectService
 from dwd.raft.host.host import Host
 from dwd.raft.rpc.admin_client import create_replica, drop_replica
@@ -134,6 +136,7 @@ class Background:
     dr: DrParts
     shards: ShardParts
     jobs: NodeJobs
+    survival: SurvivalParts
     tasks: Tasks
     workers: WorkerRunner
     finder: Finder
@@ -197,6 +200,7 @@ class Background:
                 dr=dr,
                 shards=shards,
                 jobs=jobs,
+                survival=survival_parts(essentials, metadata, parts.failover, jobs.book),
                 tasks=tasks,
                 workers=workers,
                 finder=_finder(essentials, network, metadata.host),
@@ -220,7 +224,8 @@ class Background:
                 self.essentials, self.metadata, self.catalogue, self.store, self.depots, self.tasks
             )
             recovery = (*dr_workers(self.dr), *restore_workers(self.essentials, self.dr))
-            for worker in (*self._cluster_workers(addresses), *self._block_workers(), *objects, *recovery):
+            survival = (self.survival.autopilot, self.survival.maintenance)
+            for worker in (*self._cluster_workers(addresses), *self._block_workers(), *objects, *recovery, *survival):
                 self.workers.add(worker, pace=PACES.get(worker.name, PACE_DEFAULT))
             self.healing.queue.on_offer = lambda: self.workers.wake(self.healing.worker.name)
             follow_pace(view, self.storage, self.essentials.identity.node_id)

@@ -6,10 +6,13 @@ from collections.abc import Mapping
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId, stamp_ms
+from dwd.base.policy import Goal
+from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeStanding
 from dwd.meta.view import ControlView
 from dwd.placement.core.layout import Layout, decode_layout
+from dwd.placement.goals import GOAL
 from dwd.placement.topology import DeviceHealth, DeviceView
 
 
@@ -43,6 +46,9 @@ class ControlTopology:
         self._refresh()
         return self._layouts.get(epoch)
 
+    def goal(self, bucket: str) -> Goal:
+        return GOAL.of(self._view.topology(), bucket=bucket)
+
     def _refresh(self) -> None:
         now = self._view.topology()
         if now is self._seen:
@@ -50,11 +56,12 @@ class ControlTopology:
         kept = self._layouts
         self._layouts = {row.epoch: kept.get(row.epoch) or decode_layout(row.layout) for row in now.layouts}
         self._newest = self._layouts[now.layout.epoch] if now.layout is not None else None
-        self._devices = {row.device: _view(now, row) for row in now.devices}
+        spared = {node: one.until_ms or 0 for node, one in absences(now, AbsenceKind.MAINTENANCE).items()}
+        self._devices = {row.device: _view(now, row, spared.get(row.node, 0)) for row in now.devices}
         self._seen = now
 
 
-def _view(topology: Topology, row: DeviceRow) -> DeviceView:
+def _view(topology: Topology, row: DeviceRow, spared_until_ms: int) -> DeviceView:
     node = topology.node(row.node)
     down_since = 0
     if row.state in {DeviceState.LOST, DeviceState.RETIRED} or node is None:
@@ -75,6 +82,7 @@ def _view(topology: Topology, row: DeviceRow) -> DeviceView:
         health=health,
         down_since_ms=down_since,
         changed_ms=stamp_ms(max(row.state_since, node.liveness_since if node is not None else row.state_since)),
+        spared_until_ms=spared_until_ms,
         writable=(
             not row.draining
             and row.state is not DeviceState.READ_ONLY

@@ -18,6 +18,7 @@ from dwd.node.essentials import Essentials
 from dwd.node.jobs import KindParts
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
+from dwd.node.survival import failover_parts
 from dwd.sharding.parts import ShardParts
 from dwd.transfer.places import Places
 
@@ -34,12 +35,13 @@ def job_parts(
     dr: DrParts,
     shards: ShardParts,
 ) -> KindParts:
+    survey = _survey(essentials, network, metadata, topology)
     return KindParts(
         meta=metadata.client,
         clock=essentials.clock,
         recount=Recount(topology=topology, fragments=router, clock=essentials.clock),
         found=store.reports,
-        survey=_survey(essentials, network, metadata, topology),
+        survey=survey,
         devices=GrpcDeviceFleet(essentials.identity.node_id, network.channels),
         store=store,
         topology=topology,
@@ -49,6 +51,7 @@ def job_parts(
         regions=regions,
         dr=dr,
         shards=shards.survey,
+        failover=failover_parts(essentials, network, metadata, survey),
     )
 
 

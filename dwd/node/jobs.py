@@ -16,6 +16,9 @@ from dwd.dr.parts import DrParts
 from dwd.dr.runbooks.run_job import RunbookKind
 from dwd.emptying.job import emptying_kinds
 from dwd.failover.kinds import failover_kinds
+from dwd.failover.local.domain import DomainFailover
+from dwd.failover.local.leader import LeaderFailover
+from dwd.failover.local.parts import LocalParts
 from dwd.fleet.device_drain import DeviceDrainKind, DeviceUndrainKind
 from dwd.fleet.device_facts import DeviceFleet
 from dwd.fleet.device_retire import DeviceRetireKind
@@ -71,6 +74,7 @@ class KindParts:
     regions: RegionParts
     dr: DrParts
     shards: ShardSurvey
+    failover: LocalParts
 
 
 def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
@@ -104,6 +108,9 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         ImportKind(parts.places),
         MirrorKind(parts.places),
         *failover_kinds(parts.regions.failover),
+        LeaderFailover(parts.failover),
+        DomainFailover("node", parts.failover),
+        DomainFailover("zone", parts.failover),
         RotateAuthorityKind(parts.nodes, essentials.keyring, parts.clock, parts.regions.herald.unaware),
         DropAuthorityKind(parts.nodes),
         RotateKind(node=essentials.identity.node_id, meta=parts.meta, ring=essentials.keyring, clock=parts.clock),

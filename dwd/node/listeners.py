@@ -17,6 +17,7 @@ from dwd.blocks.rpc.server import FragmentServer
 from dwd.config.fields import declare_settings
 from dwd.config.listing import listing
 from dwd.config.values import Address
+from dwd.failover.local.door import Door
 from dwd.gateway.server import S3Server, s3_sockets
 from dwd.meta.core.control.rows import NodeAddresses, Role
 from dwd.node.background import Background
@@ -35,6 +36,7 @@ from dwd.node.tls import tls_for
 from dwd.node.token_listener import token_server
 from dwd.objects.credentials import ControlCredentials
 from dwd.observability.health import Health
+from dwd.rest.server import RestServer
 from dwd.runtime.loop_lag import LoopLag
 from dwd.security.peers import Peer, PeerKind
 
@@ -79,6 +81,7 @@ class Listeners:
             options = gateway_options(settings, essentials.descriptors.s3, s3_tls)
             s3 = S3Server(objects, credentials, essentials.clock, options)
             background.workers.add(s3.logs)
+            _heed(background.survival.door, rest, s3, crew)
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
                 tokens = token_server(essentials, network.certificate, metadata, services)
@@ -104,6 +107,12 @@ class Listeners:
                 ),
                 health=health,
             )
+
+
+def _heed(door: Door, rest: RestServer, s3: S3Server, crew: Crew) -> None:
+    """Lets the listeners turn clients away while this node is failed over."""
+    rest.admission = s3.admission = door.admission
+    door.count(lambda: len(rest.clients) + s3.active + sum(worker.requests for worker in crew.status()))
 
 
 def _admin_context(
@@ -132,6 +141,7 @@ def _admin_context(
         regions=background.regions.parts,
         dr=background.dr,
         shards=background.shards,
+        survival=background.survival,
         jobs=background.jobs.book,
         channels=network.channels,
         workers=background.workers,

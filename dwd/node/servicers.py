@@ -35,6 +35,7 @@ from dwd.admin.rpc.remotes import RemotesServicer
 from dwd.admin.rpc.servicer import AdminServicer
 from dwd.admin.rpc.shards import ShardsServicer
 from dwd.admin.rpc.tokens import TokensServicer
+from dwd.admin.rpc.topology import TopologyServicer
 from dwd.admin.rpc.validation import ValidationServicer
 
 
@@ -74,5 +75,6 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         RunbooksServicer(context),
         ShardsServicer(context),
         TokensServicer(context),
+        TopologyServicer(context),
         ValidationServicer(context),
     )

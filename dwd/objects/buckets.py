@@ -22,6 +22,7 @@ from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.new_buckets import access_documents
 from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
+from dwd.placement.goals import GOAL
 from dwd.placement.settings import DEFAULT_PROFILE
 
 PAGE = 1_000
@@ -48,7 +49,7 @@ async def create_bucket(
     NEW_BUCKET_NAME.check(bucket)
     documents = await access_documents(context, caller.user, ownership, acl, deadline=deadline)
     if policy.profile not in {"", AUTO}:
-        context.blocks.validate(policy)
+        context.blocks.validate(replace(policy, goal=GOAL.of(context.meta.view.topology())))
     topology = context.meta.view.topology()
     policy = replace(policy, profile=policy.profile or DEFAULT_PROFILE.of(topology))
     at_rest = at_rest_of(

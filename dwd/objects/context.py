@@ -44,6 +44,7 @@ from dwd.objects.regions_port import Change, RegionsSocket, plugged
 from dwd.objects.restores_port import RestoresSocket
 from dwd.objects.rooms import Rooms
 from dwd.objects.values import BucketInfo, ObjectHeaders, ObjectInfo, ReplicationStatus
+from dwd.placement.goals import policy_of
 from dwd.placement.policies import class_policy
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.turns import in_turns
@@ -176,7 +177,8 @@ def upgrade_under_way() -> Unavailable:
 
 def policy_for(context: Context, row: BucketRow, storage_class: str) -> Policy:
     """What the bucket's objects of that class ask of the block store."""
-    return class_policy(storage_class, row.policy, context.meta.view.topology()) if storage_class else row.policy
+    topology = context.meta.view.topology()
+    return class_policy(storage_class, policy_of(row, topology), topology)
 
 
 def lock_for(context: Context, row: BucketRow, headers: ObjectHeaders) -> Lock:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dwd.base.policy import Policy
 from dwd.meta.view import ControlView
 from dwd.placement.core.layout import Layout
+from dwd.placement.goals import GOAL, policy_of
 from dwd.placement.policies import choice_on
 from dwd.placement.settings import DEFAULT_PROFILE
 
@@ -16,5 +17,6 @@ def widths_in_use(view: ControlView, layout: Layout | None) -> tuple[int, ...]:
     if layout is None:
         return ()
     topology = view.topology()
-    policies = {row.policy for row in view.buckets()} | {Policy(profile=DEFAULT_PROFILE.of(topology))}
+    policies = {policy_of(row, topology) for row in view.buckets()}
+    policies.add(Policy(profile=DEFAULT_PROFILE.of(topology), goal=GOAL.of(topology)))
     return tuple(sorted({choice_on(policy, layout, topology).profile.fragments for policy in policies}))

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from dataclasses import replace
+
 from dwd.base.policy import Policy
 from dwd.placement.core import classes
 from dwd.placement.core.choice import Choice, choose
 from dwd.placement.core.depots import is_depot
 from dwd.placement.core.domains import Domains, domains_of
 from dwd.placement.core.layout import Layout
+from dwd.placement.core.losses import Located
 from dwd.placement.settings import CLASS_PLACES
 from dwd.settings.declaration import TIER, Stored
 
@@ -35,7 +39,13 @@ def choice_on(policy: Policy, layout: Layout, stored: Stored) -> Choice:
 
 def layout_domains(layout: Layout) -> Domains:
     """Of the devices that stand in the layout."""
-    return domains_of((d.zone, d.node) for d in layout.devices)
+    return device_domains(layout.devices)
+
+
+def device_domains(devices: Collection[Located]) -> Domains:
+    nodes = domains_of((d.zone, d.node) for d in devices)
+    racks = domains_of((d.zone, d.rack) for d in devices)
+    return replace(nodes, racks=racks.zones) if racks.nodes > len(racks.zones) else nodes
 
 
 def _class_place(storage_class: str, stored: Stored) -> str:

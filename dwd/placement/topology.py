@@ -4,13 +4,15 @@ control; an in-memory twin serves the tests.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
 
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
+from dwd.base.policy import Goal
 from dwd.placement.core.layout import Layout, LayoutDevice
+from dwd.placement.core.losses import domains_by_device
 
 
 class DeviceHealth(Enum):
@@ -36,6 +38,8 @@ class DeviceView:
     health: DeviceHealth
     down_since_ms: int = 0
     changed_ms: int = 0
+    spared_until_ms: int = 0
+    """Until then its node is in maintenance, and being down gets nothing rebuilt."""
     writable: bool = True
     """Takes new fragments while it is UP: it is neither draining nor read-only."""
 
@@ -65,6 +69,15 @@ class Topology(Protocol):
     def layout_of(self, epoch: LayoutEpoch) -> Layout | None:
         """An older one that some block may still name."""
         ...
+
+    def goal(self, bucket: str) -> Goal:
+        """The bucket's survival goal."""
+        ...
+
+
+def goal_domains(topology: Topology, goal: Goal) -> dict[DeviceId, Hashable]:
+    """Returns the domain of the goal's kind for each device. Without a goal there are none."""
+    return {} if goal is Goal.NONE else domains_by_device(topology.devices().values(), goal)
 
 
 def layout_devices(views: Sequence[DeviceView]) -> list[LayoutDevice]:

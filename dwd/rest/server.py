@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import ipaddress
 import secrets
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from aiohttp import web
 
+from dwd.base.admission import Admission
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, Unavailable
 from dwd.connections.gate import Gate
@@ -31,6 +32,7 @@ from dwd.objects.ports import Objects
 from dwd.observability.refusals import Refusals
 from dwd.rest import telemetry
 from dwd.rest.authentication import Authenticator
+from dwd.rest.blobs.describing import TAG as BLOBS
 from dwd.rest.core.operations import Operation
 from dwd.rest.core.problems import encode, problem_of
 from dwd.rest.core.routing import Route, Router
@@ -76,6 +78,10 @@ class RestServer:
         self._served = 0
         self._active = 0
         self._stopping = False
+        self.admission: Callable[[], Admission] = lambda: Admission.OPEN
+        """Says whether the node is failed over. Operators are served all the same."""
+        self.clients: set[str] = set()
+        """The ids of the requests for blobs that are in progress."""
         self._gate = Gate("admin", self._options.gate, clock)
         self._refusals = Refusals("rest", clock)
         self._http: HttpServer | None = None
@@ -122,13 +128,15 @@ class RestServer:
         self._active += 1
         try:
             reply = await self._reply(request, headers, body, record)
-            close = self._stopping or body.withheld or body.silent or not can_be_kept(request, headers)
+            leaving = self._stopping or self.admission() is not Admission.OPEN
+            close = leaving or body.withheld or body.silent or not can_be_kept(request, headers)
             record.status = reply.status
             return await send(
                 request, reply, record, close=close, idle_seconds=self._options.idle_seconds, id_header=ID_HEADER
             )
         finally:
             self._active -= 1
+            self.clients.discard(record.request_id)
             telemetry.finished(record, self._clock.monotonic() - started)
 
     async def _reply(
@@ -139,7 +147,7 @@ class RestServer:
             path, query = split_target(request.raw_path)
             endpoint, variables = self._router.find(request.method, path)
             record.operation = endpoint.operation.name
-            self._admit(endpoint)
+            self._admit(endpoint, record)
             pairs = parse_query(query)
             head = RequestHead(
                 method=request.method,
@@ -177,12 +185,16 @@ class RestServer:
         except Exception as error:  # noqa: BLE001 - whatever it is, this client gets an answer and others go on
             return self._failed(error, record)
 
-    def _admit(self, endpoint: Endpoint) -> None:
+    def _admit(self, endpoint: Endpoint, record: AccessRecord) -> None:
         """Probes and metrics are always answered: who looks why a node is busy must not be turned away."""
         if not endpoint.operation.roles:
             return
         if self._stopping:
             raise Unavailable("rest.stopping", "this node is shutting down", hint="ask another node")
+        if endpoint.operation.tag == BLOBS:
+            if self.admission() is Admission.CLOSED:
+                raise Unavailable("rest.failed_over", "this node is out of service", hint="ask another node")
+            self.clients.add(record.request_id)
         if self._active > self._options.requests_max:
             telemetry.limited("requests")
             raise Busy("rest.busy", f"{self._options.requests_max} requests are in progress on this node")

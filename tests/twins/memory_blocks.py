@@ -12,6 +12,7 @@ from typing import Any
 
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import BlockId, ClusterId, DeviceId, LayoutEpoch, NodeId
+from dwd.base.policy import Goal
 from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.device import Device
 from dwd.devices.device_facts import DeviceOptions
@@ -50,6 +51,7 @@ class MemoryTopology:
 
     def __init__(self) -> None:
         self.views: dict[DeviceId, DeviceView] = {}
+        self.goals: dict[str, Goal] = {}
         self.layouts: list[Layout] = []
 
     def relayout(self) -> Layout:
@@ -92,6 +94,9 @@ class NodeTopology:
 
     def layout_of(self, epoch: LayoutEpoch) -> Layout | None:
         return next((layout for layout in self._shared.layouts if layout.epoch == epoch), None)
+
+    def goal(self, bucket: str) -> Goal:
+        return self._shared.goals.get(bucket, Goal.NONE)
 
 
 class MemoryWire:

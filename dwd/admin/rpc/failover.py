@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from heapq import merge
 from typing import Any
 
 import grpc
 
 from dwd.admin.context import AdminContext
 from dwd.base.failovers import Failover
+from dwd.base.ids import JobId, job_name
 from dwd.base.regions import Charter, Region
 from dwd.failover.core import moves
 from dwd.failover.core.verdicts import Matrix
+from dwd.failover.local.history import Entry
 from dwd.pb.admin.v1 import failover_pb2 as pb
 from dwd.pb.admin.v1 import failover_pb2_grpc
 
@@ -37,9 +40,13 @@ class FailoversServicer(failover_pb2_grpc.FailoversServicer):
         )
 
     async def ListFailovers(self, request: pb.ListFailoversRequest, context: Context) -> pb.ListFailoversReply:
+        inside = [_local_info(entry) for entry in reversed(await self._context.survival.failovers.entries())]
+        if self._context.meta.view.federation() is None:  # reading the records has brought this copy up to date
+            return pb.ListFailoversReply(failovers=inside)
         charter = await self._context.regions.failover.charter()
+        between = [_info(charter, record) for record in reversed(charter.failovers)]
         return pb.ListFailoversReply(
-            failovers=[_info(charter, record) for record in reversed(charter.failovers)],
+            failovers=merge(between, inside, key=lambda one: -one.began_unix_ms),
             automatic=pb.AutoFailover(after_seconds=charter.auto_failover_seconds),
         )
 
@@ -94,4 +101,20 @@ def _info(charter: Charter, record: Failover) -> pb.FailoverInfo:
         changes_at_risk=0 if risk is None else risk.operations,
         bytes_at_risk=0 if risk is None else risk.bytes,
         returned_unix_ms=record.returned_unix_ms,
+    )
+
+
+def _local_info(entry: Entry) -> pb.FailoverInfo:
+    """Nothing is ever at risk inside a region: every write was acknowledged by a quorum."""
+    return pb.FailoverInfo(
+        name=job_name(JobId(entry.job)),
+        manner=entry.manner,
+        source=entry.subject,
+        target=", ".join(entry.targets),
+        outcome=entry.outcome,
+        by=entry.by,
+        reason=entry.reason,
+        began_unix_ms=entry.began_unix_ms,
+        rto_seconds=entry.longest_ms / 1000 if entry.groups else None,
+        groups=entry.groups,
     )

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from dwd.admin.why.explanation import RECOVER
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.units import format_time
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 
@@ -24,6 +25,12 @@ def judge(reply: pb.ClusterStatusReply) -> None:
     reply.health = "unavailable" if leaderless else "degraded" if reasons else "healthy"
     reply.reasons.extend(
         f"node {n.name or n.id} is {n.standing}" for n in reply.nodes if n.standing not in {"", "active"}
+    )
+    reply.reasons.extend(f"node {n.name} is failed over" for n in reply.nodes if n.failed_over)
+    reply.reasons.extend(
+        f"node {n.name} is in maintenance until {format_time(n.maintenance_until_unix_ms)}"
+        for n in reply.nodes
+        if n.maintenance_until_unix_ms
     )
     # A slow disk costs neither service nor redundancy: it is said, and the cluster is as healthy as without it.
     reply.reasons.extend(

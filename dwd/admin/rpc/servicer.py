@@ -13,7 +13,7 @@ from dwd.admin.newcomer import Newcomer
 from dwd.admin.rpc import objects, settings, status, workers
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.ids import NodeId, parse_hex_id, stamp_ms
-from dwd.base.policy import tier_name
+from dwd.base.policy import Goal, tier_name
 from dwd.meta.core.control.rows import AccessKeyRow, Domain, NodeAddresses, Standing
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.usage import usage
@@ -168,6 +168,7 @@ class AdminServicer(admin_pb2_grpc.AdminServicer):
 
 
 def _bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
+    goal = context.topology.goal(info.name)
     return pb.Bucket(
         name=info.name,
         owner=info.owner,
@@ -176,7 +177,8 @@ def _bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
         tier=tier_name(info.policy.tier),
         criticality=info.policy.criticality.name.lower(),
         allow_fallback=info.policy.allow_fallback,
-        stored_as=profiles.stored_as(context, info.policy),
+        survival_goal="" if goal is Goal.NONE else goal,
+        stored_as=profiles.stored_as(context, info.name, info.policy),
         compression=info.compression,
         encryption=keys.encryption_name(info.encryption),
         named_key=info.encryption.named_key,

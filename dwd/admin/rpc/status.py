@@ -18,6 +18,7 @@ from dwd.admin.rpc.figures import add_figures, add_figures_here, buckets_known
 from dwd.admin.rpc.judging import judge, kind_of
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
+from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -95,6 +96,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
     _add_nodes(reply, topology, heard)
+    _add_absences(reply, topology)
     _add_devices(reply, topology, heard)
     _add_groups(reply, (CONTROL_GROUP, *context.meta.shards()), heard.values())
     _add_quarantines(reply, heard)
@@ -134,6 +136,16 @@ def _add_nodes(reply: pb.ClusterStatusReply, topology: Topology, heard: dict[Nod
         else:
             info.state = "down" if row.liveness is Liveness.DOWN else "unreachable"
         reply.nodes.append(info)
+
+
+def _add_absences(reply: pb.ClusterStatusReply, topology: Topology) -> None:
+    infos = {row.node: info for row, info in zip(topology.nodes, reply.nodes, strict=True)}
+    for node, absence in absences(topology, AbsenceKind.MAINTENANCE).items():
+        if node in infos and absence.holds(reply.now_unix_ms):
+            infos[node].maintenance_until_unix_ms = absence.until_ms or 0
+            infos[node].maintenance_reason = absence.notice.reason
+    for node in absences(topology, AbsenceKind.FAILOVER).keys() & infos.keys():
+        infos[node].failed_over = True
 
 
 def _add_devices(reply: pb.ClusterStatusReply, topology: Topology, heard: dict[NodeId, pb.NodeStatusReply]) -> None:

@@ -8,12 +8,15 @@ from dwd.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
 from dwd.lifecycle.core.days import DAY
 from dwd.meta.workers.version import VERSION_MAX
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
+from dwd.placement.goals import GOAL
 from dwd.placement.settings import AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
 from dwd.settings.declaration import TIER, AnySetting
 from dwd.sharding.core.rules import SETTINGS as SHARD_SETTINGS
+from dwd.survival.core.dead import AUTOPILOT, GRACE
 
 _DECLARED: tuple[AnySetting, ...] = (
     AUTOMATIC_LAYOUT,
+    AUTOPILOT,
     BANDWIDTH,
     *CLASS_PLACES.values(),
     CLASSIC_BUCKETS,
@@ -22,6 +25,8 @@ _DECLARED: tuple[AnySetting, ...] = (
     DEFAULT_ENCRYPTION,
     DEFAULT_PROFILE,
     EXPOSURE_MINUTES,
+    GOAL,
+    GRACE,
     PACE,
     PERIOD_DAYS,
     *SHARD_SETTINGS,

@@ -9,7 +9,7 @@ from dwd.admin import profiles
 from dwd.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.policy import AUTO, Policy
+from dwd.base.policy import AUTO, Goal, Policy
 from dwd.devices.core.scrubbing import PERIOD_DAYS
 from dwd.geo.schedule import BANDWIDTH
 from dwd.healing.core.heal_settings import PACE
@@ -17,9 +17,12 @@ from dwd.meta.core.control.naming import node_name
 from dwd.meta.workers.version import VERSION_MAX
 from dwd.placement.core.choice import validate
 from dwd.placement.core.depots import is_depot
+from dwd.placement.goals import GOAL, policy_of
 from dwd.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.settings.declaration import TIER, AnySetting, Values
 from dwd.settings.proposal import without_effect
+from dwd.survival.core.goals import Aim
+from dwd.survival.core.keepable import require_keepable
 
 Check = Callable[[AdminContext, Values], None]
 """Raises a DwError. It is given the values as they would be, in the scope for which one is being set."""
@@ -30,13 +33,30 @@ def _can_be_stored(setting: AnySetting, context: AdminContext, values: Values) -
     if place in {None, AUTO}:
         return
     if not is_depot(place):
-        validate(Policy(profile=place), profiles.domains(context), values[TIER])
+        validate(Policy(profile=place, goal=values[GOAL]), profiles.domains(context), values[TIER])
     elif not values.stored.setting(place):
         raise InvalidArgument(
             "settings.no_such_depot",
             f"{setting.name} would name a depot that this cluster does not have, or has no more",
             hint="`dwctl storage-class set CLASS --remote REMOTE/BUCKET` makes one",
         )
+
+
+def _can_be_kept(context: AdminContext, values: Values) -> None:
+    """A goal of the cluster is checked for new buckets, and for all that have none of their own."""
+    goal, bucket, meta = values[GOAL], values.scope.bucket, context.meta
+    if goal is Goal.NONE:
+        return
+    context.survival.assessor.require_version("a survival goal")
+    if bucket:
+        policies = {policy_of(row, values.stored): bucket for row in (meta.view.bucket(bucket),) if row}
+    else:
+        rows = (row for row in meta.view.buckets() if GOAL.of(values.stored, bucket=row.name) is goal)
+        policies = {Policy(profile=values[DEFAULT_PROFILE], goal=goal): ""}
+        policies |= {policy_of(row, values.stored): row.name for row in rows}
+    shards = meta.holders(bucket) if bucket else meta.shards()
+    aims = [Aim(bucket=name, policy=policy, shards=shards) for policy, name in policies.items()]
+    require_keepable(aims, meta.view.topology(), context.topology.devices().values(), context.topology.layout())
 
 
 def _has_devices(setting: AnySetting, context: AdminContext, values: Values) -> None:
@@ -65,6 +85,7 @@ CHECKS: Mapping[AnySetting, Check] = {
     **{setting: partial(_can_be_stored, setting) for setting in CLASS_PLACES.values()},
     BANDWIDTH: _is_sent_to,
     DEFAULT_PROFILE: partial(_can_be_stored, DEFAULT_PROFILE),
+    GOAL: _can_be_kept,
     PACE: partial(_has_devices, PACE),
     PERIOD_DAYS: partial(_has_devices, PERIOD_DAYS),
     VERSION_MAX: _is_not_past,

@@ -11,6 +11,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.policy import Policy, tier_name
 from dwd.base.units import counted
 from dwd.placement.core.choice import Choice, choose
+from dwd.placement.goals import policy_of
 from dwd.placement.settings import DEFAULT_PROFILE
 from dwd.settings.declaration import TIER
 from dwd.settings.proposal import Proposal
@@ -45,7 +46,7 @@ def _storage(context: AdminContext, proposal: Proposal) -> Iterator[str]:
 
     buckets: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for row in context.meta.view.buckets():
-        buckets[moved(row.policy)].append(row.name)
+        buckets[moved(policy_of(row, proposal.after))].append(row.name)
     told = {_some(names): move for move, names in buckets.items()}
     told["new buckets"] = moved(Policy(profile=DEFAULT_PROFILE.of(proposal.after)))
     lines = [

@@ -2,8 +2,8 @@
 room for, and what speaks against it.
 
 A change is refused when it takes away what is promised: losses of nodes and devices that a profile survives now and
-promises to survive, the last zone but one, losses of voters, or room. `--force` overrides all of it but what could
-never come to an end: members that an operator pinned to the node.
+promises to survive, the last zone but one, losses of voters, a survival goal, or room. `--force` overrides all of it
+but what could never come to an end: members that an operator pinned to the node.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from dwd.base.ids import DeviceId, LayoutEpoch, NodeId, hex_id
 from dwd.base.units import format_bytes
 from dwd.fleet.core import quorum
 from dwd.fleet.core.facts import Facts
+from dwd.fleet.core.goals import broken_goals
 from dwd.fleet.core.quorum import GroupChange
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.placement.core import risk
@@ -69,7 +70,7 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
     survivals = movement.survivals if movement is not None else ()
     arrivals = _arrivals(facts, movement, node.node) if movement is not None else ()
     before = _Before(facts, node.node, dead=dead)
-    refusals = [*quorum.refusals(facts, changes), *before.lowered(survivals)]
+    refusals = [*quorum.refusals(facts, changes), *before.lowered(survivals), *broken_goals(facts, after, changes)]
     if facts.held_blocks and after is None:
         refusals.append("no other device takes data")
     return Departure(

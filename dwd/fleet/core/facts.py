@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId
+from dwd.base.policy import Policy
 from dwd.meta.core.control.naming import node_name
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
@@ -13,6 +14,10 @@ from dwd.placement.core.layout import Layout
 from dwd.placement.core.movement import Load
 from dwd.placement.topology import DeviceView
 from dwd.raft.core.types import Configuration
+
+
+def group_name(group: GroupId) -> str:
+    return "control" if group == CONTROL_GROUP else f"group {group}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,7 +32,7 @@ class GroupFacts:
 
     @property
     def name(self) -> str:
-        return "control" if self.group == CONTROL_GROUP else f"group {self.group}"
+        return group_name(self.group)
 
     @property
     def voters(self) -> frozenset[NodeId]:
@@ -56,6 +61,8 @@ class Facts:
     loads: tuple[Load, ...]
     held_blocks: int
     held_bytes: int
+    goals: Mapping[Policy, str] = field(default_factory=dict)
+    """The policies that have a survival goal, each with one of its buckets."""
 
     def name_of(self, node: NodeId) -> str:
         return node_name(self.topology, node)

@@ -24,6 +24,7 @@ class GroupChange:
     leads: bool
     takes_over: tuple[NodeId, ...]
     """Voters that are none now."""
+    voting_after: frozenset[NodeId]
     voters_before: int
     voters_after: int
     survived_before: int
@@ -57,6 +58,7 @@ def _change(facts: Facts, present: Topology, drained: Topology, group: GroupFact
         votes=node in before,
         leads=group.leader == node,
         takes_over=tuple(sorted(after - before)),
+        voting_after=after,
         voters_before=len(before),
         voters_after=len(after),
         survived_before=max(_survived(before, group.working & before), _survived(ideal, facts.up(ideal))),
@@ -83,8 +85,8 @@ def refusals(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
             )
         told.setdefault(text, []).append(change.name)
     leaderless = [group.name for group in facts.groups if not group.leader]
-    found = [f"{_names(names)} {text}" for text, names in told.items()]
-    return (*found, *([f"without a leader now: {_names(leaderless)}"] if leaderless else []))
+    found = [f"{listed(names)} {text}" for text, names in told.items()]
+    return (*found, *([f"without a leader now: {listed(leaderless)}"] if leaderless else []))
 
 
 def pinned(facts: Facts, node: NodeId) -> tuple[str, ...]:
@@ -100,6 +102,6 @@ def voters(count: int) -> str:
 NAMED_MAX = 4
 
 
-def _names(names: list[str]) -> str:
+def listed(names: list[str]) -> str:
     more = len(names) - NAMED_MAX
     return ", ".join(names[:NAMED_MAX]) + (f" and {more} more groups" if more > 0 else "")

@@ -99,10 +99,10 @@ def world_of(epoch: LayoutEpoch, devices: Mapping[DeviceId, DeviceView], now_ms:
 
 
 def is_dead(view: DeviceView, now_ms: int, dead_after_ms: int) -> bool:
-    """Its fragments are rebuilt elsewhere: given up, or down for too long."""
+    """Its fragments are rebuilt elsewhere: given up, or down for too long and not in maintenance."""
     if view.health is DeviceHealth.LOST:
         return True
-    return view.health is DeviceHealth.DOWN and now_ms - view.down_since_ms >= dead_after_ms
+    return view.health is DeviceHealth.DOWN and now_ms >= max(view.down_since_ms + dead_after_ms, view.spared_until_ms)
 
 
 def maker_of(row: StoredBlock, targets: Sequence[DeviceId]) -> DeviceId:

@@ -14,12 +14,13 @@ Invariants:
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.core.control.queries import Topology
-from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
+from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding
 from dwd.meta.core.pins import Pin, decode_pin, setting_of, voters_setting
 from dwd.raft.core.types import ChangeKind, Configuration, Member, MemberRole
 
@@ -95,24 +96,28 @@ def voters_wanted(nodes: int, losses: int = LOSSES_DEFAULT) -> int:
 
 
 def desired(nodes: Sequence[NodeRow], present: Configuration, *, everywhere: bool, witnesses: bool = False) -> Desired:
-    """Voters spread over zones; present voters are kept where that spreads as well. `everywhere`: all other nodes
-    listen (control). Nodes that are down keep their place, but no new one is given to them; those that are drained
-    lose theirs. With `witnesses` only three of the voters hold data.
+    """Voters spread over zones, then racks; present voters are kept where that spreads as well. `everywhere`: all other
+    nodes listen (control). Nodes that are down keep their place, but no new one is given to them; those that are
+    drained lose theirs. With `witnesses` only three of the voters hold data.
     """
     known = {n.node: n for n in nodes if n.standing is NodeStanding.ACTIVE} or {n.node: n for n in nodes}
     voting = [m.node for m in present.voters() if m.node in known]
     holding = [m.node for m in present.voters() if m.role is MemberRole.VOTER]
     wanted = voters_wanted(len(known))
-    zones: dict[str, int] = {}
+    zones, racks = Counter[str](), Counter[Domain]()
     chosen: list[NodeId] = []
     candidates = sorted(known)
     while len(chosen) < wanted:
         rest = [n for n in candidates if n not in chosen and (n in voting or known[n].liveness is Liveness.UP)] or [
             n for n in candidates if n not in chosen
         ]
-        best = min(rest, key=lambda n: (zones.get(known[n].domain.zone, 0), n not in voting, n not in holding, n))
+        best = min(
+            rest,
+            key=lambda n: (zones[known[n].domain.zone], racks[known[n].domain], n not in voting, n not in holding, n),
+        )
         chosen.append(best)
-        zones[known[best].domain.zone] = zones.get(known[best].domain.zone, 0) + 1
+        zones[known[best].domain.zone] += 1
+        racks[known[best].domain] += 1
     learners = tuple(sorted(n.node for n in nodes if n.node not in chosen)) if everywhere else ()
     bare = _witnesses_among([known[n] for n in chosen], holding, voting) if witnesses else ()
     return Desired(voters=tuple(sorted(n for n in chosen if n not in bare)), learners=learners, witnesses=bare)

@@ -16,6 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id, stamp_ms
 from dwd.meta.client import MetaClient
+from dwd.meta.core.absences import FAILOVER_JOBS, not_leading
 from dwd.meta.core.control.rows import Liveness, NodeStanding
 from dwd.meta.core.leaderships import Leading, Move, plan_moves
 from dwd.meta.leaderships import Leaderships
@@ -71,6 +72,8 @@ class LeadershipWorker:
             self._leading_since = now
         if now - self._leading_since < SETTLE_SECONDS:
             return Progress.IDLE
+        if any(job.kind.startswith(FAILOVER_JOBS) for job in self._client.view.live_jobs()):
+            return Progress.IDLE  # that job moves leaderships itself, and measures each move
         self._resting = {group: until for group, until in self._resting.items() if until > now}
         led = await self._ask()
         moves = plan_moves(
@@ -80,14 +83,15 @@ class LeadershipWorker:
         return Progress.BUSY if moves else Progress.IDLE
 
     def _takers(self) -> frozenset[NodeId]:
-        since = self._clock.unix_ms() - int(SETTLE_SECONDS * 1000)
+        topology, now_ms = self._client.view.topology(), self._clock.unix_ms()
+        since = now_ms - int(SETTLE_SECONDS * 1000)
         return frozenset(
             row.node
-            for row in self._client.view.topology().nodes
+            for row in topology.nodes
             if row.standing is NodeStanding.ACTIVE
             and row.liveness is Liveness.UP
             and stamp_ms(row.liveness_since) <= since
-        )
+        ) - not_leading(topology, now_ms)
 
     async def _ask(self) -> Mapping[NodeId, Leading]:
         """Nodes that do not answer lead nothing as far as this goes, and are given nothing."""

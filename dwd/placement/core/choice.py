@@ -32,6 +32,7 @@
    From three domains on every row goes on taking writes that survive one more loss while one domain is down, from six
    on while two are. Where there are several zones, and the tier is enterprise or above or the criticality high or
    above, only rows whose block also survives the loss of a zone are considered, if there is one.
+   A survival goal narrows the rows likewise, to those that keep it.
 
 When too few devices take data for a profile, `stand_ins` are tried in order: what survives as many losses with fewer
 fragments, which costs more room and breaks no promise. Only then, and only when the bucket allows it, `weaker` ones
@@ -44,8 +45,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.policy import AUTO, Criticality, Policy, Tier, tier_name
-from dwd.placement.core.domains import Domains, Survived, spread, survived
+from dwd.base.policy import AUTO, Criticality, Goal, Policy, Tier, tier_name
+from dwd.placement.core.domains import Domains, Survived, keeps, spread, survived
 from dwd.placement.core.profiles import COPIES_MAX, Kind, Profile, parse_profile
 from dwd.settings.declaration import TIER
 
@@ -115,7 +116,7 @@ def choose(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Choic
     else:
         profile, reasons = parse_profile(policy.profile), _asked_for(policy.profile)
     if policy.thrifty:
-        profile, reasons = _thriftiest(profile, domains, reasons)
+        profile, reasons = _thriftiest(profile, policy.goal, domains, reasons)
     missing = shortfall(profile, domains)
     meanwhile = in_place_of(profile, domains, allow_fallback=policy.allow_fallback)
     written = meanwhile or profile
@@ -130,7 +131,8 @@ def choose(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Choic
 
 def validate(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Choice:
     """The choice, if the cluster can hold it. Raises InvalidArgument blocks.unknown_profile, blocks.too_few_devices:
-    a policy that cannot be kept is refused when it is set, unless the bucket allows a fallback.
+    a policy that cannot be kept is refused when it is set, unless the bucket allows a fallback. One that breaks the
+    bucket's goal is always refused (blocks.against_goal).
     """
     chosen = choose(policy, domains, tier)
     if chosen.shortfall and not policy.allow_fallback:
@@ -142,6 +144,13 @@ def validate(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Cho
             devices_min=profile.devices_min,
             devices=domains.devices,
             nodes=domains.nodes,
+        )
+    written = chosen.meanwhile or chosen.profile
+    if not _keeps(policy.goal, written, domains):
+        raise InvalidArgument(
+            "blocks.against_goal",
+            f"{written.name} does not survive the loss of a {policy.goal} on {domains}, which is the bucket's goal",
+            hint="choose the profile auto, or lower the goal: `dwctl bucket survive BUCKET GOAL`",
         )
     return chosen
 
@@ -219,11 +228,17 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
         for domains_min, name in LADDERS[wanted]
         if max(at_hand, 1) >= domains_min and (tier is Tier.HYPERSCALE or name not in WIDE)
     ]
+    keeping = [row for row in rows if _keeps(policy.goal, row, domains)]
+    if policy.goal is not Goal.NONE:
+        reasons.append(
+            f"its goal is to survive the loss of a {policy.goal}{'' if keeping else '; no profile does here'}"
+        )
+    rows = keeping or rows
     zoned = [p for p in rows if len(domains.zones) > 1 and survived(domains, data=p.data, parity=p.parity).zones]
     asks_for_zones = tier in ZONES_MATTER or policy.criticality in {Criticality.HIGH, Criticality.CRITICAL}
     found = rows[-1]
     if len(domains.zones) > 1:
-        if not asks_for_zones:
+        if not asks_for_zones and policy.goal is not Goal.ZONE:
             reasons.append("the loss of a whole zone counts from tier enterprise or criticality high on")
         elif zoned:
             found = zoned[-1]
@@ -235,7 +250,9 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
     return found, tuple(reasons)
 
 
-def _thriftiest(profile: Profile, domains: Domains, reasons: tuple[str, ...]) -> tuple[Profile, tuple[str, ...]]:
+def _thriftiest(
+    profile: Profile, goal: Goal, domains: Domains, reasons: tuple[str, ...]
+) -> tuple[Profile, tuple[str, ...]]:
     """What survives as much as the profile for the least room; itself where nothing here costs less."""
     at_hand = domains.devices if domains.nodes <= 1 else domains.nodes
     rows = (parse_profile(name) for least, name in LADDERS.get(profile.parity, ()) if at_hand >= least)
@@ -243,12 +260,18 @@ def _thriftiest(profile: Profile, domains: Domains, reasons: tuple[str, ...]) ->
     as_good = (
         row
         for row in rows
-        if row.parity == profile.parity and survived(domains, data=row.data, parity=row.parity).zones >= zones
+        if row.parity == profile.parity
+        and _keeps(goal, row, domains)
+        and survived(domains, data=row.data, parity=row.parity).zones >= zones
     )
     found = min(as_good, key=lambda row: row.overhead, default=profile)
     if found.overhead >= profile.overhead:
         return profile, (*reasons, "nothing that survives as much takes less room here")
     return found, (*reasons, f"{found.scheme} survives as much as {profile.scheme} and takes less room")
+
+
+def _keeps(goal: Goal, profile: Profile, domains: Domains) -> bool:
+    return keeps(goal, domains, data=profile.data, parity=profile.parity)
 
 
 def _next_row(wanted: int, at_hand: int) -> str:

@@ -7,21 +7,25 @@ with it follows from the shape of the cluster alone, and so does what a profile 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.ids import NodeId
+from dwd.base.policy import Goal
 
 DEVICES_MAX = 65_535
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Domains:
-    """`zones[z][n]`: devices of node n of zone z, each at least 1. A cluster without zones has one."""
+    """`zones[z][n]`: devices of node n of zone z, each at least 1. A cluster without zones has one.
+
+    `racks[z][r]` counts the devices of racks likewise. It is empty where every zone is one rack.
+    """
 
     zones: tuple[tuple[int, ...], ...]
+    racks: tuple[tuple[int, ...], ...] = ()
 
     @property
     def devices(self) -> int:
@@ -56,7 +60,7 @@ class Survived:
     zones: int
 
 
-def domains_of(devices: Iterable[tuple[str, NodeId]]) -> Domains:
+def domains_of(devices: Iterable[tuple[str, Hashable]]) -> Domains:
     """From the (zone, node) of each device."""
     count = Counter(devices)
     by_zone: dict[str, list[int]] = {}
@@ -110,6 +114,15 @@ def survived(domains: Domains, *, data: int, parity: int) -> Survived:
     return Survived(
         devices=_losses(found.devices, parity), nodes=_losses(found.nodes, parity), zones=_losses(found.zones, parity)
     )
+
+
+def keeps(goal: Goal, domains: Domains, *, data: int, parity: int) -> bool:
+    """Returns whether a block of so many fragments survives the loss of one domain of the goal's kind."""
+    if goal is Goal.RACK and domains.racks:  # racks are filled within their zones as nodes are
+        return survived(Domains(zones=domains.racks), data=data, parity=parity).nodes > 0
+    found = survived(domains, data=data, parity=parity)
+    losses = {Goal.DEVICE: found.devices, Goal.NODE: found.nodes}.get(goal, found.zones)
+    return goal is Goal.NONE or losses > 0
 
 
 def _losses(held: tuple[int, ...], parity: int) -> int:

@@ -16,12 +16,14 @@ the f largest domains bounds it from above, and only where that bound fails the 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
 from dwd.base.ids import DeviceId, NodeId
-from dwd.placement.core.layout import Layout, LayoutDevice
+from dwd.base.policy import Goal
+from dwd.placement.core.layout import Layout
+from dwd.placement.core.losses import domains_by_device
 from dwd.placement.core.profiles import Profile
 
 
@@ -41,6 +43,10 @@ class Losses:
     racks: int
     nodes: int
     devices: int
+
+    def of(self, level: Goal) -> int:
+        """Returns the losses at the level of a goal."""
+        return {Goal.ZONE: self.zones, Goal.RACK: self.racks, Goal.NODE: self.nodes}.get(level, self.devices)
 
     def least(self, other: Losses) -> Losses:
         return Losses(
@@ -84,7 +90,7 @@ class Movement:
         self._width = max((load.profile.fragments for load in loads), default=after.width)
         self._partitions = max(after.partitions, before.partitions if before is not None else 1)
         known = {d.device: d for d in (*(before.devices if before is not None else ()), *after.devices)}
-        self._domains = [{d: _domain(known[d], level) for d in known} for level in _LEVELS]
+        self._domains = [domains_by_device(known.values(), level) for level in _LEVELS]
 
     @cached_property
     def devices(self) -> tuple[DeviceMovement, ...]:
@@ -193,7 +199,7 @@ class Movement:
         return Losses(zones=least[0], racks=least[1], nodes=least[2], devices=least[3])
 
 
-_LEVELS = ("zone", "rack", "node", "device")
+_LEVELS = (Goal.ZONE, Goal.RACK, Goal.NODE, Goal.DEVICE)
 
 
 def _places(layout: Layout | None, partition: int, partitions: int, fragments: int) -> tuple[DeviceId, ...]:
@@ -203,22 +209,9 @@ def _places(layout: Layout | None, partition: int, partitions: int, fragments: i
     return tuple(devices[i % len(devices)] for i in range(fragments))
 
 
-def _domain(device: LayoutDevice, level: str) -> object:
-    """Racks of two zones may be called the same; a node may have shelves that are racks of their own."""
-    match level:
-        case "zone":
-            return device.zone
-        case "rack":
-            return device.zone, device.rack
-        case "node":
-            return device.node
-        case _:
-            return device.device
-
-
-def _survived(choices: Sequence[set[object]], parity: int, limit: int) -> int:
+def _survived(choices: Sequence[set[Hashable]], parity: int, limit: int) -> int:
     """The most domains, up to `limit`, any of which may be lost together; a fragment may be in any of its choices."""
-    covers: dict[object, int] = {}
+    covers: dict[Hashable, int] = {}
     for fragment, domains in enumerate(choices):
         for domain in domains:
             covers[domain] = covers.get(domain, 0) | 1 << fragment

@@ -14,7 +14,7 @@ are taken first.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 
 from dwd.base.ids import DeviceId, NodeId
 
@@ -52,18 +52,22 @@ def substitute(
     usable: Callable[[DeviceId], bool],
     *,
     avoid: frozenset[DeviceId] = frozenset(),
+    domains: Mapping[DeviceId, Hashable] | None = None,
 ) -> DeviceId | None:
     """The best other device for fragment `index` of a block at `places`, in the layout's order of preference; None
-    where every device that could take it holds another fragment of the block.
+    where every device that could take it holds another fragment of the block. `domains` are those of the bucket's
+    survival goal: the emptiest of them comes first.
     """
     others = {device for i, device in enumerate(places) if i != index and device is not None}
     per_node = Counter(nodes.get(device, NodeId(0)) for device in others)
-    best: tuple[int, int] | None = None
+    domains = domains or {}
+    per_domain = Counter(domains[device] for device in others if device in domains)
+    best: tuple[int, int, int] | None = None
     found: DeviceId | None = None
     for rank, device in enumerate(order):
         if device in avoid or device in others or device not in nodes or not usable(device):
             continue
-        score = (per_node[nodes[device]], rank)
+        score = (per_domain[domains.get(device)], per_node[nodes[device]], rank)
         if best is None or score < best:
             best, found = score, device
     return found

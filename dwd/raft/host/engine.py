@@ -66,6 +66,7 @@ class Engine:
         self.pace = DiskPace(limit_seconds=options.slow_sync_seconds)
         self.departing = False
         """This node is about to stop."""
+        self.standing_back = False
         self.contacts: dict[NodeId, float] = {}
         """When each node was last heard of, itself or through relays, on the monotonic clock."""
         self._clock = clock

@@ -172,6 +172,7 @@ class Host(HostView):
             guard=self._guard,
             pace=engine.pace,
             departing=lambda: engine.departing,
+            standing_back=lambda: engine.standing_back,
             options=options,
             complaints=complaints,
             log=self._log,
@@ -326,6 +327,10 @@ class Host(HostView):
         self._transfers.cancel(group)
         await self._lifecycle.reseat(group, last=last, voter=voter, term=term)
 
+    def stand_back(self, *, wanted: bool) -> None:
+        """Lets the replicas here refuse handovers and stand last in elections. They still win where nobody else can."""
+        self._engine.standing_back = wanted
+
     def fail_waiting(self) -> None:
         """Proposals and reads that wait now fail as when the host stops: it is about to, and a quorum may be gone."""
         for group, replica in self._engine.replicas.items():
@@ -335,8 +340,6 @@ class Host(HostView):
     def give_up(self, group: GroupId) -> None:
         """The group goes on elsewhere without the replica here, which may be replaced at any time."""
         self._lifecycle.give_up(group)
-
-    # -- inside -------------------------------------------------------------------------------------------------
 
     async def _propose(self, group: GroupId, wish: Wish, deadline: float) -> Applied:
         replica = self._replica(group)

@@ -136,8 +136,8 @@ class Replica:
             self.led_at = now
         if self.quarantined is not None:
             self._ask_for_state()
-        slow = self._around.pace.slow and self.soft.role is not Role.LEADER
-        self.core.tick(hindered=slow or self.hindrance() is not None, missed=missed)
+        late = (self._around.pace.slow or self._around.standing_back()) and self.soft.role is not Role.LEADER
+        self.core.tick(hindered=late or self.hindrance() is not None, missed=missed)
         self.proposals.overdue(now)
         self.handover.tick(now, self.core)
         self.joint_waits.overdue(now)

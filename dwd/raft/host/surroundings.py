@@ -36,6 +36,8 @@ class Surroundings:
     """How fast the log's disk is: on a slow one replicas stand late."""
     departing: Callable[[], bool]
     """This node is about to stop: it takes no leadership any more."""
+    standing_back: Callable[[], bool]
+    """This node is failed over: its replicas stand late, as on a slow disk."""
     options: HostOptions
     complaints: Complaints
     log: LogStore

@@ -28,6 +28,7 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "SetDefaults": {"compression": 3},
     "SetHealing": {"pace": "auto", "exposure_minutes": 30},
     "SetJob": {"action": "JOB_ACTION_PAUSE"},
+    "SetMaintenance": {"nodes": ["n2"], "seconds": 1800},
     "SetLayoutAutomatic": {"automatic": True},
     "SetLifecycleDay": {"seconds": 0},
     "SetNamedKey": {"enabled": True},

@@ -43,6 +43,7 @@ from dwd.pb.admin.v1 import (
     settings_pb2,
     shards_pb2,
     tokens_pb2,
+    topology_pb2,
     validation_pb2,
 )
 
@@ -75,6 +76,7 @@ class Node:
     events_pb = events_pb2
     shards_pb = shards_pb2
     tokens_pb = tokens_pb2
+    topology_pb = topology_pb2
     validation_pb = validation_pb2
     restores_pb = restores_pb2
     lifecycle_pb = lifecycle_pb2
@@ -133,6 +135,10 @@ class Node:
 
     @property
     def tokens(self) -> Node:
+        return self
+
+    @property
+    def topology(self) -> Node:
         return self
 
     @property

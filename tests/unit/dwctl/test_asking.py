@@ -41,6 +41,7 @@ READ = """
     scrub status; status; storage-class list; token list; token show; user list; user show; validate explain;
     validate test; wait; why; events;
     shard forecast; shard history; shard hot; shard list; shard mode explain; shard show;
+    topology autopilot; topology goals; topology tree;
     backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
     cluster tier show; settings explain; settings get; settings history; settings list;
@@ -59,6 +60,7 @@ ADD_OR_TUNE = """
     failover auto; geo bandwidth; geo consistency; geo sync; region invite; region resume; region set; region undrain;
     heal retry; job pause; job resume; key create; key enable; keyring create; keyring defaults; keyring enable;
     layout auto; layout drop; node join-token; object put; operator add; operator renew; raft compact;
+    bucket survive; node maintenance off; node maintenance on;
     runbook answer; runbook test;
     raft transfer; remote add; scrub period; storage-class set; token create; user create; user enable; user quota;
     shard mode pause; shard mode resume; shard mode set;

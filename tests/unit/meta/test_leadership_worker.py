@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
 from dwd.base.errors import DeadlineExceeded, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Stamp
-from dwd.meta.core.control.rows import Liveness, NodeStanding
+from dwd.meta.core.absences import AbsenceKind, Notice, announcement
+from dwd.meta.core.control.rows import Liveness, NodeStanding, SettingRow
 from dwd.meta.core.leaderships import Leading, LedGroup
 from dwd.meta.workers.leaderships import MOVES_AT_ONCE, REST_SECONDS, SETTLE_SECONDS, LeadershipWorker
 from dwd.runtime.worker import Progress
@@ -22,7 +24,9 @@ class Cluster:
         self.clock = ManualClock()
         self.rows = {n: node_row(n) for n in range(1, nodes + 1)}
         self.leader = {GroupId(g): NodeId(1) for g in range(groups)}
-        self.view = SimpleNamespace(topology=self.topology, topology_or_none=self.topology)
+        self.view = SimpleNamespace(topology=self.topology, topology_or_none=self.topology, live_jobs=lambda: self.jobs)
+        self.jobs: list[Any] = []
+        self.settings: tuple[SettingRow, ...] = ()
         self.moved: list[tuple[GroupId, NodeId, NodeId]] = []
         self.silent: set[NodeId] = set()
         self.refusing = False
@@ -30,7 +34,7 @@ class Cluster:
         self.worker = LeadershipWorker(client=me, leaderships=me, clock=self.clock)
 
     def topology(self) -> Any:
-        return topology(*self.rows.values())
+        return replace(topology(*self.rows.values()), settings=self.settings)
 
     def leads(self, group: GroupId) -> bool:
         return group == CONTROL_GROUP
@@ -98,3 +102,15 @@ async def test_a_group_rests_when_it_could_not_be_handed_over() -> None:
     cluster.clock.advance(REST_SECONDS)
     await cluster.worker.work()
     assert len(cluster.moved) == 1
+
+
+async def test_a_node_that_is_failed_over_gives_all_away_once_its_job_has_ended() -> None:
+    cluster = Cluster(nodes=3, groups=6)
+    mark = announcement(AbsenceKind.FAILOVER, NodeId(1), Notice())
+    cluster.settings = (SettingRow(name=mark.name, value=mark.value, changed=Stamp(1)),)
+    cluster.jobs = [SimpleNamespace(kind="failover.node")]
+    await cluster.settle()
+    assert cluster.moved == []
+    cluster.jobs = []
+    await cluster.settle()
+    assert cluster.led() == [0, 3, 3]

@@ -18,8 +18,8 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Busy, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId
 from dwd.base.replication import Consistency, RpoGuard
+from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.reports import Report, Reports
-from dwd.blocks.writing import Leftovers
 from dwd.connections.sockets import listening_sockets
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.dr.restore.core.wish import KIND as RESTORE

@@ -22,6 +22,15 @@ def node_named(topology: Topology, wanted: str) -> NodeRow:
     return by_id[chosen_id(wanted, {text: row.name for text, row in by_id.items()}, what="node", see=NODES)]
 
 
+def zone_named(topology: Topology, wanted: str) -> tuple[NodeRow, ...]:
+    """Returns the nodes of the zone. Raises NotFound."""
+    rows = tuple(row for row in topology.nodes if row.domain.zone == wanted)
+    if not rows:
+        hint = "`dwctl topology tree` shows the zones"
+        raise NotFound("node.no_such_zone", f"no node is in zone {wanted[:63]!r}", hint=hint)
+    return rows
+
+
 def device_named(topology: Topology, wanted: str) -> DeviceRow:
     """Raises NotFound; InvalidArgument when several ids begin like this."""
     by_id = {hex_id(row.device): row for row in topology.devices}

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from dwd.base.blocks import StoredBlock
-from dwd.meta.core.shard.queries import GetHoldings, Holding, HoldingsAnswer
+from dwd.meta.core.shard.queries import EVERY_BUCKET, GetHoldings, Holding, HoldingsAnswer
 from dwd.meta.core.tx import Reader, Tx, has_table
 
 _TABLE = """CREATE TABLE bucket_blocks (
@@ -70,9 +70,12 @@ def write(tx: Tx, changes: Mapping[HoldingKey, int]) -> None:
 def holdings(reader: Reader, query: GetHoldings) -> HoldingsAnswer:
     if not is_counted(reader):
         return HoldingsAnswer(counted=False, holdings=())
-    rows = reader.rows(
-        "SELECT profile, missing, lent, blocks FROM bucket_blocks WHERE bucket = ? ORDER BY profile, missing, lent",
-        (query.bucket,),
-    )
+    if query.bucket == EVERY_BUCKET:
+        rows = reader.rows("SELECT profile, missing, lent, sum(blocks) FROM bucket_blocks GROUP BY 1, 2, 3")
+    else:
+        rows = reader.rows(
+            "SELECT profile, missing, lent, blocks FROM bucket_blocks WHERE bucket = ? ORDER BY profile, missing, lent",
+            (query.bucket,),
+        )
     found = tuple(Holding(profile=p, missing=m, lent=bool(lent), blocks=count) for p, m, lent, count in rows)
     return HoldingsAnswer(counted=True, holdings=found)

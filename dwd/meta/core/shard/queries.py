@@ -24,6 +24,7 @@ QUERY_PAGE_MAX = 1_000
 PAGE_BYTES_MAX = 4 * MIB
 """Keys and headers of a page: it ends with the item that goes beyond, and still fits a message between nodes."""
 FROM_THE_START = BlockId(b"")
+EVERY_BUCKET = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -234,7 +235,7 @@ class HoldingsAnswer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetHoldings(Query[HoldingsAnswer]):
-    """How the blocks of a bucket are stored; O(schemes in use)."""
+    """How the blocks of a bucket are stored; O(schemes in use). For EVERY_BUCKET it is the sum, in O(buckets)."""
 
     bucket: str
 

@@ -12,6 +12,7 @@ from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.fragments import FragmentRouter
 from dwd.devices.service import LocalFragments
+from dwd.failover.local.door import Door
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.routing import Operation
 from dwd.gateway.server import S3Server
@@ -101,6 +102,7 @@ class Gateway:
             gateway_options(settings, self._orders.connections, tls, among=settings.gateway.workers),
             PassingOn(self._line, self._tasks, self._is_plain),
         )
+        self._server.admission = Door(basics.identity.node_id, meta.view.topology_or_none).admission
         return {Verb.PULSE: self._pulse, Verb.DRAIN: self._drain}
 
     def leave(self) -> None:

@@ -166,6 +166,9 @@ class NodeInfo(_message.Message):
     FULL_SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
     STANDING_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_UNTIL_UNIX_MS_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_REASON_FIELD_NUMBER: _builtins.int
+    FAILED_OVER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     region: _builtins.str
@@ -195,6 +198,11 @@ class NodeInfo(_message.Message):
     full_since_unix_ms: _builtins.int
     standing: _builtins.str
     """"active", "draining", "drained": what operators want of it"""
+    maintenance_until_unix_ms: _builtins.int
+    """0: it is not in maintenance"""
+    maintenance_reason: _builtins.str
+    failed_over: _builtins.bool
+    """it leads nothing and serves no clients, so that it may be switched off"""
     @_builtins.property
     def certificate(self) -> Global___Certificate:
         """as the node itself tells; absent of one that does not answer"""
@@ -224,10 +232,13 @@ class NodeInfo(_message.Message):
         full_since_unix_ms: _builtins.int = ...,
         standing: _builtins.str = ...,
         certificate: Global___Certificate | None = ...,
+        maintenance_until_unix_ms: _builtins.int = ...,
+        maintenance_reason: _builtins.str = ...,
+        failed_over: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "certificate", b"certificate", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "loop_lag_seconds", b"loop_lag_seconds", "memory_bytes", b"memory_bytes", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "certificate", b"certificate", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "loop_lag_seconds", b"loop_lag_seconds", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "certificate", b"certificate", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__clock_offset_seconds: _TypeAlias = _typing.Literal["clock_offset_seconds"]  # noqa: Y015
     _WhichOneofArgType__clock_offset_seconds: _TypeAlias = _typing.Literal["_clock_offset_seconds", b"_clock_offset_seconds"]  # noqa: Y015
@@ -1185,6 +1196,7 @@ class Bucket(_message.Message):
     NAMED_KEY_FIELD_NUMBER: _builtins.int
     PACKED_BYTES_FIELD_NUMBER: _builtins.int
     STORED_BYTES_FIELD_NUMBER: _builtins.int
+    SURVIVAL_GOAL_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     owner: _builtins.str
     profile: _builtins.str
@@ -1206,6 +1218,8 @@ class Bucket(_message.Message):
     """of objects, in blocks, each block once"""
     stored_bytes: _builtins.int
     """what compression and encryption made of them"""
+    survival_goal: _builtins.str
+    """"device", "node", "rack" or "zone"; empty: it has none"""
     def __init__(
         self,
         *,
@@ -1224,10 +1238,11 @@ class Bucket(_message.Message):
         named_key: _builtins.str = ...,
         packed_bytes: _builtins.int = ...,
         stored_bytes: _builtins.int = ...,
+        survival_goal: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_fallback", b"allow_fallback", "bytes", b"bytes", "compression", b"compression", "created_unix_ms", b"created_unix_ms", "criticality", b"criticality", "encryption", b"encryption", "name", b"name", "named_key", b"named_key", "objects", b"objects", "owner", b"owner", "packed_bytes", b"packed_bytes", "profile", b"profile", "stored_as", b"stored_as", "stored_bytes", b"stored_bytes", "tier", b"tier"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_fallback", b"allow_fallback", "bytes", b"bytes", "compression", b"compression", "created_unix_ms", b"created_unix_ms", "criticality", b"criticality", "encryption", b"encryption", "name", b"name", "named_key", b"named_key", "objects", b"objects", "owner", b"owner", "packed_bytes", b"packed_bytes", "profile", b"profile", "stored_as", b"stored_as", "stored_bytes", b"stored_bytes", "survival_goal", b"survival_goal", "tier", b"tier"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -193,14 +193,15 @@ class FailoverInfo(_message.Message):
     CHANGES_AT_RISK_FIELD_NUMBER: _builtins.int
     BYTES_AT_RISK_FIELD_NUMBER: _builtins.int
     RETURNED_UNIX_MS_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
-    """the region that ran it, and its job there"""
+    """its job, after the region that ran it if it moved a region's clients"""
     manner: _builtins.str
-    """"planned", "back", "drain", "unplanned" or "automatic" """
+    """"planned", "back", "drain", "unplanned", "automatic"; "leader", "node", "zone", "return" """
     source: _builtins.str
     target: _builtins.str
     outcome: _builtins.str
-    """"running", "done" or "cancelled" """
+    """"running", "done", "cancelled" or "failed" """
     by: _builtins.str
     reason: _builtins.str
     began_unix_ms: _builtins.int
@@ -212,6 +213,8 @@ class FailoverInfo(_message.Message):
     bytes_at_risk: _builtins.int
     returned_unix_ms: _builtins.int
     """when a fenced source had caught up; 0: not yet"""
+    groups: _builtins.int
+    """inside a region: the groups handed over; rto_seconds is then the longest interruption of one"""
     def __init__(
         self,
         *,
@@ -228,10 +231,11 @@ class FailoverInfo(_message.Message):
         changes_at_risk: _builtins.int = ...,
         bytes_at_risk: _builtins.int = ...,
         returned_unix_ms: _builtins.int = ...,
+        groups: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "began_unix_ms", b"began_unix_ms", "by", b"by", "bytes_at_risk", b"bytes_at_risk", "changes_at_risk", b"changes_at_risk", "manner", b"manner", "name", b"name", "outcome", b"outcome", "reason", b"reason", "returned_unix_ms", b"returned_unix_ms", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds", "source", b"source", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "began_unix_ms", b"began_unix_ms", "by", b"by", "bytes_at_risk", b"bytes_at_risk", "changes_at_risk", b"changes_at_risk", "groups", b"groups", "manner", b"manner", "name", b"name", "outcome", b"outcome", "reason", b"reason", "returned_unix_ms", b"returned_unix_ms", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds", "source", b"source", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rpo_seconds: _TypeAlias = _typing.Literal["rpo_seconds"]  # noqa: Y015
     _WhichOneofArgType__rpo_seconds: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds"]  # noqa: Y015

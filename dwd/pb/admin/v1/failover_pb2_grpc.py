@@ -69,7 +69,7 @@ class FailoversServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListFailovers(self, request, context):
-        """Lists the latest failovers, the newest first. Errors: NotFound (no federation).
+        """Lists the latest failovers, of regions and inside this one, the newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

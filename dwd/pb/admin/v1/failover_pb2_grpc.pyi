@@ -36,7 +36,7 @@ class FailoversStub:
     ShowRegionHealth: _grpc.UnaryUnaryMultiCallable[_failover_pb2.ShowRegionHealthRequest, _failover_pb2.ShowRegionHealthReply]
     """Tells how the regions see each other, without waiting for any. Errors: NotFound (no federation)."""
     ListFailovers: _grpc.UnaryUnaryMultiCallable[_failover_pb2.ListFailoversRequest, _failover_pb2.ListFailoversReply]
-    """Lists the latest failovers, the newest first. Errors: NotFound (no federation)."""
+    """Lists the latest failovers, of regions and inside this one, the newest first."""
     SetAutoFailover: _grpc.UnaryUnaryMultiCallable[_failover_pb2.AutoFailover, _failover_pb2.AutoFailover]
     """Turns automatic failover on or off. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions)."""
     UndrainRegion: _grpc.UnaryUnaryMultiCallable[_failover_pb2.UndrainRegionRequest, _failover_pb2.RegionHealth]
@@ -50,7 +50,7 @@ class FailoversAsyncStub(FailoversStub):
     ShowRegionHealth: _aio.UnaryUnaryMultiCallable[_failover_pb2.ShowRegionHealthRequest, _failover_pb2.ShowRegionHealthReply]  # type: ignore[assignment]
     """Tells how the regions see each other, without waiting for any. Errors: NotFound (no federation)."""
     ListFailovers: _aio.UnaryUnaryMultiCallable[_failover_pb2.ListFailoversRequest, _failover_pb2.ListFailoversReply]  # type: ignore[assignment]
-    """Lists the latest failovers, the newest first. Errors: NotFound (no federation)."""
+    """Lists the latest failovers, of regions and inside this one, the newest first."""
     SetAutoFailover: _aio.UnaryUnaryMultiCallable[_failover_pb2.AutoFailover, _failover_pb2.AutoFailover]  # type: ignore[assignment]
     """Turns automatic failover on or off. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions)."""
     UndrainRegion: _aio.UnaryUnaryMultiCallable[_failover_pb2.UndrainRegionRequest, _failover_pb2.RegionHealth]  # type: ignore[assignment]
@@ -73,7 +73,7 @@ class FailoversServicer(metaclass=_abc_1.ABCMeta):
         request: _failover_pb2.ListFailoversRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_failover_pb2.ListFailoversReply, _abc.Awaitable[_failover_pb2.ListFailoversReply]]:
-        """Lists the latest failovers, the newest first. Errors: NotFound (no federation)."""
+        """Lists the latest failovers, of regions and inside this one, the newest first."""
 
     @_abc_1.abstractmethod
     def SetAutoFailover(

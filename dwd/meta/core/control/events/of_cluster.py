@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from dwd.base import subjects
+from dwd.meta.core import absences
 from dwd.meta.core.control import commands, reshardings
 from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
@@ -45,7 +46,7 @@ def retire_layouts(reader: Reader, command: commands.RetireLayouts) -> Iterator[
 
 def set_setting(reader: Reader, command: commands.SetSetting) -> Iterator[RecordEvent]:
     before = stored_text(reader, command.name)
-    if before == command.value:
+    if before == command.value or command.name.startswith(absences.PREFIX):  # its author tells of an absence
         return
     if command.name.startswith(_RECOVERY):
         text = "The cluster was recovered from the loss of a quorum"

@@ -1,0 +1,13 @@
+"""Whether a node takes the requests of clients."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+
+class Admission(Enum):
+    OPEN = "open"
+    CLOSING = "closing"
+    """It still answers, and ends each connection afterwards. Load balancers are told to send clients elsewhere."""
+    CLOSED = "closed"
+    """It refuses every request."""

@@ -1,0 +1,44 @@
+"""Tells the listeners of this node whether it is failed over, and counts the clients' requests that are left."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dwd.base.admission import Admission
+from dwd.base.ids import NodeId
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.queries import Topology
+
+
+class Door:
+    """Every request asks it, so it looks anew only when control has changed."""
+
+    def __init__(self, node: NodeId, topology: Callable[[], Topology | None]) -> None:
+        self._node, self._topology = node, topology
+        self._seen: Topology | None = None
+        self._admission = Admission.OPEN
+        self._counters: list[Callable[[], int]] = []
+
+    def admission(self) -> Admission:
+        """It stays what it was while there is no copy of control."""
+        topology = self._topology()
+        if topology is not None and topology is not self._seen:
+            own = absences(topology, AbsenceKind.FAILOVER).get(self._node)
+            self._admission = (
+                Admission.OPEN if own is None else Admission.CLOSED if own.notice.closed else Admission.CLOSING
+            )
+            self._seen = topology
+        return self._admission
+
+    def why_not_ready(self) -> str:
+        """Is the check of readiness by which load balancers learn of a failover."""
+        if self.admission() is Admission.OPEN:
+            return ""
+        return "this node is failed over; `dwctl failover node NODE --return` takes it back"
+
+    def count(self, requests: Callable[[], int]) -> None:
+        """Adds a listener's count of requests in progress."""
+        self._counters.append(requests)
+
+    def requests(self) -> int:
+        return sum(counter() for counter in self._counters)

@@ -1,0 +1,45 @@
+"""What the kinds of failover inside a region are made of."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument
+from dwd.failover.local.handing import Handing
+from dwd.failover.local.history import READ_SECONDS, History
+from dwd.failover.local.ports import Traffic
+from dwd.jobs.kinds import RunningJob
+from dwd.meta.core.absences import Absence, AbsenceKind, absences, check_reason
+from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.survival.assessor import Assessor
+
+CHECK = "check again"
+"""The first step of every kind: between the plan and the lease anything may have happened."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LocalParts:
+    assessor: Assessor
+    history: History
+    handing: Handing
+    traffic: Traffic
+
+    def admit(self, kind: str, arguments: Mapping[str, str], known: Collection[str]) -> None:
+        """Makes the checks that begin every plan. Raises InvalidArgument, Conflict."""
+        if unknown := sorted(arguments.keys() - {"reason", *known}):
+            hint = f"it takes {', '.join(known)} and reason"
+            raise InvalidArgument("failover.arguments", f"{kind} takes no {unknown[0][:40]!r}", hint=hint)
+        check_reason(arguments.get("reason", ""))
+        self.assessor.require_version("a failover")
+        self.history.require_none_running(kind, arguments)
+
+    async def fresh_topology(self) -> Topology:
+        """Asks control itself: this node's copy may be behind what an earlier runner did."""
+        survey = self.assessor.survey
+        return await survey.meta.read(GetTopology(), deadline=survey.clock.monotonic() + READ_SECONDS)
+
+    async def withdraw(self, job: RunningJob, kind: AbsenceKind, which: Callable[[Absence], bool]) -> None:
+        """Removes the notices of that kind which `which` picks."""
+        for absence in filter(which, absences(await self.fresh_topology(), kind).values()):
+            await job.control(absence.withdrawal())

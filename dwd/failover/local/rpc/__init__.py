@@ -1,0 +1,1 @@
+"""What a failover asks of other nodes, over gRPC."""

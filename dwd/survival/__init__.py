@@ -1,0 +1,1 @@
+"""What the cluster survives: the cost of one more loss, the goals of buckets, maintenance, and autopilot."""

@@ -1,0 +1,1 @@
+"""Judges a picture of the cluster, without I/O."""

@@ -1,0 +1,63 @@
+"""Checks a survival goal when it is set, from this node's copy of control alone.
+
+It goes by the voters that the cluster aims at, with every node up. So neither a node that is down nor a change of
+members that is under way decides whether a goal is accepted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from dwd.base.errors import SafetyRefused
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
+from dwd.fleet.core.facts import GroupFacts
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.membership import pin_of, wanted
+from dwd.placement.core.layout import Layout
+from dwd.placement.topology import DeviceView
+from dwd.raft.core.types import Configuration, Member, MemberRole
+from dwd.survival.core.goals import Aim, GoalJudge
+from dwd.survival.core.picture import Picture, Stock
+
+_UNPINNED = GroupId(-1)
+"""No operator can have pinned this group. All groups that are not pinned are spread as it would be."""
+
+
+def require_keepable(
+    aims: Sequence[Aim], topology: Topology, devices: Iterable[DeviceView], layout: Layout | None
+) -> None:
+    """Raises SafetyRefused unless every bucket could keep its goal for new objects."""
+    whole = replace(topology, nodes=tuple(replace(row, liveness=Liveness.UP) for row in topology.nodes))
+    usual = _aimed_at(whole, _UNPINNED)
+    groups = (
+        replace(usual, group=group) if pin_of(whole, group) is None else _aimed_at(whole, group)
+        for group in {CONTROL_GROUP, *(group for aim in aims for group in aim.shards)}
+    )
+    judge = GoalJudge(
+        Picture(
+            topology=whole,
+            devices=tuple(devices),
+            layout=layout,
+            in_use=(),
+            groups=tuple(groups),
+            spaces={},
+            stock=Stock(),
+            now_ms=0,
+        )
+    )
+    for aim in aims:
+        if obstacle := judge.obstacle(aim):
+            whose = f"bucket {aim.bucket}" if aim.bucket else "new buckets"
+            message = f"{whose} could not survive the loss of a {aim.policy.goal}: {obstacle.reason}"
+            raise SafetyRefused("survival.cannot_be_kept", message, hint=obstacle.remedy)
+
+
+def _aimed_at(topology: Topology, group: GroupId) -> GroupFacts:
+    aim = wanted(topology, group, Configuration(members=()))
+    members = tuple(
+        Member(node=node, replica=ReplicaId(place), role=MemberRole.VOTER if node in aim.voters else MemberRole.WITNESS)
+        for place, node in enumerate(aim.voting, 1)
+    )
+    return GroupFacts(group=group, leader=NodeId(0), configuration=Configuration(members=members), working=frozenset())

@@ -1,0 +1,65 @@
+"""The cluster at one moment, as far as it decides what is survived."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from dwd.base.ids import DeviceId, GroupId
+from dwd.base.units import counted
+from dwd.fleet.core.facts import GroupFacts, Space
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.shard.queries import Holding
+from dwd.placement.core.depots import is_depot
+from dwd.placement.core.layout import Layout
+from dwd.placement.core.profiles import Profile, parse_scheme
+from dwd.placement.topology import DeviceView
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Stock:
+    """Counts stored blocks by scheme.
+
+    `astray` blocks lack a fragment or have one on another device than their own, so no layout says what they survive.
+    `silent` are the shards that did not tell what they hold.
+    """
+
+    blocks: Mapping[Profile, int] = field(default_factory=dict)
+    astray: int = 0
+    silent: tuple[GroupId, ...] = ()
+
+    def doubts(self) -> list[str]:
+        """Returns a sentence for each thing that may be worse than the layouts say."""
+        found = []
+        if self.astray:
+            found.append(f"{counted(self.astray, 'block')} with fragments missing or out of place await repair")
+        if self.silent:
+            found.append(f"{counted(len(self.silent), 'shard')} did not tell what is stored")
+        return found
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Picture:
+    """`layout` is the newest, and `in_use` are those that blocks lie by. `spaces` lacks the devices of silent nodes."""
+
+    topology: Topology
+    devices: tuple[DeviceView, ...]
+    layout: Layout | None
+    in_use: tuple[Layout, ...]
+    groups: tuple[GroupFacts, ...]
+    spaces: Mapping[DeviceId, Space]
+    stock: Stock
+    now_ms: int
+
+
+def stock_of(holdings: Iterable[Holding], silent: Iterable[GroupId] = ()) -> Stock:
+    """Sums what shards have counted. Blocks in depots lie on no device here, and are left out."""
+    blocks, astray = Counter[Profile](), 0
+    for one in holdings:
+        if not is_depot(one.profile):
+            blocks[parse_scheme(one.profile)] += one.blocks
+            astray += one.blocks if one.missing or one.lent else 0
+    return Stock(
+        blocks=dict(sorted(blocks.items(), key=lambda one: one[0].scheme)), astray=astray, silent=tuple(silent)
+    )
