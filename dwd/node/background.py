@@ -161,15 +161,6 @@ class Background:
             healing = await stack.enter_async_context(
                 open_healing(essentials, network, storage, topology, store, router, catalogue)
             )
-            reports = NodeBlockReports(
-                devices=storage.devices,
-                local=storage.fragments,
-                walker=healing.walker,
-                catalogue=catalogue,
-                meta=metadata.client,
-                topology=topology,
-                clock=essentials.clock,
-            )
             context = await stack.enter_async_context(open_objects(essentials, metadata.client, store))
             objects, findings = ObjectService(context), Findings()
             tasks = await stack.enter_async_context(Tasks("workers", lambda _name, error: essentials.on_fatal(error)))
@@ -191,7 +182,7 @@ class Background:
                 router=router,
                 catalogue=catalogue,
                 healing=healing,
-                reports=reports,
+                reports=_block_reports(essentials, storage, metadata, healing, catalogue, topology),
                 findings=findings,
                 scrub=scrub_worker(essentials, storage, metadata.client.view, findings),
                 regions=regions,
@@ -371,6 +362,25 @@ class Background:
                 options=OrphanOptions(grace_seconds=settings.gc.orphan_grace_seconds),
             ),
         )
+
+
+def _block_reports(
+    essentials: Essentials,
+    storage: Storage,
+    metadata: Metadata,
+    healing: HealParts,
+    catalogue: ClientCatalogue,
+    topology: ControlTopology,
+) -> NodeBlockReports:
+    return NodeBlockReports(
+        devices=storage.devices,
+        local=storage.fragments,
+        walker=healing.walker,
+        catalogue=catalogue,
+        meta=metadata.client,
+        topology=topology,
+        clock=essentials.clock,
+    )
 
 
 def _finder(essentials: Essentials, network: Network, host: Host) -> Finder:

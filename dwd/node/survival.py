@@ -8,7 +8,7 @@ from dwd.failover.local.door import Door
 from dwd.failover.local.handing import Handing
 from dwd.failover.local.history import History
 from dwd.failover.local.parts import LocalParts
-from dwd.failover.local.rpc.traffic import GrpcTraffic
+from dwd.failover.rpc.traffic import GrpcTraffic
 from dwd.fleet.gather import Survey
 from dwd.jobs.book import JobBook
 from dwd.meta.rpc.leaderships import GrpcLeaderships
