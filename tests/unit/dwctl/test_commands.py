@@ -113,6 +113,7 @@ def test_table_is_plain_columns_when_piped_and_whole_as_json(dwctl: Dwctl, node:
             "criticality": "normal",
             "allow_fallback": False,
             "stored_as": "rs-4-2",
+            "survival_goal": "",
             "compression": 0,
             "encryption": "off",
             "named_key": "",
