@@ -18,11 +18,14 @@ def shard_jobs(view: JobView) -> list[JobRow]:
 
 
 def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:
-    """Returns the oldest live job that concerns each shard. A merge concerns the right neighbour too."""
+    """Returns the oldest live job that concerns each shard. Those of a merge or split include its new shards."""
     found: dict[GroupId, JobRow] = {}
-    groups = [one.group for one in view.topology().shard_map.ranges]
+    shard_map = view.topology().shard_map
+    groups = [one.group for one in shard_map.ranges]
     for job in shard_jobs(view):
         named = next((parse_number(one.value) for one in job.arguments if one.name == "shard"), None)
+        for child in (child for one in shard_map.reshardings if one.job == job.job for child in one.children):
+            found.setdefault(child.group, job)
         if named is not None and named in groups:
             at = groups.index(GroupId(named))
             for group in groups[at : at + (2 if job.kind == Action.MERGE.job_kind else 1)]:

@@ -10,10 +10,10 @@ from dwd.base.json_form import to_json
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.resharding_commands import SHARD_BUSY
 from dwd.meta.core.shard.queries import GetCounts
+from dwd.sharding.core.criteria import MERGED_OBJECTS_MAX
 from dwd.sharding.resharding import RESERVE, SWITCH, Details, Steps, backup_warnings, details_of, shard_named
 
-OBJECTS_MAX = 100_000
-BLOCKS_MAX = 2 * OBJECTS_MAX
+BLOCKS_MAX = 2 * MERGED_OBJECTS_MAX
 """Of both shards together. Their requests wait while the rows are joined, and should not wait for seconds."""
 RESTORE_KIND = "backup.restore"
 
@@ -39,7 +39,7 @@ class MergeKind:
             raise Conflict(SHARD_BUSY, "a restore is under way, and a merge would make it fail", hint=hint)
         counts = [await steps.meta.read_group(one, GetCounts(), deadline=steps.soon()) for one in (left, right)]
         objects, blocks = sum(one.objects for one in counts), sum(one.blocks for one in counts)
-        large = objects > OBJECTS_MAX or blocks > BLOCKS_MAX
+        large = objects > MERGED_OBJECTS_MAX or blocks > BLOCKS_MAX
         if large and not force:
             raise SafetyRefused(
                 "shard.too_large",

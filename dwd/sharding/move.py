@@ -181,6 +181,8 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
     """Raises SafetyRefused, and Conflict while the members are changing."""
     group, present, pinned = shard.group, pins.as_it_is(shard.group, shard.members), pin_of(topology, shard.group)
     settled = pinned.roles == present.roles if pinned else len(shard.voters) == len(present.roles)
+    if topology.shard_map.resharding_of(group):  # it may outlast a job that was cancelled
+        raise Conflict("shard.busy", f"shard {group} is in a split or merge that has not ended", hint="try again soon")
     if shard.members.is_joint or not settled:
         hint = f"wait until `dwctl raft status {group}` shows nothing to do"
         raise Conflict("shard.members_changing", f"the members of shard {group} are changing", hint=hint)

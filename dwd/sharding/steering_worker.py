@@ -95,7 +95,11 @@ class SteeringWorker:
         keys = {shard.group: await self._survey.keys(shard) for shard in steering.keys_wanted(seen)}
         for decision in steering.decide(seen, keys):
             row = _row(decision, seen) if decision.held else await self._start(decision, seen, revision)
-            await self._books.note(row)
+            watch = steering.watches[decision.shard]
+            refusal = row.considered[-1] if row.held == Hold.REFUSED else ""
+            if not refusal or refusal != watch.refusal:
+                await self._books.note(row)
+            watch.refusal = refusal
         await self._books.save_seasons(steering.watches)
 
     async def _start(self, decision: Decision, seen: Situation, revision: int) -> DecisionRow:
@@ -106,7 +110,10 @@ class SteeringWorker:
             about=(subjects.group(decision.shard),),
         )
         try:
-            _ = await self._jobs().plan(kind, arguments, force=False)  # what is refused costs no budget
+            plan, _ = await self._jobs().plan(kind, arguments, force=False)  # what is refused costs no budget
+            decision = decision.warned(plan.warnings)
+            if decision.held:
+                return _row(decision, seen)
             self._ledger = None
             charged = seen.ledger.charged(decision.keys, seen.now_ms, begins_gap=decision.keeps_gap)
             await self._books.charge(charged, revision)

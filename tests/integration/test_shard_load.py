@@ -30,12 +30,11 @@ def test_hot_key_is_found_whichever_nodes_answer_its_reads(cluster: Cluster) -> 
             return any(key["key"] == "hot-key/logo" and key["operations"] > key["error"] for key in keys)
 
         until("the key is among the hottest", found)
-        (shard,) = shards(cluster)
+        shard = max(shards(cluster), key=lambda one: one["load"]["reads"])
         assert (len(shard["voters"]), shard["leader"] in shard["voters"], shard["objects"] > 0) == (5, True, True)
         assert min(shard["load"].values()) > 0
     assert cluster.dwctl("shard", "mode", "explain").good().json["mode"] == "conservative"
     assert cluster.dwctl("shard", "forecast").good().json["window_seconds"] == 60
-    assert cluster.dwctl("shard", "history").good().json["decisions"] == []
 
 
 @pytest.mark.campaign
@@ -73,3 +72,30 @@ def test_rising_load_is_split_by_the_forecast_before_the_limit(make_cluster: Cal
     assert "the forecast reaches the limit" in decision["seen"]
     left, right = shards(cluster)
     assert 60 < left["objects"] == 200 - right["objects"] < 140
+
+
+@pytest.mark.campaign
+def test_single_key_read_through_a_gateway_worker_is_reported_and_cold_halves_are_merged(
+    make_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    cluster = make_cluster(1)
+    client = Anywhere(cluster)
+
+    def held() -> list[str]:
+        return [one["held"] for one in cluster.dwctl("shard", "history").good().json["decisions"]]
+
+    def reported() -> bool:
+        for _ in range(100):
+            client.get(name, "logo")
+        return held() == ["single hot key"]
+
+    with bucket(cluster, "single") as name:
+        client.put(name, "logo", b"x")
+        cluster.dwctl("settings", "set", "shards.window=1s", "shards.split_operations=10").good()
+        cluster.dwctl("shard", "mode", "set", "aggressive").good()
+        until("the key is reported", reported)
+        cluster.dwctl("settings", "unset", "shards.split_operations").good()
+        cluster.dwctl("shard", "split", "1", "--at", f"{name}/m", "--yes").good()
+        until("the halves are merged", lambda: [one["group"] for one in shards(cluster)] == [4], seconds=150)
+        assert client.get(name, "logo") == b"x"

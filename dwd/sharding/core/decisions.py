@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -56,6 +56,11 @@ class Decision:
     def noting(self, remark: str, held: Hold | None = None) -> Decision:
         """Returns the decision with one more thing considered, which may hold it back."""
         return replace(self, considered=(*self.considered, remark), held=self.held or held)
+
+    def warned(self, warnings: Sequence[str]) -> Decision:
+        """Takes in the warnings of the job's plan. A merge only tidies up, so it is not worth any drawback."""
+        held = Hold.REFUSED if warnings and self.action is Action.MERGE else self.held
+        return replace(self, considered=(*self.considered, *warnings), held=held)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -109,6 +109,7 @@ class _Nodes:
     def at_rest(self, shard: ShardFacts) -> bool:
         voters = shard.voters
         settled = not shard.members.is_joint and len(voters) == len(shard.members.members)
+        settled = settled and self._topology.shard_map.resharding_of(shard.group) is None
         return settled and all(node in self._domains for node in voters)
 
     def suits(self, move: Move) -> bool:

@@ -25,6 +25,8 @@ class Watch:
         self.rest = 0
         self.told: dict[Action, Hold] = {}
         """Why each action was last held back. The same reason makes no second row."""
+        self.refusal = ""
+        """Why its last job was refused. That makes no second row either."""
 
     def observe(self, shard: ShardFacts, right: ShardFacts | None, rules: Rules, now_ms: int) -> None:
         self.rest = max(0, self.rest - 1)

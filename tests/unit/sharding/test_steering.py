@@ -158,6 +158,11 @@ def test_neighbours_stay_apart_when_they_are_warm_or_large_together(facts: dict[
     assert aggressive(*shards(2, **facts)).run(100) == []
 
 
+def test_merge_is_given_up_when_its_plan_warns() -> None:
+    ((_, merge),) = aggressive(*shards(2)).run(60)
+    assert (merge.warned(()).held, merge.warned(("backups begin anew",)).held) == (None, Hold.REFUSED)
+
+
 def test_shard_that_is_busy_once_a_day_is_not_merged_at_night() -> None:
     world = aggressive(*shards(2), window="5m")
     assert world.run(600, lambda window: 800 if window % 288 < 30 else 0) == []

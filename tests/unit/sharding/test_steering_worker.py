@@ -36,7 +36,7 @@ class Steered:
     name = "shard.split"
 
     def __init__(self, node: Node) -> None:
-        self.meta, self.clock, self.refuses = node.client, ManualClock(), False
+        self.meta, self.clock, self.refusal = node.client, ManualClock(), ""
         self.clock.advance(CLOCK.monotonic())  # deadlines that it gives must lie ahead for the real host
         self.gauges = Gauges(node=node.id, host=node.host, meta=self.meta, meter=node.databases.meter, clock=self.clock)
         self.survey = ShardSurvey(self.meta.view, self)
@@ -54,9 +54,9 @@ class Steered:
         return await self.gauges.tell(groups, keys=keys)
 
     async def plan(self, _arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        if self.refuses and not force:
-            raise SafetyRefused("test.refused", "a voter is down")
-        return JobPlan(steps=("split",))
+        if self.refusal and not force:
+            raise SafetyRefused("test.refused", self.refusal)
+        return JobPlan(steps=("split",), warnings=("backups begin anew",))
 
     async def set(self, **values: str) -> None:
         for name, value in values.items():
@@ -99,6 +99,7 @@ async def test_hot_shard_gets_a_job_with_a_decision_an_event_and_a_gap(steered: 
     at = bytes.fromhex(job.arguments[0].value)
     assert (job.kind, job.asked_by, b"b\x00050" < at < b"b\x00070") == ("shard.split", "shards.steering", True)
     assert (row.job, row.chosen) == (f"j{job.job}", f"split at b/{at[2:].decode()}")
+    assert row.considered[-1] == "backups begin anew"
     assert (await steered.books.ledger())[0].changed_unix_ms == steered.clock.unix_ms()
     decided, started = (await steered.meta.read(ListEvents(about=("group/1",)), deadline=soon())).events[-2:]
     assert (decided.kind, started.kind) == ("shard.decided", "job.started")
@@ -109,10 +110,15 @@ async def test_refused_job_costs_no_budget_and_history_is_bounded(
     steered: Steered, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(books, "DECISIONS_KEPT", 1)
-    steered.refuses = True
-    await steered.windows(13, reads=70)
+    steered.refusal = "a voter is down"
+    await steered.windows(3, reads=70)
+    first_ms = steered.clock.unix_ms()
+    await steered.windows(10, reads=70)
     (row,) = await steered.books.decisions(0, 9)
-    assert (row.held, row.considered[-1], row.unix_ms) == ("refused", "a voter is down", steered.clock.unix_ms())
+    assert (row.held, row.considered[-1], row.unix_ms) == ("refused", "a voter is down", first_ms)
+    steered.refusal = "another one is"
+    await steered.windows(10, reads=70)
+    assert [row.considered[-1] for row in await steered.books.decisions(0, 9)] == ["another one is"]
     assert (await steered.books.ledger())[0] == Ledger()
 
 
