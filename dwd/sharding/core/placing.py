@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 
 from dwd.base.ids import GroupId, NodeId, stamp_ms
+from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeStanding
 from dwd.meta.core.membership import pin_of, wanted
@@ -53,10 +54,13 @@ def next_move(
 ) -> Move | None:
     """Returns the most useful move. A node is `busy` from so many operations a second on.
 
-    Only nodes that have been up since before `up_before_ms` are given a replica.
+    Only nodes that have been up since before `up_before_ms` are given a replica, and none that is in maintenance or
+    failed over.
     """
     nodes = _Nodes(topology, shards)
-    targets = [one for one in nodes.takers if nodes.up_since_ms[one.node] <= up_before_ms]
+    notices = (one for kind in AbsenceKind for one in absences(topology, kind).values())
+    away = {one.node for one in notices if one.holds(up_before_ms)}
+    targets = [one for one in nodes.takers if nodes.up_since_ms[one.node] <= up_before_ms and one.node not in away]
     movable = {shard.group for shard in shards if shard.group not in resting and nodes.at_rest(shard)}
     for moves in (nodes.fillings(targets), nodes.reliefs(targets, busy)):
         for move in islice((one for one in moves if one.shard.group in movable and nodes.suits(one)), TRIES_MAX):

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
-from dwd.base.ids import GroupId, Stamp, stamp_of
+from dwd.base.ids import GroupId, NodeId, Stamp, stamp_of
 from dwd.meta.core import pins
+from dwd.meta.core.absences import AbsenceKind, Notice, announcement
 from dwd.meta.core.control.rows import Liveness, SettingRow
 from dwd.sharding.core.facts import Load
 from dwd.sharding.core.placing import next_move
@@ -81,3 +82,10 @@ def test_nothing_moves_while_a_voter_is_down_or_the_new_node_has_just_come() -> 
     assert world.run(10) == []
     world.topology = replace(world.topology, nodes=(*old, replace(new, liveness_since=stamp_of(EPOCH_MS + 600_000))))
     assert world.run(10)[0][0] == 15
+
+
+def test_node_that_is_failed_over_gets_no_replica() -> None:
+    world, notice = world_of("a" * 6, 4), announcement(AbsenceKind.FAILOVER, NodeId(6), Notice())
+    row = SettingRow(name=notice.name, value=notice.value, changed=Stamp(0))
+    world.topology = replace(world.topology, settings=(*world.topology.settings, row))
+    assert world.run(10) == []
