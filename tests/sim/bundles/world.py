@@ -32,6 +32,7 @@ from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.service import ObjectService
 from dwd.objects.values import NO_CONDITION, CopySource, ObjectHeaders, Precondition
 from dwd.runtime.tasks import Tasks
+from tests.sim.regions import reshaping
 from tests.sim.regions.clients import pick
 from tests.sim.regions.links import Wan
 from tests.sim.regions.report import Report
@@ -55,7 +56,7 @@ def run(seed: int, *, seconds: float, tell: Callable[[str], None] | None = None)
         asyncio.get_running_loop().set_task_factory(partial(NumberedTask, []))
         site = Site(all_regions()[0], CUTS, root, Wan(SeededRng(seed), report))
         try:
-            await _World(site).live(seconds)
+            await _World(site, seed).live(seconds)
         finally:
             site.crash()
 
@@ -70,13 +71,14 @@ def run(seed: int, *, seconds: float, tell: Callable[[str], None] | None = None)
 class _World:
     """Each key has one writer in a burst. `_allowed` are the etags that it may have afterwards."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: Site, seed: int) -> None:
+        self._seed = seed
         self._site, self._rng, self._report = site, site.wan.rng, site.report
         self._bodies: dict[str, bytes] = {}
         self._allowed: defaultdict[str, set[str]] = defaultdict(lambda: {_NOTHING})
 
     async def live(self, seconds: float) -> None:
-        site, rng = self._site, self._rng
+        site = self._site
         await site.initialise()
         await site.objects.create_bucket(USER, BUCKET, deadline=site.soon())
         off = Encryption(mode=EncryptionMode.NONE)
@@ -84,6 +86,18 @@ class _World:
         self._hamper(site.shelf, "write", Unavailable("sim.device", "a device does not answer"))
         self._hamper(site.shelf, "read", None)
         self._start()
+        with reshaping.reshaped([site], self._seed):
+            await self._bursts(seconds)
+        reshaping.trim(site)
+        for _ in range(2):  # members whose claims end make bundles due
+            for finding in await reshaping.references(site):
+                self._report.fail(*finding)
+            await asyncio.sleep(5 * BURST_SECONDS)
+        if site.rows("SELECT 1 FROM bundles WHERE 2 * live < length UNION SELECT 1 FROM members WHERE class NOT NULL"):
+            self._report.fail("progress", "a bundle is still due long after the last request")
+
+    async def _bursts(self, seconds: float) -> None:
+        site, rng = self._site, self._rng
         while self._report.seconds < seconds and not self._report.checker:
             for key in KEYS:
                 site.spawn(self._act(key))
@@ -95,9 +109,6 @@ class _World:
                 self._start()
             await asyncio.sleep(BURST_SECONDS)
             await self._judge()
-        await asyncio.sleep(5 * BURST_SECONDS)
-        if site.rows("SELECT 1 FROM bundles WHERE 2 * live < length UNION SELECT 1 FROM members WHERE class NOT NULL"):
-            self._report.fail("progress", "a bundle is still due long after the last request")
 
     def _start(self) -> None:
         site = self._site
@@ -134,7 +145,7 @@ class _World:
         if gone := tuple(row[0] for row in site.rows("SELECT block FROM gc")):
             for block in gone:
                 site.shelf.held.pop(block, None)
-            for group in site.shards:
+            for group in list(site.shards):
                 await site.meta.shard(group, AckGc(blocks=gone), deadline=site.soon())
 
     async def _act(self, key: str) -> None:
@@ -231,7 +242,7 @@ class _World:
             if etag not in self._allowed[key]:
                 self._report.fail("no-lost-write", f"{key} is {etag!r} and none of {sorted(self._allowed[key])}")
             self._allowed[key] = {etag}
-        for message in _miscounted(self._site):
+        for message in () if reshaping.is_reshaped(self._seed) else _miscounted(self._site):
             self._report.fail("references", message)
 
 

@@ -11,8 +11,6 @@ from typing import Any
 
 from dwd.base.versions import NULL_VERSION
 from dwd.crdt import merkle
-from dwd.meta.core.shard import extents
-from dwd.meta.core.shard.drain import iter_parts
 from dwd.meta.core.shard.shared import entries
 from dwd.objects.core.version_names import version_name
 from tests.sim.regions.clients import COMMON_TAG
@@ -97,24 +95,6 @@ def counters(site: Site) -> Findings:
     yield from (
         ("counters", f"{what} is off by {by} in {site.name}") for what, by in off.items() if by % merkle.MODULUS
     )
-
-
-def references(site: Site) -> Findings:
-    """After garbage was collected, exactly those bytes are kept that a version or a conflict record names."""
-    named: Counter[Any] = Counter()
-    for owners in (*_OWNERS, "displaced"):
-        for inline, blocks, manifest in site.rows(f"SELECT inline_id, blocks, manifest FROM {owners}"):
-            named.update(filter(None, (inline, manifest, *extents.names(blocks or b""))))
-    for (parts,) in site.rows("SELECT parts FROM manifests"):
-        for _, target, _ in iter_parts(parts):
-            for (blocks,) in site.rows("SELECT blocks FROM list_rows WHERE list = ?", target):
-                named.update(extents.names(blocks))
-    for kept in ("id, 1 FROM inline_data", "manifest, refs FROM manifests", "block, refs FROM blocks"):
-        for name, count in site.rows(f"SELECT {kept}"):
-            named[name] -= count
-    for name, off in named.items():
-        if off or (isinstance(name, bytes) and name not in site.shelf.held):
-            yield "references", f"{name!r} is gone in {site.name}, or miscounted by {off}"
 
 
 async def contents(site: Site, bodies: Mapping[str, bytes]) -> list[tuple[str, str]]:

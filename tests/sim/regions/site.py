@@ -11,6 +11,7 @@ import shutil
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 from dataclasses import replace
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, cast
 
@@ -20,10 +21,14 @@ from dwd.base.ids import CONTROL_GROUP, BlockId, ClusterId, GroupId, LogIndex, N
 from dwd.base.policy import Policy
 from dwd.base.regions import Region
 from dwd.meta.client import MetaClient
-from dwd.meta.codec import decode_envelope
+from dwd.meta.codec import decode_envelope, encode_envelope
+from dwd.meta.core.apply import Command, Envelope, RegisterSession
 from dwd.meta.core.control.commands import CreateUser, InitialiseCluster
 from dwd.meta.core.control.rows import ShardRange
+from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.tx import Reader
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.store.databases import Databases
 from dwd.node.regions import NodeRegions
@@ -49,6 +54,7 @@ NODE = NodeId(1)
 INLINE_BYTES, BLOCK_BYTES = 64, 256
 """Tiny, so that objects of many blocks cost nothing."""
 COMMIT_SECONDS_MAX = 0.02
+KEYED = ("objects", "versions", "displaced", "drafts", "entries", "debts", "blocks")
 
 
 class SkewedClock(VirtualClock):
@@ -84,6 +90,8 @@ class Site:
         self.clock, self.ring = SkewedClock(), new_keyring()
         self.shelf = Shelf(self.clock)
         self.shards = {GroupId(number): start for number, start in enumerate(cuts, start=1)}
+        self.groups = [CONTROL_GROUP, *self.shards]
+        """Also those that were split or merged."""
         self.stamp = 0
         self.on_applied: Callable[[Site, Any], None] = lambda _site, _command: None
         self._root = root
@@ -112,6 +120,7 @@ class Site:
         """Restarts the region to copy its disks. Returns what starts it on that copy, however often."""
         self.crash()
         blocks, files = dict(self.shelf.held), {one: one.read_bytes() for one in self._root.rglob("*") if one.is_file()}
+        shards, groups = dict(self.shards), list(self.groups)
         self.start()
 
         def restore() -> None:
@@ -120,7 +129,7 @@ class Site:
             for path, content in files.items():
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_bytes(content)
-            self.shelf.held = dict(blocks)
+            self.shelf.held, self.shards, self.groups = dict(blocks), dict(shards), list(groups)
             self.start()
 
         return restore
@@ -132,10 +141,39 @@ class Site:
     def soon(self) -> float:
         return self.clock.monotonic() + 20
 
-    def rows(self, statement: str, *bindings: Any, control: bool = False) -> list[tuple[Any, ...]]:
-        """Returns rows of all its shards, or of control."""
-        readers = map(self._databases.readers, [CONTROL_GROUP] if control else self.shards)
-        return [row for one in readers for row in one.inside(lambda reader: list(reader.rows(statement, bindings)))]
+    def rows(
+        self, statement: str, *bindings: Any, control: bool = False, group: GroupId | None = None
+    ) -> list[tuple[Any, ...]]:
+        """Returns rows of all its shards, of one, or of control. What a shard has yet to trim is left out."""
+
+        def read(reader: Reader) -> list[tuple[Any, ...]]:
+            if control or bounds.trimming_to(reader) is None:
+                return list(reader.rows(statement, bindings))
+            own = ", ".join(f"{one} AS (SELECT * FROM main.{one} WHERE {bounds.own_rows(reader)})" for one in KEYED)
+            return list(reader.rows(f"WITH {own} {statement}", bindings))
+
+        groups = [CONTROL_GROUP] if control else self.shards if group is None else [group]
+        return [row for one in groups for row in self._databases.readers(one).inside(read)]
+
+    def apply(self, group: GroupId, command: Command) -> None:
+        """Carries a command out at once, under a session of its own."""
+        session = self.stamp
+        for one in (RegisterSession(), command):
+            known = self._host.applied(group)
+            envelope = Envelope(session=session, sequence=known, lowest=known, version=NEWEST, command=one)
+            if one is command:
+                envelope = replace(envelope, sequence=0, lowest=0)
+            assert isinstance(outcome := self._host.apply(group, encode_envelope(envelope)).result, Receipt), outcome
+
+    def found(self, resharding: Resharding) -> None:
+        """Makes the children of parents that are closed."""
+        for child in resharding.children:
+            copies = [self._host.machines[parent].mirrors.finish(child.group) for parent in resharding.parents]
+            self.stamp = max(self.stamp, self._databases.make_child(copies, resharding, child.group).stamp)
+            self._host.machines[child.group] = self._databases.open(child.group)
+            self.groups.append(child.group)
+        kept = [(group, start) for group, start in self.shards.items() if group not in resharding.parents]
+        self.shards = dict(sorted([*kept, *((one.group, one.start) for one in resharding.children)], key=itemgetter(1)))
 
     async def initialise(self) -> None:
         """Makes it a cluster of the newest version, with the user `u`."""
@@ -203,11 +241,16 @@ class _SoloHost:
 
     def __init__(self, site: Site, databases: Databases) -> None:
         self._site = site
-        self.machines = {group: databases.open(group) for group in (CONTROL_GROUP, *site.shards)}
+        self.machines = {group: databases.open(group) for group in site.groups}
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Applied:
-        site = self._site
         await self.read_index(group, deadline=deadline)
+        applied = self.apply(group, payload)
+        await asyncio.sleep(self._site.wan.rng.uniform(0, COMMIT_SECONDS_MAX))
+        return applied
+
+    def apply(self, group: GroupId, payload: bytes) -> Applied:
+        site = self._site
         site.stamp = max(site.stamp + 1, stamp_of(site.clock.unix_ms()))
         index = LogIndex(self.applied(group) + 1)
         entry = Entry(index=index, term=Term(1), kind=EntryKind.COMMAND, stamp=Stamp(site.stamp), payload=payload)
@@ -220,7 +263,6 @@ class _SoloHost:
         except Exception as error:
             site.report.fail("no-crash", f"{error!r} in {site.name} at {command}")
             raise
-        await asyncio.sleep(site.wan.rng.uniform(0, COMMIT_SECONDS_MAX))
         return Applied(index=index, term=Term(1), result=result)
 
     async def read_index(self, group: GroupId, *, deadline: float) -> LogIndex:

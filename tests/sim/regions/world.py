@@ -24,7 +24,7 @@ from dwd.objects.core.cutter import Cutter
 from dwd.objects.documents import keep_document
 from dwd.runtime.worker import Progress
 from dwd.security.authority import create_authority
-from tests.sim.regions import checkers
+from tests.sim.regions import checkers, reshaping
 from tests.sim.regions.clients import KEYS, LOCKED, Clients, pick
 from tests.sim.regions.decisions import merge_hook, open_cases
 from tests.sim.regions.history import History
@@ -71,7 +71,10 @@ async def _live(wan: Wan, root: Path, seconds: float, seed: int) -> None:
     asyncio.get_running_loop().set_task_factory(partial(NumberedTask, []))
     world = _World(wan, root, seed)
     try:
-        for phase in (world.federate, partial(world.suffer, seconds), world.recover, world.grow_old):
+        await world.federate()
+        with reshaping.reshaped([site for site in world.sites if not site.region.witness], seed):
+            await world.suffer(seconds)
+        for phase in (world.recover, world.grow_old):
             if not wan.report.checker:
                 await phase()
     finally:
@@ -131,6 +134,8 @@ class _World:
     async def recover(self) -> None:
         self._wan.weather.clear()
         await asyncio.sleep(LATE_SECONDS_MAX)
+        for site in self._storing:
+            reshaping.trim(site)
         await self._judge()
 
     async def grow_old(self) -> None:
@@ -156,7 +161,7 @@ class _World:
         for site in self._storing:
             if not self._report.checker:
                 await collect_garbage(site)
-                self._find(checkers.references(site))
+                self._find(await reshaping.references(site))
             if not self._report.checker:
                 self._find(await checkers.contents(site, self._clients.bodies))
 

@@ -25,7 +25,7 @@ from dwd.objects.core.cutter import Cutter
 from dwd.strong.keeper import DRAFT_MS_MAX, Keeper
 from tests.history.record import History, Outcome, Verb
 from tests.history.verdict import judge
-from tests.sim.regions import checkers
+from tests.sim.regions import checkers, reshaping
 from tests.sim.regions.clients import pick
 from tests.sim.regions.links import LATE_SECONDS_MAX, Wan, Weather
 from tests.sim.regions.nemesis import Nemesis, leap
@@ -55,15 +55,15 @@ def run(seed: int, *, seconds: float = SECONDS) -> tuple[Report, History]:
         patch("dwd.strong.voter.VOTES_MAX", 5),
         patch("dwd.meta.core.shard.strong.commands.VOTES_MAX", 5),
     ):
-        run_mortally(_live(Wan(rng, report), clients, Path(root), "ap" if seed % 2 else "witness", seconds))
+        run_mortally(_live(Wan(rng, report), clients, Path(root), "ap" if seed % 2 else "witness", seconds, seed))
     return report, clients.history
 
 
-async def _live(wan: Wan, clients: Clients, root: Path, absent: str, seconds: float) -> None:
+async def _live(wan: Wan, clients: Clients, root: Path, absent: str, seconds: float, seed: int) -> None:
     asyncio.get_running_loop().set_task_factory(partial(NumberedTask, []))
     cuts = {"us": (b"", b"bkt\0k/b"), "witness": (b"", b"bkt\0k/c")}
     sites = [Site(one, cuts.get(one.name, (b"",)), root / one.name, wan) for one in all_regions() if one.name != absent]
-    world = _World(wan, clients, sites)
+    world = _World(wan, clients, sites, seed)
     try:
         for phase in (
             world.begin,
@@ -87,7 +87,8 @@ async def _live(wan: Wan, clients: Clients, root: Path, absent: str, seconds: fl
 class _World:
     """The phases of a run."""
 
-    def __init__(self, wan: Wan, clients: Clients, sites: list[Site]) -> None:
+    def __init__(self, wan: Wan, clients: Clients, sites: list[Site], seed: int) -> None:
+        self._seed = seed
         self._wan, self._rng, self._report = wan, wan.rng, wan.report
         self._clients, self._sites = clients, sites
         self._holders = [site for site in sites if not site.region.witness]
@@ -167,6 +168,10 @@ class _World:
         await self._must(self._holders, Verb.GET)
 
     async def suffer(self, seconds: float, *, restarts: bool) -> None:
+        with reshaping.reshaped(self._sites, self._seed):
+            await self._suffer(seconds, restarts=restarts)
+
+    async def _suffer(self, seconds: float, *, restarts: bool) -> None:
         loop, nemesis, rng = asyncio.get_running_loop(), Nemesis(self._wan, self._sites), self._rng
         faults = [nemesis.cut, nemesis.one_way, nemesis.isolate, nemesis.storm, nemesis.skew, self._leap]
         if restarts:
@@ -196,6 +201,8 @@ class _World:
     async def end(self) -> None:
         """After the pact every region shows the last writes by itself, and nothing is left over."""
         self._heal()
+        for site in self._sites:
+            reshaping.trim(site)
         first = self._sites[0]
         pact = first.meta.view.pact(BUCKET)
         assert pact is not None
@@ -208,7 +215,7 @@ class _World:
         findings = list(checkers.convergence(self._holders))
         for site in self._sites:
             await collect_garbage(site)
-            findings += [*checkers.counters(site), *checkers.references(site)]
+            findings += [*checkers.counters(site), *await reshaping.references(site)]
             tables = ("drafts", "votes", "news", "pacts", "displaced")
             findings += [("tidy", f"{site.name} has {one}") for one in tables if site.rows(f"SELECT 1 FROM {one}")]
         for one in self._clients.history.operations:

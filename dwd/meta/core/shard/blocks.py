@@ -224,11 +224,17 @@ def _row(stored: StoredBlock, refs: int, bucket: str, key: bytes, name: bytes | 
     )
 
 
+def _find_own(shard: Shard, block: BlockId) -> Row | None:
+    """A shard that trims has rows of its sibling's blocks. To replace one would have the sibling's bytes deleted."""
+    row = find_block(shard.tx, block)
+    return row if row and shard.bounds().holds(row[BUCKET], row[KEY]) else None
+
+
 def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
     old, new = command.old, command.new
     if _identity(old)[1:] != _identity(new)[1:] or old.block == new.block:
         raise InvalidArgument("meta.block_identity", "a block is replaced by the same bytes under another id")
-    row = find_block(shard.tx, old.block)
+    row = _find_own(shard, old.block)
     if row is None:
         there = find_block(shard.tx, new.block)
         if there is not None and stored_block(there) == new:
@@ -253,7 +259,7 @@ def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
     _check_made(command.made, at)
     if _identity(old) != _identity(new):
         raise InvalidArgument("meta.block_identity", "repair changes where a block is, never what it is")
-    row = find_block(shard.tx, old.block)
+    row = _find_own(shard, old.block)
     if row is None:
         raise NotFound("meta.no_such_block", f"block {old.block.hex()} is not there any more")
     present = stored_block(row)
@@ -307,7 +313,7 @@ def advance_blocks(shard: Shard, command: AdvanceBlocks, at: At) -> Receipt:
     _check_fence(shard, command.layout_epoch)
     advanced = 0
     for old in command.blocks:
-        row = find_block(shard.tx, old.block)
+        row = _find_own(shard, old.block)
         if row is None or stored_block(row) != old or old.needs_repair:
             continue
         shard.tx.run(

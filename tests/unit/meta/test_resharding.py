@@ -1,0 +1,417 @@
+"""What becomes of a shard's rows in a split and a merge, seen through the object service. `tests.sim` adds faults."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import typing
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from dwd.base.errors import Conflict, NotFound, PermissionDenied, WrongShard
+from dwd.base.ids import BlockId, GroupId, LogIndex, RegionId, Stamp
+from dwd.base.versions import Versioning
+from dwd.meta import codec, foreign_blocks
+from dwd.meta.core.apply import SetVersion
+from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
+from dwd.meta.core.once import ANSWERED, Once
+from dwd.meta.core.shard import cursors, queries
+from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
+from dwd.meta.core.shard.commands import DeleteObject, PutObject, ReplaceBlock
+from dwd.meta.core.shard.history.commands import GetHolds, ScanVersions, SetHold
+from dwd.meta.core.shard.resharding import merge, trim
+from dwd.meta.core.shard.resharding.commands import ClaimedAnswer, TrimShard
+from dwd.meta.core.shard.rows import PlacedBlock
+from dwd.meta.core.shard.shared.commands import ShareBucket
+from dwd.meta.core.shard.shared.queries import FeedPage
+from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.versions import NEWEST, OLDEST
+from dwd.meta.store.mirrors import PAGES_A_STEP
+from dwd.meta.store.state_hash import LOCAL_TABLES
+from dwd.objects.bodies import GivenBody
+from dwd.objects.core.cutter import Cutter
+from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
+from tests.sim.regions import checkers, reshaping
+from tests.sim.regions.links import Wan
+from tests.sim.regions.report import Report
+from tests.sim.regions.settle import collect_garbage
+from tests.sim.regions.site import BLOCK_BYTES, Site
+from tests.sim.regions.world import all_regions
+from tests.twins.meta_group import Group, content_hash
+from tests.twins.regions import USER
+from tests.twins.virtual_time import SeededRng, run_mortally
+
+BUCKET, CUT = "bkt", b"bkt\0d/m"
+LEFT, RIGHT = "d/a", "d/z"
+SIZES = {"one block": 200, "some blocks": 3 * BLOCK_BYTES, "a manifest": 70 * BLOCK_BYTES}
+
+
+class Store:
+    """One node with one bucket."""
+
+    def __init__(self, site: Site) -> None:
+        self.site, self.meta, self.objects = site, site.meta, site.objects
+
+    def split(self, cut: bytes = CUT) -> None:
+        bucket, _, key = cut.decode().partition("\0")
+        reshaping.reshard(self.site, (self.meta.view.group_of(bucket, key),), cut)
+
+    def merge(self) -> None:
+        reshaping.trim(self.site)
+        reshaping.reshard(self.site, tuple(self.site.shards)[:2])
+
+    def trim_steps(self) -> Iterator[None]:
+        """Yields before and after each row that goes."""
+        yield
+        for group in self.site.shards:
+            while self.site.rows("SELECT 1 FROM trimming", group=group):
+                self.site.apply(group, TrimShard(limit=1))
+                yield
+
+    async def put(self, key: str, size: int = 10) -> bytes:
+        body = self.site.wan.rng.token_bytes(size)
+        await self.objects.put(USER, BUCKET, key, GivenBody(body), headers=ObjectHeaders(), deadline=self.site.soon())
+        return body
+
+    async def get(self, key: str) -> bytes:
+        opened = await self.objects.open(USER, BUCKET, key, deadline=self.site.soon())
+        return b"".join([bytes(piece) async for piece in opened.chunks()])
+
+    async def copy(self, source: str, key: str) -> None:
+        await self.objects.copy(USER, CopySource(bucket=BUCKET, key=source), BUCKET, key, deadline=self.site.soon())
+
+    async def delete(self, key: str) -> None:
+        await self.objects.delete(USER, BUCKET, key, deadline=self.site.soon())
+
+    async def begin_upload(self, key: str) -> str:
+        options: dict[str, Any] = {"headers": ObjectHeaders(), "checksum_kind": None, "deadline": self.site.soon()}
+        return (await self.objects.create_upload(USER, BUCKET, key, **options)).upload_id
+
+    async def ask_all(self, query: Any) -> list[Any]:
+        return [await self.meta.read_group(group, query, deadline=self.site.soon()) for group in self.site.shards]
+
+    async def collect(self) -> None:
+        """Does all that workers would, deletes what was given up, and checks every count."""
+        reshaping.trim(self.site)
+        await collect_garbage(self.site)
+        assert await reshaping.references(self.site) == []
+        assert list(checkers.counters(self.site)) == []
+        for (block,) in self.site.rows("SELECT block FROM gc"):
+            self.site.shelf.held.pop(block, None)
+
+
+@pytest.fixture
+def run(tmp_path: Path) -> Callable[[Callable[[Store], Awaitable[None]]], None]:
+    async def live(story: Callable[[Store], Awaitable[None]]) -> None:
+        site = Site(all_regions()[0], (b"",), tmp_path, Wan(SeededRng(1), Report()))
+        try:
+            await site.initialise()
+            await site.objects.create_bucket(USER, BUCKET, deadline=site.soon())
+            plain = Encryption(mode=EncryptionMode.NONE)
+            await site.objects.set_bucket_at_rest(USER, BUCKET, compression=0, encryption=plain, deadline=site.soon())
+            await story(Store(site))
+            assert site.report.message == ""
+        finally:
+            site.crash()
+
+    def told(story: Callable[[Store], Awaitable[None]]) -> None:
+        with (
+            patch("tests.sim.regions.site.NodeRegions"),
+            patch("dwd.objects.upload.Cutter", partial(Cutter, BLOCK_BYTES)),
+        ):
+            run_mortally(live(story))
+
+    return told
+
+
+def test_every_key_is_listed_and_counted_once_at_every_step_of_a_trim(run: Any) -> None:
+    keys = ["a", "d/a", "d/l", "d/m", "d/z", "x"]
+
+    async def story(store: Store) -> None:
+        meta, soon = store.meta, store.site.soon
+        await store.objects.set_versioning(USER, BUCKET, Versioning.ENABLED, deadline=soon())
+        for key in keys:
+            await store.put(key), await store.put(key, 100), await store.begin_upload(key)
+        store.split()
+        for _ in store.trim_steps():
+            listed = await meta.list_objects(queries.ListObjects(bucket=BUCKET), deadline=soon())
+            rolled = await meta.list_objects(queries.ListObjects(bucket=BUCKET, delimiter="/"), deadline=soon())
+            versions = await meta.list_versions(queries.ListVersions(bucket=BUCKET), deadline=soon())
+            uploads = await meta.list_uploads(ListUploads(bucket=BUCKET), deadline=soon())
+            assert [row.key for row in listed.objects] == [row.key for row in uploads.uploads] == keys
+            assert ([row.key for row in rolled.objects], rolled.prefixes) == (["a", "x"], ("d/",))
+            assert [row.key for row in versions.versions] == sorted(keys * 2)
+            scans = await store.ask_all(ScanVersions(bucket=BUCKET))
+            assert [image.key for page in scans for image in page.images] == sorted(keys * 2)
+            used = [page.buckets[0] for page in await store.ask_all(queries.GetUsage(bucket=BUCKET))]
+            assert [(one.objects, one.bytes, one.uploads) for one in used] == [(6, 330, 3)] * 2
+            pages = await store.ask_all(queries.BlockPage(first=0, last=0xFFFF))
+            assert sorted(block.key for page in pages for block in page.blocks) == keys
+        await store.collect()
+
+    run(story)
+
+
+def test_pages_of_versions_go_on_across_the_cut_while_both_sides_have_the_key(run: Any) -> None:
+    async def story(store: Store) -> None:
+        await store.objects.set_versioning(USER, BUCKET, Versioning.ENABLED, deadline=store.site.soon())
+        for key in (LEFT, LEFT, LEFT, RIGHT, RIGHT):
+            await store.put(key)
+        store.split()
+        query, seen = queries.ListVersions(bucket=BUCKET, limit=2), []
+        while True:
+            page = await store.meta.list_versions(query, deadline=store.site.soon())
+            seen += [(row.key, row.version) for row in page.versions]
+            if not page.truncated:
+                break
+            query = dataclasses.replace(query, after_key=page.next_key, after_version=page.next_version)
+        assert len(seen) == len(set(seen)) == 5
+
+    run(story)
+
+
+@pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
+@pytest.mark.parametrize("then", ["nothing", "trim", "merge", "split again"])
+def test_copy_keeps_its_bytes_when_its_source_goes_beyond_the_cut(run: Any, size: int, then: str) -> None:
+    async def story(store: Store) -> None:
+        body = await store.put(LEFT, size)
+        await store.copy(LEFT, RIGHT)
+        store.split()
+        if then != "nothing":
+            await store.collect()
+        if then == "merge":
+            store.merge()
+        elif then == "split again":
+            store.split(b"bkt\0d/b"), store.split(b"bkt\0d/y")
+        await store.delete(LEFT)
+        await store.copy(RIGHT, "d/zz")
+        await store.delete(RIGHT)
+        assert await store.get("d/zz") == body
+        await store.collect()
+        assert await store.get("d/zz") == body
+        await store.delete("d/zz")
+        await store.collect()
+        assert store.site.shelf.held == {}
+
+    run(story)
+
+
+def test_upload_keeps_a_copied_part_when_its_source_goes_beyond_the_cut(run: Any) -> None:
+    async def story(store: Store) -> None:
+        body, upload = await store.put(LEFT, 3 * BLOCK_BYTES), await store.begin_upload(RIGHT)
+        source, soon = CopySource(bucket=BUCKET, key=LEFT), store.site.soon
+        part = await store.objects.copy_part(USER, source, None, BUCKET, RIGHT, upload, 1, deadline=soon())
+        assert len(store.site.shelf.held) == 3, "the part shares the blocks"
+        store.split()
+        await store.delete(LEFT)
+        reshaping.trim(store.site)
+        parts = (CompletedPart(number=1, etag=part.etag),)
+        await store.objects.complete_upload(USER, BUCKET, RIGHT, upload, parts, deadline=soon())
+        await store.collect()
+        assert await store.get(RIGHT) == body
+
+    run(story)
+
+
+def test_copy_moves_the_bytes_when_the_shard_is_split_under_it(run: Any) -> None:
+    async def story(store: Store) -> None:
+        body, keyed = await store.put(LEFT, 200), store.meta.keyed
+
+        async def late(*arguments: Any, **options: Any) -> Any:
+            if len(store.site.shards) == 1:
+                store.split()
+            return await keyed(*arguments, **options)
+
+        with patch.object(store.meta, "keyed", late):
+            await store.copy(LEFT, RIGHT)
+        await store.delete(LEFT)
+        await store.collect()
+        assert await store.get(RIGHT) == body
+
+    run(story)
+
+
+def test_closed_shard_answers_nothing(run: Any) -> None:
+    async def story(store: Store) -> None:
+        await store.put(LEFT)
+        store.split()
+        with pytest.raises(WrongShard):
+            await store.meta.read_group(GroupId(1), queries.HeadObject(bucket=BUCKET, key=LEFT), deadline=1e9)
+        with pytest.raises(WrongShard):
+            await store.meta.shard(
+                GroupId(1), DeleteObject(bucket=BUCKET, key=LEFT, bucket_epoch=1 << 40), deadline=1e9
+            )
+
+    run(story)
+
+
+def test_inline_bytes_stay_apart_when_both_parents_gave_them_the_same_ids(run: Any) -> None:
+    async def story(store: Store) -> None:
+        store.split()
+        bodies = {key: await store.put(key) for key in (LEFT, RIGHT)}
+        assert len(set(store.site.rows("SELECT id FROM inline_data"))) == 1
+        store.merge()
+        bodies["new"] = await store.put("new")
+        assert {key: await store.get(key) for key in bodies} == bodies
+        await store.collect()
+
+    run(story)
+
+
+def test_request_with_a_key_takes_effect_once_across_a_split_and_a_merge(run: Any) -> None:
+    async def story(store: Store) -> None:
+        async def send(key: str) -> None:
+            command = PutObject(bucket=BUCKET, key=key, bucket_epoch=1 << 40, size=1, etag="e", inline=b"x")
+            await store.meta.keyed(command, once=Once(key=key.encode(), request=b"r"), deadline=store.site.soon())
+
+        await send(LEFT)
+        store.split()
+        await send(RIGHT)
+        for step in (lambda: None, store.merge):
+            step()
+            for key in (LEFT, RIGHT):
+                with pytest.raises(Conflict, match=ANSWERED):
+                    await send(key)
+
+    run(story)
+
+
+def test_follower_of_the_feed_misses_nothing_in_a_split_and_a_merge(run: Any) -> None:
+    async def unheard(store: Store) -> set[str]:
+        found = set()
+        for group, kept in zip(store.site.shards, await store.ask_all(GetCursor(bucket="", name="hook")), strict=True):
+            query = queries.ChangesPage(after=(cursors.decode_place(kept.value) or (LogIndex(0),))[0])
+            found |= {one.key for one in (await store.meta.read_group(group, query, deadline=1e9)).changes}
+        return found
+
+    async def story(store: Store) -> None:
+        await store.put("heard")
+        place = cursors.encode_place(store.meta.position(GroupId(1)), store.site.stamp)
+        store.site.apply(GroupId(1), SetCursor(bucket="", name="hook", value=place))
+        await store.put(LEFT), await store.put(RIGHT)
+        store.split()
+        assert await unheard(store) == {LEFT, RIGHT}
+        for _ in range(3):
+            await store.put("b")
+        place = cursors.encode_place(store.meta.position(GroupId(2)), store.site.stamp)
+        store.site.apply(GroupId(2), SetCursor(bucket="", name="hook", value=place))
+        store.merge()
+        assert await unheard(store) - {LEFT, "b"} == {RIGHT}
+
+    run(story)
+
+
+def test_page_of_a_region_s_feed_does_not_end_between_entries_of_one_position(run: Any) -> None:
+    async def story(store: Store) -> None:
+        share = ShareBucket(bucket=BUCKET, created=Stamp(1), identity=1, own=RegionId(1), peers=(RegionId(2),))
+        store.site.apply(GroupId(1), share)
+        store.split()
+        for number in range(4):
+            await asyncio.sleep(1)
+            for group, key in zip(store.site.shards, (LEFT, RIGHT), strict=True):
+                put = PutObject(bucket=BUCKET, key=f"{key}{number}", bucket_epoch=1 << 40, size=1, etag="", inline=b"x")
+                store.site.apply(group, put)
+        assert len(set(store.site.rows("SELECT changed FROM entries"))) == 4
+        store.merge()
+        after, keys = Stamp(0), []
+        with patch("dwd.meta.core.shard.shared.read.STEP_ROWS", 3):
+            while (page := (await store.ask_all(FeedPage(bucket=BUCKET, region=RegionId(2), after=after)))[0]).parcels:
+                after, keys = page.until, keys + [parcel.entry.slot.key for parcel in page.parcels]
+        assert len(set(keys)) == 8
+
+    run(story)
+
+
+def test_hold_of_a_backup_says_that_it_has_lost_changes(run: Any) -> None:
+    async def story(store: Store) -> None:
+        store.site.apply(GroupId(1), SetHold(hold="h/1", bytes_max=1 << 20))
+        await store.put(LEFT, 200), await store.put(LEFT, 200)
+        store.split()
+        assert [row.broken for answer in await store.ask_all(GetHolds()) for row in answer.holds] == [True, True]
+        store.merge()
+        assert [answer.holds for answer in await store.ask_all(GetHolds())] == [()]
+        await store.collect()
+        assert len(store.site.shelf.held) == 1
+
+    run(story)
+
+
+def test_quota_leaves_as_much_room_right_after_a_split(run: Any) -> None:
+    async def story(store: Store) -> None:
+        quota = SetQuota(holder=Holder.USER, name=USER.user, quota=Quota(bytes=0, objects=3))
+        await store.meta.control(quota, deadline=store.site.soon())
+        await store.put(LEFT), await store.put(RIGHT)
+        await asyncio.sleep(2)
+        await store.put(LEFT)
+        store.split()
+        await store.put("d/b")
+        with pytest.raises(PermissionDenied):
+            await store.put("d/c")
+        with pytest.raises(NotFound):
+            await store.get("d/c")
+
+    run(story)
+
+
+def test_mirror_has_what_was_written_after_it_caught_up(tmp_path: Path) -> None:
+    group = Group(tmp_path)
+    put = partial(PutObject, bucket=BUCKET, bucket_epoch=1, size=16_000, etag="e", inline=bytes(16_000))
+    for number in range(PAGES_A_STEP // 3):
+        group.send(put(key=f"k{number}"))
+    mirrors, child = group.machine.mirrors, GroupId(2)
+    assert [mirrors.advance([child]) for _ in range(2)] == [False, True]
+    group.send(put(key="k0", etag="other")), group.send(put(key="new"))
+    group.machine.checkpoint(), group.machine.rest()
+    assert mirrors.advance([child]), "it did not begin anew"
+    assert content_hash(mirrors.finish(child)) == content_hash(group.machine.live.path)
+    group.close()
+
+
+def test_every_table_of_a_shard_has_its_rule(tmp_path: Path) -> None:
+    group = Group(tmp_path)
+    for version in range(OLDEST + 1, NEWEST + 1):
+        group.send(SetVersion(version=version))
+    tables = {name for (name,) in group.sql("SELECT name FROM sqlite_schema WHERE type = 'table'")} - LOCAL_TABLES
+    keyed = {name for name in tables if group.sql("SELECT 1 FROM pragma_table_info(?) WHERE name = 'key'", name)}
+    group.close()
+    assert sorted([*merge.DISJOINT, *merge.COMBINED, *merge.EMPTIED, *merge.BY_HAND]) == sorted(tables)
+    follow_others = {"members", "foreign_names", "history", "answered"}
+    assert keyed - follow_others <= {getattr(stage, "table", "") for stage in trim.STAGES}
+
+
+def test_foreign_blocks_are_looked_for_in_every_answer_that_has_blocks() -> None:
+    def parts(hint: Any) -> Iterator[type[Any]]:
+        if dataclasses.is_dataclass(hint):
+            yield typing.cast("type[Any]", hint)
+        for inner in typing.get_args(hint):
+            yield from parts(inner)
+
+    def leads_to_blocks(kind: type[Any]) -> bool:
+        hints = typing.get_type_hints(kind).items()
+        ways = [name for name, hint in hints if any(one is PlacedBlock or leads_to_blocks(one) for one in parts(hint))]
+        assert ways == ([foreign_blocks.WAYS[kind]] if kind in foreign_blocks.WAYS else []), kind
+        return bool(ways)
+
+    without = {"ClaimedAnswer": ClaimedAnswer, "FeedAnswer": codec.answer_of(FeedPage)}  # its parcels have none
+    answers = {codec.answer_of(query) for query in codec._QUERIES} - set(without.values())
+    assert sum(map(leads_to_blocks, answers)) == 5
+
+
+def test_a_child_replaces_no_block_of_its_sibling(run: Any) -> None:
+    async def story(store: Store) -> None:
+        await store.put(LEFT, SIZES["one block"])
+        found = await store.meta.read(queries.GetObject(bucket=BUCKET, key=LEFT), deadline=store.site.soon())
+        old = found.blocks[0].owned.stored
+        store.split()
+        command = ReplaceBlock(old=old, new=dataclasses.replace(old, block=BlockId(old.block[:8] + bytes(8))))
+        with pytest.raises(NotFound):
+            await store.meta.shard(store.meta.view.group_of(BUCKET, RIGHT), command, deadline=store.site.soon())
+        assert store.site.rows("SELECT block FROM gc") == []
+
+    run(story)
