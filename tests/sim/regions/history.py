@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from dwd.base.header_format import split_headers
@@ -105,8 +106,8 @@ class History:
         if isinstance(command, LearnCharter):
             if self._charters.setdefault(command.revision, command.charter) != command.charter:
                 self._report.fail("one-charter", f"{site.name} has another charter as revision {command.revision}")
-        elif isinstance(command, SetWriteGate) and len(site.shards) == 1:
-            self._gates[site.name].append(command)
+        elif isinstance(command, SetWriteGate):  # several shards hear of a fence one by one, so it binds none here
+            self._gates[site.name].append(command if len(site.shards) == 1 else replace(command, refusal=""))
         elif isinstance(command, DeleteAccessKey):
             self.revoked.add(command.access_key)
         elif isinstance(command, FinishDeleteBucket):
