@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import ast
+import inspect
+import textwrap
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import pairwise
 from typing import Any, Self
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, ValidationError
+from pydantic import BaseModel, BeforeValidator, ConfigDict, GetJsonSchemaHandler, ValidationError
+from pydantic.json_schema import JsonSchemaValue
+from pydantic_core import CoreSchema
 
 from dwd.base.errors import InvalidArgument
 from dwd.rest.core.operations import REFERENCE, Content, Parameter, Place, Schema
@@ -18,7 +24,29 @@ FAULTS_MAX = 8
 class Document(BaseModel):
     """A JSON document of an answer. Later versions may say more in it."""
 
-    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+    model_config = ConfigDict(frozen=True)
+
+    @classmethod
+    def __get_pydantic_json_schema__(cls, schema: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
+        """Describe each field by the string below it. Pydantic can do that too, but does it when the class is made, and
+        searches all modules for its source: that was a twelfth of a daemon's start.
+        """
+        made = handler(schema)
+        properties = handler.resolve_ref_schema(made)["properties"]
+        for base in cls.__mro__[: cls.__mro__.index(Document)]:
+            for name, text in _field_docstrings(base):
+                properties[cls.model_fields[name].alias or name].setdefault("description", text)
+        return made
+
+
+def _field_docstrings(model: type) -> Iterator[tuple[str, str]]:
+    (definition,) = ast.parse(textwrap.dedent(inspect.getsource(model))).body
+    for before, after in pairwise(ast.iter_child_nodes(definition)):
+        match before, after:
+            case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
+                yield name, inspect.cleandoc(text)
+            case _:
+                pass
 
 
 class Wish(Document):
