@@ -71,6 +71,7 @@ class GroupStatus:
     log_bytes: int
     configuration: Configuration
     members: tuple[MemberStatus, ...]
+    """All of them; a learner in a relay tree has only the voters and itself here."""
     snapshot: SnapshotProgress | None
     tail_doubt: bool
     """The log lost its tail: the replica acknowledges nothing until a leader has confirmed its log."""

@@ -24,7 +24,8 @@ async def add_figures_here(context: AdminContext, reply: pb.NodeStatusReply) -> 
     """Tells the figures of the shards led here, and of those without a leader that have a copy here; their sums too,
     which is what an earlier daemon adds up.
     """
-    found = await asyncio.gather(*(_figures(context, group) for group in context.meta.shards()))
+    here = frozenset(context.host.groups())
+    found = await asyncio.gather(*(_figures(context, group) for group in context.meta.shards() if group in here))
     reply.shards.extend(figures for figures in found if figures is not None)
     reply.by_shard = True
     _sum(reply.usage, reply.redundancy, (figures for figures in reply.shards if figures.leads))

@@ -203,7 +203,7 @@ def replica_message(node: NodeId, status: GroupStatus, missing: frozenset[NodeId
 def _add_members(made: pb.RaftReplica, status: GroupStatus, missing: frozenset[NodeId]) -> None:
     leads = status.role is Role.LEADER
     seen = {m.member.replica: m for m in status.members}
-    for member in status.configuration.members:
+    for member in [one.member for one in status.members] or status.configuration.members:
         told = made.members.add()
         told.CopyFrom(member_message(member))
         told.outgoing = member.replica in status.configuration.outgoing

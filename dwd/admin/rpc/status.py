@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import resource
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from dwd.admin.access import role_name
@@ -95,18 +95,30 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.regions = await summary(context)
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
-    _add_nodes(reply, topology, heard)
-    _add_absences(reply, topology)
-    _add_devices(reply, topology, heard)
-    _add_groups(reply, (CONTROL_GROUP, *context.meta.shards()), heard.values())
-    _add_quarantines(reply, heard)
-    add_figures(reply, context.meta.shards(), heard.values(), buckets=buckets_known(context))
-    judge(reply)
+    add_answers(reply, topology, context.meta.shards(), heard, buckets=buckets_known(context))
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
     if reply.health == "healthy" and is_urgent(reply.nodes, reply.authorities):
         reply.health = "degraded"
     return reply
+
+
+def add_answers(
+    reply: pb.ClusterStatusReply,
+    topology: Topology,
+    shards: Sequence[GroupId],
+    heard: dict[NodeId, pb.NodeStatusReply],
+    *,
+    buckets: int | None,
+) -> None:
+    """Fills in nodes, devices, groups, figures and health from what the nodes answered."""
+    _add_nodes(reply, topology, heard)
+    _add_absences(reply, topology)
+    _add_devices(reply, topology, heard)
+    _add_groups(reply, (CONTROL_GROUP, *shards), heard.values())
+    _add_quarantines(reply, heard)
+    add_figures(reply, shards, heard.values(), buckets=buckets)
+    judge(reply)
 
 
 def _add_operators(reply: pb.ClusterStatusReply, rows: Iterable[OperatorRow]) -> None:
@@ -163,25 +175,27 @@ def _add_devices(reply: pb.ClusterStatusReply, topology: Topology, heard: dict[N
 
 def _add_groups(reply: pb.ClusterStatusReply, groups: Iterable[GroupId], answers: Iterable[pb.NodeStatusReply]) -> None:
     """A group as its leader of the highest term sees it, or as anybody does when it has none."""
-    views = [group for answer in answers for group in answer.groups]
-    for wanted in groups:
-        seen = [group for group in views if group.group == wanted]
-        if not seen:
-            reply.groups.append(pb.GroupInfo(group=wanted, kind=kind_of(wanted)))
-            continue
-        best = max(seen, key=lambda g: (any(m.state == "leader" for m in g.members), g.term, g.applied_index))
-        info = pb.GroupInfo()
-        info.CopyFrom(best)
-        reply.groups.append(info)
+    best: dict[int, tuple[tuple[bool, int, int], pb.GroupInfo]] = {}
+    for answer in answers:
+        for view in answer.groups:
+            leads = any(member.state == "leader" for member in view.members)
+            rank, group = (leads, view.term, view.applied_index), view.group
+            if group not in best or best[group][0] < rank:
+                best[group] = (rank, view)
+    reply.groups.extend(best[one][1] if one in best else pb.GroupInfo(group=one, kind=kind_of(one)) for one in groups)
 
 
 def _add_quarantines(reply: pb.ClusterStatusReply, heard: dict[NodeId, pb.NodeStatusReply]) -> None:
     """What a replica's own node knows of it, and its leader does not; and what a leader cannot mend."""
-    told = {(hex_id(node), group.group): group for node, answer in heard.items() for group in answer.groups}
-    for group in reply.groups:
+    told: dict[int, dict[str, pb.GroupInfo]] = {}
+    for node, answer in heard.items():
+        for view in answer.groups:
+            if view.quarantined or view.alarm:
+                told.setdefault(view.group, {})[hex_id(node)] = view
+    for group in (one for one in reply.groups if one.group in told):
         group.quarantined = ""
         for member in group.members:
-            own = told.get((member.node, group.group))
+            own = told[group.group].get(member.node)
             if own is not None and own.quarantined:
                 member.state = "quarantined"
                 group.quarantined = own.quarantined

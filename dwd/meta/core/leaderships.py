@@ -102,9 +102,12 @@ class _Balance:
 
     def next_chain(self) -> list[Move]:
         """From a node that leads too much to one that leads too little; empty when there is none."""
+        fewest = min((self._count[node] for node in self._takers), default=0)
+        searched: set[NodeId] = set()
         for source in sorted(self._count, key=lambda n: (n in self._takers, -self._count[n], n)):
-            chain = self._chain_from(source)
-            if chain:
+            if source in self._takers and self._count[source] - fewest < GAP:
+                break
+            if source not in searched and (chain := self._chain_from(source, searched)):
                 return chain
         return []
 
@@ -133,8 +136,12 @@ class _Balance:
         after = max(self._load[source] - shifted, self._load[target] + shifted)
         return moves if after <= RELIEF * self._load[source] else []
 
-    def _chain_from(self, source: NodeId) -> list[Move]:
-        """The shortest to the node with the least that is far enough below; whoever may not lead is above everybody."""
+    def _chain_from(self, source: NodeId, searched: set[NodeId]) -> list[Move]:
+        """The shortest to the node with the least that is far enough below; whoever may not lead is above everybody.
+
+        Where there is none, all nodes that were reached join `searched`. No later search gets anywhere through them,
+        for it starts from a node that leads no more than this one.
+        """
         found: dict[NodeId, Move | None] = {source: None}
         queue = deque([source])
         ends: list[NodeId] = []
@@ -142,15 +149,18 @@ class _Balance:
             at = queue.popleft()
             for group, fit in sorted(self._movable[at].items()):
                 for target in fit:
-                    if target in found or target not in self._takers:
+                    if target in found or target in searched or target not in self._takers:
                         continue
                     found[target] = Move(group=group, source=at, target=target)
                     queue.append(target)
                     if source not in self._takers or self._count[source] - self._count[target] >= GAP:
                         ends.append(target)
         if not ends:
+            searched.update(found)
             return []
-        return _path(found, min(ends, key=lambda n: (self._count[n], len(_path(found, n)), n)))
+        fewest = min(self._count[end] for end in ends)
+        paths = (_path(found, end) for end in sorted(ends) if self._count[end] == fewest)
+        return min(paths, key=len)
 
 
 def _path(found: Mapping[NodeId, Move | None], end: NodeId) -> list[Move]:

@@ -22,6 +22,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding
 from dwd.meta.core.pins import Pin, decode_pin, setting_of, voters_setting
+from dwd.raft.core.configuration_codec import MEMBERS_WITHOUT_RELAYS_MAX
 from dwd.raft.core.types import ChangeKind, Configuration, Member, MemberRole
 
 LOSSES_DEFAULT = 2
@@ -30,6 +31,8 @@ LOSSES_MAX = 2
 THREE_AND_TWO = "3+2"
 """With this in its `voters_setting`, three of a shard's five voters hold data and two are witnesses."""
 DATA_VOTERS = 3
+LEARNERS_AT_ONCE = 16
+"""So many join a large group in one step, because each step writes the list of all members to all members."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,6 +57,14 @@ class Desired:
             if node in nodes:
                 return role
         return None
+
+    def roles(self) -> dict[NodeId, MemberRole]:
+        """Return `role_of` for all members at once: control has as many as there are nodes."""
+        return {
+            **dict.fromkeys(self.witnesses, MemberRole.WITNESS),
+            **dict.fromkeys(self.learners, MemberRole.LEARNER),
+            **dict.fromkeys(self.voters, MemberRole.VOTER),
+        }
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -188,8 +199,9 @@ def outstanding(wanted: Desired, present: Configuration) -> tuple[tuple[NodeId, 
     """What separates the members there are from those there should be: node and what is to become of it."""
     members = {m.node: m.role for m in present.members if m.replica not in present.leaving}
     found: list[tuple[NodeId, str]] = []
-    for node in sorted({*members, *wanted.voting, *wanted.learners}):
-        role, wish = members.get(node), wanted.role_of(node)
+    wishes = wanted.roles()
+    for node in sorted({*members, *wishes}):
+        role, wish = members.get(node), wishes.get(node)
         if role is wish:
             continue
         if wish is None:
@@ -259,20 +271,26 @@ def _farewell(wanted: Desired, member: Member) -> StepChange:
 
 def _add(wanted: Desired, members: Mapping[NodeId, Member], seen: Seen) -> Step | None:
     """New members start as learners; voters-to-be first. A witness has nothing to learn."""
-    for node in (*wanted.voters, *wanted.witnesses, *wanted.learners):
-        if node not in members and node in seen.admissible:
-            witness = wanted.role_of(node) is MemberRole.WITNESS
-            kind = ChangeKind.ADD_WITNESS if witness else ChangeKind.ADD_LEARNER
-            return Step(changes=(StepChange(kind=kind, node=node, replica=ReplicaId(0)),))
-    return None
+    coming = [n for n in (*wanted.voting, *wanted.learners) if n not in members and n in seen.admissible]
+    many = len(members) > MEMBERS_WITHOUT_RELAYS_MAX and set(wanted.voting).isdisjoint(coming)
+    changes = tuple(
+        StepChange(
+            kind=ChangeKind.ADD_WITNESS if node in wanted.witnesses else ChangeKind.ADD_LEARNER,
+            node=node,
+            replica=ReplicaId(0),
+        )
+        for node in coming[: LEARNERS_AT_ONCE if many else 1]
+    )
+    return Step(changes=changes) if changes else None
 
 
 def _dismiss(wanted: Desired, members: Mapping[NodeId, Member]) -> Step | None:
     """Learners nobody wants leave; so does one that is to be a witness, which it comes back as."""
+    wishes = wanted.roles()
     unwanted = [
         StepChange(kind=ChangeKind.REMOVE, node=node, replica=member.replica)
         for node, member in sorted(members.items())
-        if member.role is MemberRole.LEARNER and wanted.role_of(node) not in {MemberRole.VOTER, MemberRole.LEARNER}
+        if member.role is MemberRole.LEARNER and wishes.get(node) not in {MemberRole.VOTER, MemberRole.LEARNER}
     ]
     return Step(changes=tuple(unwanted)) if unwanted else None
 

@@ -6,7 +6,7 @@ It alone changes members: operators change where they should be (`dwd.meta.core.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Protocol
 
 import structlog
@@ -161,6 +161,7 @@ class MembershipWorker:
 
     def _decide(self, status: GroupStatus) -> Step | None:
         topology = self._view.topology()
+        members = {member.node for member in status.configuration.members}
         seen = Seen(
             leader=self._node,
             configuration=status.configuration,
@@ -171,17 +172,17 @@ class MembershipWorker:
                 for m in status.members
                 if m.member.node == self._node or m.last_contact_seconds <= REACHABLE_SECONDS
             },
-            admissible={n.node for n in topology.nodes if self._admissible(n, status)},
+            admissible={n.node for n in topology.nodes if self._admissible(n, status.group, members)},
         )
         return next_step(wanted(topology, status.group, status.configuration), seen)
 
-    def _admissible(self, node: NodeRow, status: GroupStatus) -> bool:
+    def _admissible(self, node: NodeRow, group: GroupId, members: Collection[NodeId]) -> bool:
         """Whether to give it a replica now. A node that is down and no member of control is asked now and then: it has
         nothing to speak of, so that nobody could hear that it is back (wiped, after a recovery without it).
         """
         if node.node == self._node or self._refusals.lasts(node.node):
             return False
-        stranger = status.group == CONTROL_GROUP and status.configuration.on_node(node.node) is None
+        stranger = group == CONTROL_GROUP and node.node not in members
         return stranger or node.liveness is Liveness.UP
 
     async def _take(self, status: GroupStatus, step: Step) -> bool:

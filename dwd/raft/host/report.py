@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from dwd.base.errors import NotFound
-from dwd.base.ids import GroupId, LogIndex, NodeId
+from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId
 from dwd.raft.core.status import NodeStatus
-from dwd.raft.core.types import EMPTY_CONFIGURATION, NO_REPLICA, ZERO_INDEX, ZERO_TERM, Role
+from dwd.raft.core.types import (
+    EMPTY_CONFIGURATION,
+    NO_REPLICA,
+    ZERO_INDEX,
+    ZERO_TERM,
+    Configuration,
+    Member,
+    MemberRole,
+    Role,
+)
 from dwd.raft.host.copies import Copies
 from dwd.raft.host.engine import Broken, Engine
 from dwd.raft.host.leadership import NO_NODE
@@ -50,7 +59,7 @@ def describe(
         first=status.first,
         log_bytes=log.bytes_held(group),
         configuration=status.configuration,
-        members=_members(status, last_contact, copies),
+        members=_members(status, last_contact, copies, in_tree=replica.core.in_tree),
         snapshot=transfers.progress(group),
         tail_doubt=status.tail_doubt,
         failed=None,
@@ -63,11 +72,22 @@ def describe(
     )
 
 
-def _members(status: NodeStatus, last_contact: Callable[[NodeId], float], copies: Copies) -> tuple[MemberStatus, ...]:
+def known_members(configuration: Configuration, own: ReplicaId, *, in_tree: bool) -> Sequence[Member]:
+    """Return the members that a replica tells of. A learner in a relay tree leaves out the other learners: it knows
+    nothing of them, and the answers of all nodes together would grow with the square of their number.
+    """
+    if not in_tree:
+        return configuration.members
+    return [one for one in configuration.members if one.role is not MemberRole.LEARNER or one.replica == own]
+
+
+def _members(
+    status: NodeStatus, last_contact: Callable[[NodeId], float], copies: Copies, *, in_tree: bool
+) -> tuple[MemberStatus, ...]:
     peers = {peer.replica: peer for peer in status.peers}
     own_match = status.persisted if status.role is Role.LEADER else ZERO_INDEX
     found = []
-    for member in status.configuration.members:
+    for member in known_members(status.configuration, status.replica, in_tree=in_tree):
         peer = peers.get(member.replica)
         if member.replica == status.replica or peer is None:
             match, state = (own_match if member.replica == status.replica else ZERO_INDEX), ""

@@ -131,6 +131,9 @@ class Forecaster:
 
     def crossing(self, limit: float) -> int | None:
         """Returns in how many windows the forecast first reaches the limit; None if not within the horizon."""
+        slots = range(self._unix_ms // SLOT_MS, (self._unix_ms + HORIZON * self.window_seconds * 1_000) // SLOT_MS + 1)
+        if max(self.ahead(1), self.ahead(HORIZON), *(self.seasons.expected(slot) or 0.0 for slot in slots)) < limit:
+            return None  # a trend is highest at one of its ends; this spares most shards the search
         return next((windows for windows in range(1, HORIZON + 1) if self.ahead(windows) >= limit), None)
 
     def peak_of_day(self) -> float:

@@ -101,6 +101,7 @@ class _Nodes:
         self._domains = {row.node: row.domain for row in rows}
         self.up_since_ms = {row.node: stamp_ms(row.liveness_since) for row in rows}
         self._held: dict[NodeId, list[tuple[float, ShardFacts]]] = {row.node: [] for row in rows}
+        self._fit: dict[tuple[NodeId, str], list[tuple[float, ShardFacts]]] = {}
         for shard in shards:
             share = _share(shard) if shard.voters else 0.0
             for node in self._held.keys() & shard.voters:
@@ -148,7 +149,19 @@ class _Nodes:
 
     def _best_first(self, source: Holding, target: Holding) -> list[tuple[float, ShardFacts]]:
         half = (source.operations - target.operations) / 2
-        return sorted(self._held[source.node], key=lambda held: (abs(held[0] - half), held[1].objects, held[1].group))
+        fit = self._fit_for(source.node, self._domains[target.node].zone)
+        return sorted(fit, key=lambda held: (abs(held[0] - half), held[1].objects, held[1].group))
+
+    def _fit_for(self, source: NodeId, zone: str) -> list[tuple[float, ShardFacts]]:
+        """Returns the replicas of a node that could go to a zone. Most cannot, and many targets lie in each zone."""
+        if (source, zone) not in self._fit:
+            own, fit = self._domains[source].zone, []
+            for held in self._held[source]:
+                zones = [self._domains[one.node].zone for one in held[1].members.members if one.node in self._domains]
+                if zone == own or zones.count(zone) < zones.count(own):
+                    fit.append(held)
+            self._fit[source, zone] = fit
+        return self._fit[source, zone]
 
     def _few(self, ordered: Sequence[Holding]) -> list[Holding]:
         taken: Counter[str] = Counter()

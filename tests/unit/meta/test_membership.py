@@ -120,6 +120,17 @@ def test_steps_follow_one_after_another() -> None:
     assert step([1, 2, 5], [3], caught_up=[3], listen=[5]) == [("PROMOTE", 3), ("DEMOTE", 5)]
 
 
+@pytest.mark.parametrize(("members", "voters", "added"), [(64, 3, 1), (65, 3, 16), (65, 5, 1)])
+def test_learners_join_together_only_when_the_group_is_large_and_has_its_voters(
+    members: int, voters: int, added: int
+) -> None:
+    present = configuration((1, 2, 3), range(6, members + 3))
+    wish = Desired(voters=ids(range(1, voters + 1)), learners=ids(range(6, 100)))
+    found = next_step(wish, replace(seen(present), admissible=ids(range(1, 100))))
+    assert found is not None
+    assert [change.kind for change in found.changes] == [ChangeKind.ADD_LEARNER] * added
+
+
 def test_voter_that_should_only_listen_keeps_its_copy() -> None:
     assert step([1, 2, 3, 4], listen=[4]) == ("DEMOTE", 4)
     assert step([1, 2, 3, 4, 5], listen=[4, 5]) == [("DEMOTE", 4), ("DEMOTE", 5)]
