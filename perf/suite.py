@@ -15,6 +15,7 @@ QUICK = {
     "consensus": "--quick",
     "rebuild": "--quick",
     "start": "--runs 2",
+    "dev_up": "--nodes 6",
     "workers": "--seconds 1.5",
     "fairness": "--seconds 5",
     "overload": "--seconds 3",
@@ -23,6 +24,7 @@ QUICK = {
     "exchange": "--count 500",
     "snapshot": "--mib 128 --seconds 3",
     "listing": "--keys 200_000",
+    "large_bucket": "measure --objects 50_000",
     "buckets": "--rounds 2 --keys 100_000 --seconds 3",
     "bulk": "--objects 30_000",
     "policies": "",
@@ -33,7 +35,7 @@ QUICK = {
     "backup": "--large 16 --small 3_000 --no-small-peers",
 }
 """All benchmarks, in order, with the arguments of their short forms."""
-FULL = {"listing": "--keys 10_000_000"}
+FULL = {"listing": "--keys 10_000_000", "large_bucket": "measure --objects 1_000_000"}
 
 
 def run(name: str, *, quick: bool) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -44,7 +43,7 @@ class Many:
         """The index of each read that was confirmed."""
         self.leader = 0
         """Who last became the leader."""
-        self._queue: deque[Message] = deque()
+        self._queue: list[Message] = []
         self._numbers = 0
 
     def elect(self) -> int:
@@ -90,11 +89,13 @@ class Many:
         self._deliver()
 
     def _deliver(self) -> None:
+        """As a host does, each core takes all that has come before its effects are looked at."""
         while self._queue:
-            message = self._queue.popleft()
-            if self.passes(message) and message.target not in self.down:
+            arrived, self._queue = [m for m in self._queue if self.passes(m) and m.target not in self.down], []
+            for message in arrived:
                 self.nodes[message.target].step(message)
-                self._pump(message.target)
+            for replica in dict.fromkeys(message.target for message in arrived):
+                self._pump(replica)
 
     def _pump(self, replica: int) -> None:
         node = self.nodes[replica]
