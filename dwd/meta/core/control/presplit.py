@@ -1,7 +1,7 @@
 """The shards a cluster begins with: the names that buckets can have, cut into equal parts.
 
 A cut lies between names, never inside one: a name is followed by a NUL in the order of shards (`shard_key`), which
-sorts before every character of a name. So each bucket lies in one shard, and a listing asks one.
+sorts before every character of a name. So each bucket begins in one shard, until a split cuts it.
 """
 
 from __future__ import annotations
