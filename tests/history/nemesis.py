@@ -1,7 +1,8 @@
-"""Does harm from a seed: a sequence of faults, each on some nodes for some time, two kinds side by side.
+"""Does harm from a seed: a sequence of faults, each on some nodes for some time, three kinds side by side.
 
-One track hurts processes and disks, the other the network and clocks, so that a leader may be paused inside a partition
-or killed while its clock is wrong. What a track did it undoes before its next fault.
+One track hurts processes and disks, another the network and clocks, so that a leader may be paused inside a partition
+or killed while its clock is wrong. What a track did it undoes before its next fault. The third splits, merges and
+moves shards meanwhile.
 """
 
 from __future__ import annotations
@@ -9,7 +10,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from itertools import permutations
+from typing import Any
 
+from tests.history.clients import BUCKET
 from tests.history.record import Fault, History, is_acknowledged
 from tests.history.world import CLOCK, World
 from tests.raft_harness.seeded import SeededRng
@@ -18,6 +21,7 @@ CALM_SECONDS = (0.3, 2.5)
 """Between two faults of a track, counted from when the cluster did something again."""
 RECOVERY_SECONDS = 30.0
 """So long a fault waits for that: on a slow machine faults are fewer, not done to a cluster that is down anyway."""
+SHARDS_MAX = 4
 DAY_MS = 86_400_000
 SKEWS_MS = (-DAY_MS, -3_600_000, -7_000, -900, 400, 900, 7_000, 3_600_000, DAY_MS)
 
@@ -28,13 +32,21 @@ class Nemesis:
     """`run` until told to stop; it heals what it did before it returns."""
 
     def __init__(
-        self, world: World, history: History, seed: int, began: float, *, power: bool, only: Sequence[str] = ()
+        self,
+        world: World,
+        history: History,
+        seed: int,
+        began: float,
+        *,
+        power: bool,
+        campaign: bool,
+        only: Sequence[str] = (),
     ) -> None:
-        """`only` these faults, if there are any."""
+        """`only` these faults, if there are any. A short run is no `campaign`, and leaves the shards alone."""
         self._world = world
         self._history = history
         self._began = began
-        self._rngs = (SeededRng(seed * 7 + 1), SeededRng(seed * 7 + 2))
+        self._rngs = (SeededRng(seed * 7 + 1), SeededRng(seed * 7 + 2), SeededRng(seed * 7 + 3))
         self._process_faults: tuple[tuple[int, str], ...] = (
             (5, "kill"),
             (3, "pause"),
@@ -54,7 +66,9 @@ class Nemesis:
             (2, "slow"),
             (4, "skew clocks"),
         )
+        self._shard_faults: tuple[tuple[int, str], ...] = ((3, "split"), (3, "merge"), (1, "move")) if campaign else ()
         if only:
+            self._shard_faults = tuple(fault for fault in self._shard_faults if fault[1] in only)
             self._process_faults = tuple(fault for fault in self._process_faults if fault[1] in only)
             self._network_faults = tuple(fault for fault in self._network_faults if fault[1] in only)
 
@@ -64,6 +78,8 @@ class Nemesis:
                 _ = tracks.create_task(self._hurt_processes(stopping, self._rngs[0]))
             if self._network_faults:
                 _ = tracks.create_task(self._hurt_network(stopping, self._rngs[1]))
+            if self._shard_faults:
+                _ = tracks.create_task(self._change_shards(stopping, self._rngs[2]))
 
     # -- processes and disks ------------------------------------------------------------------------------------
 
@@ -118,6 +134,22 @@ class Nemesis:
             await asyncio.to_thread(self._heal_network)
             self._note(f"end {what}", victims)
             await self._calm(rng, stopping)
+
+    # -- shards -------------------------------------------------------------------------------------------------
+
+    async def _change_shards(self, stopping: Callable[[], bool], rng: SeededRng) -> None:
+        """Notes a change once it is done. The other faults have many of them refused, or called off."""
+        while not stopping():
+            await _hold(rng, *CALM_SECONDS, stopping)
+            listed = await asyncio.to_thread(self._world.dwctl, "shard", "list")
+            if listed.code or not self._history.operations:
+                continue
+            what, key = _draw(rng, self._shard_faults), self._history.operations[-1].key
+            if words := _change_of_shards(what, listed.json["shards"], f"{BUCKET}/{key}", rng):
+                done = await asyncio.to_thread(self._world.dwctl, "shard", what, *words, "--yes", "--timeout", "20s")
+                if not done.code:
+                    self._note(what, words[:1])
+                    self._note(f"end {what}", words[:1])
 
     async def _calm(self, rng: SeededRng, stopping: Callable[[], bool]) -> None:
         """Until a change that began after now was acknowledged, and a while longer."""
@@ -190,6 +222,18 @@ def _links(what: str, victims: Sequence[str], names: Sequence[str], rng: SeededR
             return [(a, b) for a, b in permutations(rest, 2) if (a in half) != (b in half)]
         case _:
             raise ValueError(what)
+
+
+def _change_of_shards(what: str, shards: Sequence[Any], busy: str, rng: SeededRng) -> tuple[str, ...]:
+    """Returns the verb's arguments, or none. A split cuts at `busy`, a key that clients use right now."""
+    holder = [one for one in shards if one["start"] <= busy][-1]
+    if what == "split" and len(shards) < SHARDS_MAX:
+        return str(holder["group"]), "--at", busy
+    if what == "merge" and len(shards) > 1:
+        return (str(rng.choose(shards[:-1])["group"]),)
+    if what == "move" and holder["voters"]:
+        return str(holder["group"]), "--from", rng.choose(holder["voters"])
+    return ()
 
 
 def _draw(rng: SeededRng, faults: Sequence[tuple[int, str]]) -> str:

@@ -15,6 +15,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from dwd.runtime.clock import SystemRng
@@ -29,6 +30,7 @@ READY_SECONDS = 60.0
 HEALED_SECONDS = 90.0
 """After the last fault ended every node must answer within this time."""
 WATCH_SECONDS = 0.5
+CAMPAIGN_SECONDS = 30.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,11 +90,8 @@ def run_on(
     with path.open("w") as writer:
         history = History(seed=seed, minutes=seconds / 60, writer=writer)
         history.begin()
-        troubles = asyncio.run(
-            _play(
-                world, history, seconds, lambda began: Nemesis(world, history, seed, began, power=power, only=only), say
-            )
-        )
+        make = partial(Nemesis, world, history, seed, power=power, campaign=seconds >= CAMPAIGN_SECONDS, only=only)
+        troubles = asyncio.run(_play(world, history, seconds, make, say))
     world.read_logs()
     troubles += [f"a daemon raised an alarm: {line}" for line in world.alarms[:5]]
     return Run(path=path, verdict=judge(history), counts=counts(history), troubles=tuple(troubles))
@@ -192,7 +191,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description="Histories of real processes under faults")
     parser.add_argument("--minutes", type=float, default=10.0)
     parser.add_argument("--seed", type=int, default=None)
-    parser.add_argument("--nodes", type=int, default=5)
+    parser.add_argument("--nodes", type=int, default=5, help="with 4 or 6, shards have somewhere to move")
     parser.add_argument("--no-power", action="store_true", help="no power losses")
     parser.add_argument("--only", default="", help="these faults, divided by commas: isolate,pause past election")
     parser.add_argument("--dir", type=Path, default=None, help="kept; default: a temporary one, kept after a failure")

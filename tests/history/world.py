@@ -21,16 +21,17 @@ from dwctl.dev.layout import DevFolder, load_plan
 from dwctl.session import cluster_status, connected
 from dwd.base.clock import Rng
 from dwd.base.errors import Unavailable
+from dwd.base.ids import CONTROL_GROUP
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.undo_log import drop_unsynced
 from tests.history.disks import SmallDisks
+from tests.integration.harness import Ran, run
 from tests.testing_daemon import faulty_daemon
 
 CLOCK = SystemClock()
 COMPACT_OFTEN = "\n[raft]\nsnapshot_entries = 400\ntrailing_entries = 100\n"
 """So that nodes that were away are brought up to date by snapshots too."""
 GONE_SECONDS = 15.0
-SHARD = 1
 _ALARMS = ('"level":"critical"', '"verdict":"corrupt"', '"doubt":"corrupt"', "InvariantViolation", "base.invariant")
 _FAULTS = "faults.json"
 
@@ -100,11 +101,15 @@ class World:
     def id(self, name: str) -> str:
         return next(str(node["id"]) for node in self.document["nodes"] if node["name"] == name)
 
-    def leader(self, group: int = SHARD) -> str | None:
-        """Who became leader last, as the logs tell: that needs no answer from anybody."""
+    def leader(self) -> str | None:
+        """Who leads the newest shard, as the logs tell: that needs no answer from anybody."""
         self.read_logs()
-        found = self._leaders.get(group)
-        return None if found is None else found[1]
+        newest = max(self._leaders, default=CONTROL_GROUP)
+        return None if newest == CONTROL_GROUP else self._leaders[newest][1]
+
+    def dwctl(self, *words: str) -> Ran:
+        home = {"DWCTL_CLUSTER": str(self.folder.cluster), "XDG_CONFIG_HOME": str(self.folder.root / "home")}
+        return run("dwctl.main", *words, "--json", env=home)
 
     def status(self) -> Any:
         """`cluster status`."""

@@ -80,7 +80,8 @@ class _Reshaper:
             reshard(site, (groups[at], groups[at + 1]))
         elif keys := site.rows("SELECT bucket, key FROM objects", group=(group := pick(self._rng, groups))):
             bucket, key = pick(self._rng, keys)
-            cut = bucket.encode() + b"\0" + pick(self._rng, [key, key, key + b".", b""])
+            key = key.partition(b".")[0]  # a loser stays open where a cut lies between its key and its suffix
+            cut = bucket.encode() + b"\0" + pick(self._rng, [key, key, key + b"~", b""])
             if site.shards[group] < cut < (site.meta.view.topology().shard_map.span_of(group) or (b"", b""))[1]:
                 reshard(site, (group,), cut)
 

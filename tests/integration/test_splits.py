@@ -1,0 +1,64 @@
+"""Real daemons split and merge shards under clients."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from tests.integration.clients import Anywhere, Load, verify
+from tests.integration.harness import Cluster, until
+
+BUCKET = "cut"
+
+
+def groups(cluster: Cluster) -> list[int]:
+    return [one["group"] for one in cluster.dwctl("shard", "list").good().json["shards"]]
+
+
+def listed(cluster: Cluster, bucket: str) -> list[str]:
+    pages = Anywhere(cluster).call(lambda s3: list(s3.get_paginator("list_objects_v2").paginate(Bucket=bucket)))
+    return [entry["Key"] for page in pages for entry in page["Contents"]]
+
+
+@pytest.mark.parametrize(("nodes", "workers"), [(1, "1"), pytest.param(3, "2", marks=pytest.mark.campaign)])
+def test_clients_lose_nothing_when_their_shard_is_split_and_merged(
+    make_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch, nodes: int, workers: str
+) -> None:
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", workers)
+    cluster = make_cluster(nodes)
+    cluster.dwctl("bucket", "create", BUCKET).good()
+    with Load(cluster, BUCKET) as load:
+        until("objects are written", load.more(6))
+        cluster.dwctl("shard", "split", "1", "--at", f"{BUCKET}/w1", "--yes").good()
+        assert groups(cluster) == [2, 3]
+        until("both halves take writes", load.more(6))
+        cluster.dwctl("shard", "merge", "2", "--yes").good()
+        until("the merged shard takes writes", load.more(6))
+    load.check()
+    assert (groups(cluster), listed(cluster, BUCKET)) == ([4], sorted(load.acknowledged))
+
+
+@pytest.mark.campaign
+def test_continuous_backup_goes_on_by_itself_after_a_split(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
+    cluster = make_cluster(3)
+    cluster.dwctl("bucket", "create", BUCKET).good()
+    recipient = cluster.dwctl("backup", "keygen", str(tmp_path / "key")).good().json["recipient"]
+    cluster.dwctl("backup", "repo", "add", "vault", str(tmp_path / "vault"), "--recipient", recipient).good()
+    cluster.dwctl("backup", "policy", "set", "all", "--repo", "vault", "--continuous").good()
+    cluster.dwctl("backup", "run", "all").good()
+    with Load(cluster, BUCKET) as load:
+        until("objects are written", load.more(20))
+        cluster.dwctl("shard", "split", "1", "--yes").good()
+        until("more are written", load.more(20))
+
+    def shipped() -> bool:
+        return bool(cluster.dwctl("backup", "policy", "show", "all").good().json["rpo_seconds"] == 0)
+
+    until("all is shipped", shipped, seconds=120)
+    cluster.dwctl("restore", "vault", "--bucket", BUCKET, "--to-bucket", "again", "--yes").good()
+    assert listed(cluster, "again") == sorted(load.acknowledged)
+    verify(cluster, "again", load.acknowledged)
