@@ -12,6 +12,7 @@ from typing import Protocol
 
 from dwd.base import subjects
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Term, hex_id
+from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
@@ -26,8 +27,10 @@ GROUPS_MAX = 1_000
 """Of one event, each a subject."""
 GROUPS_NAMED_MAX = 4
 RECENT_MS = 120_000
-HAND_OVERS = ("failover", "maintenance.began")
+HAND_OVERS = ("failover.began", "failover.relieved")
 """Kinds of events after which a node gives away what it leads."""
+ARRIVALS = ("node.joined", "node.up", "failover.ended")
+"""Kinds of events after which a node is given something to lead."""
 
 
 class Winning(Protocol):
@@ -73,13 +76,17 @@ class Elections:
         text = f"{own.name} was elected {'again ' if former == own.node else ''}to lead {_named(groups)}"
         causes: tuple[Cause, ...] = ()
         if former == NO_NODE:
-            causes = (Cause(about=about[0], kinds=("node.started",), within_ms=RECENT_MS),)
+            causes = (
+                Cause(about=subjects.group(groups[0]), kinds=("shard.split", "shard.merged"), within_ms=RECENT_MS),
+                Cause(about=about[0], kinds=("node.started",), within_ms=RECENT_MS),
+            )
         elif former != own.node:
             row = topology.node(former)
             name = hex_id(former) if row is None else row.name
             text = f"{own.name} took over {_named(groups)} from {name}"
             about.append(subjects.node(name))
-            causes = () if row is None else _why_it_gave_up(row, own, groups)
+            is_relieved = any(former in absences(topology, kind) for kind in (AbsenceKind.FAILOVER, AbsenceKind.RELIEF))
+            causes = () if row is None else _why_it_gave_up(row, own, groups, is_relieved=is_relieved)
         about += map(subjects.group, groups)
         return RecordEvent(kind="group.elected", text=text, about=tuple(about), causes=causes, key=key)
 
@@ -89,17 +96,19 @@ class Elections:
         return waited >= (GATHER_SECONDS if settled else PATIENCE_SECONDS)
 
 
-def _why_it_gave_up(former: NodeRow, own: NodeRow, groups: Sequence[GroupId]) -> tuple[Cause, ...]:
+def _why_it_gave_up(
+    former: NodeRow, own: NodeRow, groups: Sequence[GroupId], *, is_relieved: bool
+) -> tuple[Cause, ...]:
     """Names what may have ended the former leadership, the most telling first."""
     node = subjects.node(former.name)
-    causes = [Cause(about=node, kinds=HAND_OVERS, within_ms=RECENT_MS)]
-    if former.liveness is Liveness.DOWN:
-        causes.insert(0, Cause(about=node, kinds=("node.down",)))
+    causes = [Cause(about=node, kinds=("node.down",))] if former.liveness is Liveness.DOWN else []
+    if is_relieved:
+        causes.insert(0, Cause(about=node, kinds=HAND_OVERS))
     if len(groups) == 1:
         causes.append(Cause(about=subjects.group(groups[0]), kinds=("job.started",), within_ms=RECENT_MS))
     if former.standing is not NodeStanding.ACTIVE:
         causes.append(Cause(about=node, kinds=("node.draining",)))
-    causes.append(Cause(about=subjects.node(own.name), kinds=("node.joined", "node.up"), within_ms=RECENT_MS))
+    causes.append(Cause(about=subjects.node(own.name), kinds=ARRIVALS, within_ms=RECENT_MS))
     return tuple(causes)
 
 

@@ -779,6 +779,7 @@ COMMENTS = {
     'dwd.admin.v1.SettingExplanation.since_version': '0: the history does not have that change',
     'dwd.admin.v1.SettingExplanation.tier': "the cluster's",
     'dwd.admin.v1.SettingMove.before_source': 'not in the history',
+    'dwd.admin.v1.SettingOnNode.behind': 'the settings of which it uses another value, or none',
     'dwd.admin.v1.SettingOnNode.node': 'its name',
     'dwd.admin.v1.SettingOnNode.state': 'current, lagging, different, unreachable or unaware',
     'dwd.admin.v1.SettingOnNode.uses': 'empty where that is not known',

@@ -6,7 +6,7 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -108,3 +108,32 @@ def _lose_the_first_node(cluster: Faulty, token: str) -> None:
     cluster.wait_healthy()
     up = events(cluster, "--kind", "node.up", "--node", "n1")[0]["id"]
     assert [one["id"] for one in cluster.dwctl("events", up).good().json["causes"]] == [down]
+
+
+@pytest.mark.campaign
+def test_shards_failovers_and_goals_are_explained(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(3)
+    cluster.wait_healthy()
+    cluster.dwctl("bucket", "create", "photos").good()
+    cluster.dwctl("bucket", "survive", "photos", "node").good()
+    cluster.dwctl("settings", "set", "shards.mode=manual", "shards.split_objects=100", "--yes").good()
+    client = Anywhere(cluster)
+    for number in range(120):
+        client.put("photos", f"k{number:03}", b"x")
+    until("it is too large", lambda: "dwctl why shard/1" in str(why(cluster, "photos")["reasons"]))
+    assert why(cluster, "shard/1")["reasons"][0]["next"] == "dwctl shard split 1"
+
+    job = cluster.dwctl("shard", "split", "1", "--yes").good().json["job"]
+    gone = why(cluster, "1")
+    assert (gone["what"], gone["standing"]) == ("shard", "it does not exist any more")
+    assert [one["kind"] for one in events(cluster, "--job", job)] == ["job.started", "shard.split", "job.done"]
+
+    leader = cluster.leader()
+    job = cluster.dwctl("failover", "node", leader, "--drain", "1s", "--yes").good().json["job"]
+    started = events(cluster, "--job", job)[0]["id"]
+    until(
+        "the handover is its effect", lambda: "group.elected" in str(cluster.dwctl("events", started).json["effects"])
+    )
+    cluster.act("kill", leader)
+    until("the goal is at risk", lambda: "goal node, which is at risk" in str(why(cluster, "photos")["reasons"]))
+    assert f"dwctl failover node {leader} --return" in [one["next"] for one in why(cluster, leader)["reasons"]]

@@ -4,19 +4,42 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc import healing, status
+from dwd.admin.rpc.cluster_settings.in_use import all_on_nodes
 from dwd.admin.why.seen import DeviceSeen, GroupSeen, NodeSeen, ParkedSeen, Seen
 from dwd.base.ids import NodeId, parse_hex_id
-from dwd.pb.admin.v1 import admin_pb2, heal_pb2
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.queries import Topology
+from dwd.pb.admin.v1 import admin_pb2, heal_pb2, settings_pb2
+from dwd.survival.core.dead import AUTOPILOT, dead_nodes
 
 
 async def look(context: AdminContext) -> Seen:
-    """Asks every node, as `cluster status` and `heal status` do."""
-    found, heal = await asyncio.gather(status.cluster_status(context), healing.cluster_healing(context))
-    return seen_of(found, heal, lambda node: context.host.last_contact(NodeId(parse_hex_id(node))))
+    """Asks every node, as `cluster status`, `heal status` and `settings explain` do."""
+    found, heal, settings = await asyncio.gather(
+        status.cluster_status(context), healing.cluster_healing(context), all_on_nodes(context)
+    )
+    seen = seen_of(found, heal, lambda node: context.host.last_contact(NodeId(parse_hex_id(node))))
+    return with_wishes(seen, settings, context.meta.view.topology(), context.jobs.live(), found.now_unix_ms)
+
+
+def with_wishes(
+    seen: Seen, settings: Iterable[settings_pb2.SettingOnNode], topology: Topology, live: Sequence[JobRow], now_ms: int
+) -> Seen:
+    """Adds to each node the settings that have not taken effect there, and what autopilot means to do with it."""
+    behind = {one.node: one for one in settings if one.behind}
+    dead = dead_nodes(topology, live, now_ms) if AUTOPILOT.of(topology) else []
+    waits = {one.row.name: one.waits_for or "it is due, and goes once its removal is found safe" for one in dead}
+    nodes = []
+    for node in seen.nodes:
+        told = behind.get(node.name, settings_pb2.SettingOnNode())
+        unapplied = tuple(dict.fromkeys(told.behind))
+        nodes.append(replace(node, unapplied=unapplied, unapplied_why=told.why, autopilot=waits.get(node.name, "")))
+    return replace(seen, nodes=tuple(nodes))
 
 
 def seen_of(
@@ -78,6 +101,9 @@ def _node(node: admin_pb2.NodeInfo, silent: float, now_ms: int) -> NodeSeen:
         full=node.full,
         full_seconds=_ago(node.full_since_unix_ms, now_ms),
         disk_slow=node.disk_slow,
+        maintenance_until_unix_ms=node.maintenance_until_unix_ms,
+        maintenance_reason=node.maintenance_reason,
+        failed_over=node.failed_over,
     )
 
 

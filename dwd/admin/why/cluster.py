@@ -6,14 +6,20 @@ from dwd.admin.why import device, group, node
 from dwd.admin.why.explanation import Explanation, Reason
 from dwd.admin.why.seen import Seen
 
+GROUPS_MAX = 8
+"""So many groups are named, those without a leader first. One dead node may be a member of thousands."""
+
 
 def explain(seen: Seen) -> Explanation:
     """Explains the cluster: each node, group and device in trouble with its reasons, once; then what blocks lack."""
     reasons: list[Reason] = []
     for found_node in seen.nodes:
         reasons += node.explain(seen, found_node).reasons
-    for found_group in seen.groups:
-        reasons += group.reasons(seen, found_group)
+    worst_first = sorted(seen.groups, key=lambda one: seen.is_up(one.leader))
+    waiting = [found for one in worst_first if (found := tuple(group.reasons(seen, one)))]
+    reasons += (reason for found in waiting[:GROUPS_MAX] for reason in found)
+    if more := len(waiting[GROUPS_MAX:]):
+        reasons.append(Reason(about=f"each of {more:,} more groups", waits_for="a member", next="dwctl raft status"))
     for found_device in seen.devices:
         if found_device.state != "unreachable":  # its node is named above
             reasons += device.reasons(seen, found_device)

@@ -7,19 +7,19 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from dwd.admin.context import AdminContext
 from dwd.admin.events.reading import read_history
-from dwd.admin.why import bucket, cluster, device, group, job, node, stored
+from dwd.admin.why import bucket, cluster, device, goal, group, job, node, shard, stored
 from dwd.admin.why.explanation import Explanation
 from dwd.admin.why.seen import Seen
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, parse_job_name
 from dwd.base.short_ids import SHORT_CHARS_MIN
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
-from dwd.meta.core.control.rows import BucketState
+from dwd.meta.core.control.rows import BucketRow, BucketState
 
 JOB_SECONDS = 4.0
 EVENTS_MAX = 5
@@ -36,7 +36,10 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
     """`look` asks the nodes. Raises NotFound; InvalidArgument for a short id that several things have."""
     seen = await look()
     if wanted == "cluster":
-        return replace(cluster.explain(seen), events=await _latest(context, seen, ()))
+        whole = await _with_shards_and_goals(
+            context, cluster.explain(seen), context.meta.shards(), context.meta.view.buckets()
+        )
+        return replace(whole, events=await _latest(context, seen, ()))
     kind, _, name = wanted.partition("/")
     named = name and kind in _FINDERS
     readings = [(kind, name), ("object", wanted)] if named else [(kind, wanted) for kind in _FINDERS]
@@ -64,6 +67,15 @@ async def _latest(context: AdminContext, seen: Seen, about: tuple[str, ...]) -> 
     return page.events
 
 
+async def _with_shards_and_goals(
+    context: AdminContext, found: Explanation, shards: Collection[int], buckets: Sequence[BucketRow]
+) -> Explanation:
+    of_shards, of_goals = await asyncio.gather(
+        shard.overview(context, frozenset(shards)), goal.reasons(context, buckets)
+    )
+    return replace(found, reasons=(*found.reasons, *of_shards, *of_goals))
+
+
 async def _job(context: AdminContext, seen: Seen, name: str) -> Explanation | None:
     try:
         row = await context.jobs.get(parse_job_name(name), deadline=context.deadline(JOB_SECONDS))
@@ -82,7 +94,9 @@ async def _group(context: AdminContext, seen: Seen, name: str) -> Explanation | 
     found = seen.group(CONTROL_GROUP) if is_control else seen.group(int(name)) if _NUMBER.fullmatch(name) else None
     if found is None:
         return None
-    return group.explain(seen, found, job.about(context, {str(found.group)}, arguments={"shard", "group"}))
+    if found.group != CONTROL_GROUP:
+        return await shard.explain(context, seen, found)
+    return group.explain(seen, found, job.about(context, {str(CONTROL_GROUP), CONTROL}, arguments={"group"}))
 
 
 async def _device(context: AdminContext, seen: Seen, name: str) -> Explanation | None:
@@ -100,8 +114,9 @@ async def _bucket(context: AdminContext, seen: Seen, name: str) -> Explanation |
     row = context.meta.view.bucket(name)
     if row is None:
         return None
-    deleting = row.state is BucketState.DELETING
-    return bucket.explain(seen, name, context.meta.holders(name), deleting=deleting, jobs=job.about(context, {name}))
+    deleting, shards = row.state is BucketState.DELETING, context.meta.holders(name)
+    found = bucket.explain(seen, name, shards, deleting=deleting, jobs=job.about(context, {name}))
+    return await _with_shards_and_goals(context, found, shards, (row,))
 
 
 async def _block(context: AdminContext, seen: Seen, name: str) -> Explanation | None:
@@ -118,8 +133,8 @@ async def _object(context: AdminContext, seen: Seen, name: str) -> Explanation |
 _FINDERS: Mapping[str, Finder] = {
     "job": _job,
     "node": _node,
-    "group": _group,
     "shard": _group,
+    "group": _group,
     "device": _device,
     "bucket": _bucket,
     "block": _block,

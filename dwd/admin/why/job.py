@@ -24,14 +24,17 @@ def explain(context: AdminContext, seen: Seen, wanted: str, row: JobRow) -> Expl
 def about(context: AdminContext, names: set[str], *, arguments: set[str] | None = None) -> tuple[Reason, ...]:
     """Returns the live jobs that name the thing in one of these `arguments`, or in any."""
     return tuple(
-        Reason(
-            about=f"job {job_name(row.job)} ({row.kind})",
-            waits_for=row.blocker or f"step {row.step_name}",
-            next=f"dwctl why {job_name(row.job)}",
-        )
+        reason_of(row)
         for row in context.jobs.live()
         if any(one.value in names and (arguments is None or one.name in arguments) for one in row.arguments)
     )
+
+
+def reason_of(row: JobRow) -> Reason:
+    """Says what a live job waits for, as a reason of the thing that it concerns."""
+    name = job_name(row.job)
+    what = "an operator, who paused it" if row.state is JobState.PAUSED else row.blocker or f"step {row.step_name}"
+    return Reason(about=f"job {name} ({row.kind})", waits_for=what, next=f"dwctl why {name}")
 
 
 def _standing(context: AdminContext, row: JobRow) -> str:

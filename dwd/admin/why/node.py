@@ -9,14 +9,16 @@ from dwd.admin.why.explanation import RECOVER, Explanation, Reason
 from dwd.admin.why.seen import NodeSeen, Seen
 from dwd.base import subjects
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.units import format_duration
+from dwd.base.units import format_duration, format_time
 
 GONE = frozenset({"retired", "lost"})
 
 
 def explain(seen: Seen, node: NodeSeen, jobs: tuple[Reason, ...] = ()) -> Explanation:
     words = [node.state, *(["full"] if node.full else []), *([node.standing] if node.standing != "active" else [])]
+    words += [*(["in maintenance"] if node.maintenance_until_unix_ms else []), *(["failed over"] * node.failed_over)]
     reasons = [*_of_daemon(seen, node), *_of_disk_and_clock(node), *_of_groups(seen, node), *_of_devices(seen, node)]
+    reasons += _of_operators(node)
     if node.standing == "drained":
         after = f"dwctl node undrain {node.name}, or to let it go: dwctl node remove {node.name}"
         reasons.append(Reason(about=f"node {node.name}, which was drained,", waits_for="an operator", next=after))
@@ -31,11 +33,30 @@ def _of_daemon(seen: Seen, node: NodeSeen) -> Iterator[Reason]:
     heard = "" if node.silent_seconds is None else f"; it was heard last {format_duration(node.silent_seconds)} ago"
     look = f"see whether dwd runs there, and whether {node.address} reaches it"
     gone = f"if it is gone for good: dwctl node remove {node.name}" if seen.is_led(CONTROL_GROUP) else RECOVER
+    is_expected = node.failed_over or node.maintenance_until_unix_ms
     yield Reason(
         about=f"node {node.name}",
         waits_for=f"its daemon, which does not answer at {node.address}{heard}",
-        next=f"{look}; {gone}",
+        next=f"start it again once the work on it is done; {gone}" if is_expected else f"{look}; {gone}",
     )
+    if node.autopilot:
+        what = f"its turn to remove {node.name}: {node.autopilot}"
+        yield Reason(about="autopilot", waits_for=what, next="dwctl topology autopilot")
+
+
+def _of_operators(node: NodeSeen) -> Iterator[Reason]:
+    about = f"node {node.name}"
+    if node.maintenance_until_unix_ms:
+        what = f"the end of its maintenance at {format_time(node.maintenance_until_unix_ms)}"
+        what += f" ({node.maintenance_reason})" if node.maintenance_reason else ""
+        after = f"to end it now: dwctl node maintenance off {node.name}"
+        yield Reason(about=about, waits_for=f"{what}; until then nothing is rebuilt for it", next=after)
+    if node.failed_over:
+        what = "an operator to take it back; until then it leads nothing and serves no clients"
+        yield Reason(about=about, waits_for=what, next=f"dwctl failover node {node.name} --return")
+    for name in node.unapplied:
+        what = f"{node.name} to put it into effect: {node.unapplied_why}"
+        yield Reason(about=f"setting {name}", waits_for=what, next=f"dwctl settings explain {name}")
 
 
 def _of_disk_and_clock(node: NodeSeen) -> Iterator[Reason]:

@@ -24,6 +24,15 @@ class NodeSeen:
     full: str = ""
     full_seconds: float = 0.0
     disk_slow: bool = False
+    maintenance_until_unix_ms: int = 0
+    """0 for a node that is not in maintenance."""
+    maintenance_reason: str = ""
+    failed_over: bool = False
+    unapplied: tuple[str, ...] = ()
+    """The settings that have not taken effect on it; `unapplied_why` says why."""
+    unapplied_why: str = ""
+    autopilot: str = ""
+    """What autopilot waits for before it removes the node; empty while it is up, or autopilot is off."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

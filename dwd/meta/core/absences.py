@@ -70,12 +70,12 @@ class Absence:
 
     def withdrawal(self) -> SetSetting:
         """Returns the command that removes this notice. It is refused where another has taken its place."""
-        return SetSetting(name=_key(self.kind, self.node), value="", expected=self.stored)
+        return SetSetting(name=key_of(self.kind, self.node), value="", expected=self.stored)
 
 
 def announcement(kind: AbsenceKind, node: NodeId, notice: Notice) -> SetSetting:
     """Returns the command that puts the notice in the place of any other of its kind."""
-    return SetSetting(name=_key(kind, node), value=json.dumps(asdict(notice), ensure_ascii=False))
+    return SetSetting(name=key_of(kind, node), value=json.dumps(asdict(notice), ensure_ascii=False))
 
 
 def absences(topology: Topology, kind: AbsenceKind) -> dict[NodeId, Absence]:
@@ -110,7 +110,7 @@ def check_reason(reason: str) -> str:
     return reason
 
 
-def _key(kind: AbsenceKind, node: NodeId) -> str:
+def key_of(kind: AbsenceKind, node: NodeId) -> str:
     return f"{PREFIX}{kind}.{hex_id(node)}"
 
 

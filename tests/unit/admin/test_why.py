@@ -7,13 +7,20 @@ from typing import Any
 
 import pytest
 
-from dwd.admin.rpc.look import seen_of
-from dwd.admin.why import block, bucket, cluster, device, group, node
-from dwd.admin.why.explanation import Explanation
-from dwd.admin.why.seen import Seen
+from dwd.admin.rpc.look import seen_of, with_wishes
+from dwd.admin.why import block, bucket, cluster, device, group, node, shard
+from dwd.admin.why.explanation import Explanation, Reason
+from dwd.admin.why.seen import GroupSeen, Seen
+from dwd.base.ids import GroupId, NodeId, Stamp
 from dwd.healing.core.needs import Cause, Verdict
+from dwd.meta.core.control.rows import Liveness, SettingRow
 from dwd.pb.admin.v1 import admin_pb2 as pb
-from dwd.pb.admin.v1 import heal_pb2
+from dwd.pb.admin.v1 import heal_pb2, settings_pb2
+from dwd.sharding.core.decisions import DecisionRow
+from dwd.sharding.core.facts import Load, ShardFacts
+from dwd.sharding.core.keys import Median, Spread
+from dwd.sharding.core.rules import rules_of
+from tests.unit.node.rows import node_row, topology
 
 NOW_MS = 1_000_000
 RECOVER = "dwctl cluster recover plan"
@@ -122,6 +129,13 @@ DEAD = {"node": {"state": "unreachable"}, "silent": 26.0}
         (of_node, {"device": {"state": "retired"}}, ["a device: its only ones are retired", "[[device]]"], []),
         (of_node, {"device": {"state": "full", "reason": "1 MiB free"}}, ["space on its disk", "1 MiB free"], []),
         (of_node, {"member": "quarantined", "group": {"quarantined": "rot"}}, ["quarantined (rot)"], []),
+        (
+            of_node,
+            {"node": {"state": "down", "maintenance_until_unix_ms": 60_000, "maintenance_reason": "ticket 7"}},
+            ["down, in maintenance", "1970-01-01 00:01:00Z (ticket 7)", "maintenance off n2", "start it again"],
+            ["see whether dwd runs"],
+        ),
+        (of_node, {"node": {"failed_over": True}}, ["up, failed over", "dwctl failover node n2 --return"], []),
         (of_device, {}, ["active, on n2"], ["waits for"]),
         (of_device, {"device": {"state": "failed", "reason": "smoke"}}, ["smoke", "device retire d2"], [RECOVER]),
         (of_device, {"device": {"state": "failed"}, "no_quorum": True}, [RECOVER], ["device retire"]),
@@ -162,3 +176,58 @@ def test_what_is_wrong_is_named_with_the_next_step(
         assert word in text, text
     for word in not_words:
         assert word not in text, text
+
+
+def control_with(**settings: str) -> Any:
+    """Of three nodes, with n2 down. In the names of settings `__` stands for a dot."""
+    rows = [SettingRow(name=name.replace("__", "."), value=text, changed=Stamp(0)) for name, text in settings.items()]
+    return replace(topology(node_row(1), node_row(2, liveness=Liveness.DOWN), node_row(3)), settings=tuple(rows))
+
+
+def test_node_is_told_with_settings_that_are_not_in_effect_and_with_autopilot() -> None:
+    behind = [settings_pb2.SettingOnNode(node="n2", behind=["heal.pace"], why="its copy is old")]
+    found = with_wishes(seen(**DEAD), behind, control_with(autopilot__enabled="on"), (), NOW_MS)
+    text = told(of_node(found))
+    assert "setting heal.pace waits for n2 to put it into effect: its copy is old" in text
+    assert "autopilot waits for its turn to remove n2: its grace ends at 1970-01-02" in text
+    assert node.explain(found, found.nodes[0]).reasons == ()
+    assert "autopilot" not in told(of_node(with_wishes(seen(**DEAD), (), control_with(), (), NOW_MS)))
+
+
+def test_cluster_names_few_groups_when_a_dead_node_was_in_thousands() -> None:
+    members = (("n1", "leader"), ("n2", "probe"))
+    groups = tuple(GroupSeen(group=n, leader="" if n == 4_999 else "n1", members=members) for n in range(5_000))
+    text = told(cluster.explain(replace(seen(**DEAD, degraded=0), groups=groups)))
+    assert "group 4999 (shard) waits for a leader" in text
+    assert "each of 4,992 more groups" in text
+    assert text.count("waits for") == 10
+
+
+HOT = ShardFacts(group=GroupId(3), start=b"", end=b"z", leader=NodeId(1), load=Load(reads=5_000))
+HELD = DecisionRow(
+    unix_ms=0, mode="", shard=3, action="split", seen="", considered=("ends in 5 min",), chosen="", held="minimum gap"
+)
+
+
+@pytest.mark.parametrize(
+    ("facts", "settings", "spread", "last", "words"),
+    [
+        (HOT, {}, Spread.SINGLE_KEY, None, ["single key b/k", "no split divides a key", "shard hot 3"]),
+        (replace(HOT, objects=10**9), {"shards__mode": "manual"}, Spread.SINGLE_KEY, None, ["shard split 3"]),
+        (HOT, {"shards__paused": "on"}, Spread.SHARED, HELD, ["paused", "shard mode resume"]),
+        (HOT, {}, Spread.SHARED, HELD, ["held back (minimum gap); ends in 5 min", "shard history 3"]),
+        (HOT, {}, Spread.SHARED, replace(HELD, action="move"), ["conservative mode, which splits it after"]),
+    ],
+)
+def test_shard_past_its_limit_says_why_it_is_not_split(
+    facts: ShardFacts, settings: dict[str, str], spread: Spread, last: DecisionRow | None, words: list[str]
+) -> None:
+    median = Median(spread=spread, hottest=b"b\0k", hottest_share=0.9)
+    found: Reason = shard.unsplit(facts, rules_of(control_with(**settings)), median, last)
+    for word in words:
+        assert word in f"{found.waits_for} {found.next}", found
+
+
+def test_only_shards_past_their_limit_are_named() -> None:
+    cool = replace(HOT, group=GroupId(4), load=Load(reads=1))
+    assert [one.next for one in shard.hottest([cool, HOT], rules_of(control_with()))] == ["dwctl why shard/3"]

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from dwd.base.errors import OutcomeUnknown
-from dwd.base.ids import GroupId, NodeId, Term
+from dwd.base.ids import GroupId, NodeId, Stamp, Term
 from dwd.events.elections import Elections
 from dwd.events.repairs import Repairs
 from dwd.events.reporter import EVENTS_PER_SECOND, Reporter
 from dwd.events.start import Start
 from dwd.healing.core.needs import Cause as Need
+from dwd.meta.core.absences import AbsenceKind, Notice, announcement
 from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
-from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.control.rows import Liveness, SettingRow
 from dwd.meta.core.since import too_early
 from dwd.raft.host.leadership import NO_NODE, Election, Leadership
 from tests.twins.manual_clock import ManualClock
@@ -97,6 +99,15 @@ async def test_election_blames_no_death_when_the_former_leader_is_up(
     bench.win(range(5, 6))
     assert await bench.run(seconds) == ["n1 took over shard 5 from n2"]
     assert all("node.down" not in cause.kinds for cause in bench.sent[0].causes)
+
+
+async def test_election_blames_the_failover_when_the_former_leader_was_switched_off_after_it(bench: Bench) -> None:
+    notice = announcement(AbsenceKind.FAILOVER, THERE, Notice())
+    rows = (SettingRow(name=notice.name, value=notice.value, changed=Stamp(0)),)
+    bench.topology = replace(topology(node_row(1), node_row(2, liveness=Liveness.DOWN)), settings=rows)
+    bench.win(range(2))
+    await bench.run(4)
+    assert "failover.began" in bench.sent[0].causes[0].kinds
 
 
 async def test_elections_are_told_apart_by_who_led_before(bench: Bench) -> None:

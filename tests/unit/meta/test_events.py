@@ -12,6 +12,7 @@ import pytest
 
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, DeviceId, JobId, LayoutEpoch, NodeId
+from dwd.meta.core.absences import AbsenceKind, Notice, announcement
 from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.document_commands import SetBucketDocument
@@ -164,6 +165,30 @@ def test_job_is_the_cause_of_what_it_does_when_its_runner_dies_and_another_does_
     ]
     assert history(control, kinds=("job.started",))[0].by == "ann"
     assert numbers(control, severity=Severity.WARNING) == [7, 9]
+
+
+def test_failover_is_told_by_its_notice_and_explains_that_its_node_goes_down(control: Group) -> None:
+    closed = announcement(AbsenceKind.FAILOVER, N2, Notice(closed=True))
+    for command in (
+        announcement(AbsenceKind.RELIEF, N1, Notice(seconds=600)),
+        announcement(AbsenceKind.MAINTENANCE, N1, Notice(seconds=600)),
+        announcement(AbsenceKind.FAILOVER, N2, Notice()),
+        closed,
+        commands.SetNodeLiveness(node=N2, liveness=Liveness.DOWN),
+        commands.SetNodeLiveness(node=N2, liveness=Liveness.UP),
+        replace(closed, value=""),
+        commands.SetNodeLiveness(node=N2, liveness=Liveness.DOWN),
+    ):
+        control.send(command)
+        control.send(command)
+    assert story(control) == [
+        "3 failover.relieved <> n1 hands over all that it leads [node/n1]",
+        "4 failover.began <> n2 gives up its leaderships and clients [node/n2]",
+        "5 node.down <4> n2 stopped answering [node/n2]",
+        "6 node.up <5> n2 answers again [node/n2]",
+        "7 failover.ended <> n2 leads and serves clients again [node/n2]",
+        "8 node.down <> n2 stopped answering [node/n2]",
+    ]
 
 
 def test_wishes_of_operators_are_told_when_they_change_a_job(control: Group) -> None:

@@ -64,6 +64,7 @@ async def on_nodes(
             found.state, found.why = "unreachable", f"it gave no answer ({error.code})"
         else:
             found.uses = ", ".join(told.values[key] for key in wanted if key in told.values)
+            found.behind.extend(split_key(key)[0] for key, value in wanted.items() if told.values.get(key) != value)
             found.state, found.why = _verdict(wanted, told, version)
         return found
 
@@ -71,6 +72,15 @@ async def on_nodes(
     rows = sorted(context.meta.view.topology().nodes, key=lambda row: row.name)
     asked = ((row, [key for key, owner in owners.items() if owner in {None, row.node}]) for row in rows)
     return list(await asyncio.gather(*(one(row, own) for row, own in asked if own)))
+
+
+async def all_on_nodes(context: AdminContext) -> list[pb.SettingOnNode]:
+    """Does `on_nodes` for all that operators have set, by this node's copy of control: it needs no quorum."""
+    stored, query = context.meta.view.topology(), GetSettingsHistory(version_only=True)
+    history = await context.meta.read_nearby(CONTROL_GROUP, query, deadline=context.deadline(CATCH_UP_SECONDS))
+    named = {row.name: split_key(row.name) for row in stored.settings}
+    keys = [key for key, (name, scope) in named.items() if name in CATALOGUE and not scope.bucket]
+    return await on_nodes(context, keys, stored, history.version)
 
 
 async def _ask(context: AdminContext, node: NodeId, request: pb.SettingsInUseRequest) -> pb.SettingsInUse:

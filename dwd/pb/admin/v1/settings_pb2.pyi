@@ -214,6 +214,7 @@ class SettingOnNode(_message.Message):
     USES_FIELD_NUMBER: _builtins.int
     SHOULD_USE_FIELD_NUMBER: _builtins.int
     WHY_FIELD_NUMBER: _builtins.int
+    BEHIND_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """its name"""
     state: _builtins.str
@@ -223,6 +224,10 @@ class SettingOnNode(_message.Message):
     should_use: _builtins.str
     why: _builtins.str
     """why it is not current"""
+    @_builtins.property
+    def behind(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the settings of which it uses another value, or none"""
+
     def __init__(
         self,
         *,
@@ -231,10 +236,11 @@ class SettingOnNode(_message.Message):
         uses: _builtins.str = ...,
         should_use: _builtins.str = ...,
         why: _builtins.str = ...,
+        behind: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "should_use", b"should_use", "state", b"state", "uses", b"uses", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["behind", b"behind", "node", b"node", "should_use", b"should_use", "state", b"state", "uses", b"uses", "why", b"why"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

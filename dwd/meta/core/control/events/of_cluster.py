@@ -9,7 +9,7 @@ from dataclasses import replace
 from dwd.base import subjects
 from dwd.meta.core import absences
 from dwd.meta.core.control import commands, reshardings
-from dwd.meta.core.control.events import table
+from dwd.meta.core.control.events import of_absences, table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.events.of_nodes import node_name
 from dwd.meta.core.control.resharding_commands import PublishResharding
@@ -46,9 +46,11 @@ def retire_layouts(reader: Reader, command: commands.RetireLayouts) -> Iterator[
 
 def set_setting(reader: Reader, command: commands.SetSetting) -> Iterator[RecordEvent]:
     before = stored_text(reader, command.name)
-    if before == command.value or command.name.startswith(absences.PREFIX):  # its author tells of an absence
+    if before == command.value:
         return
-    if command.name.startswith(_RECOVERY):
+    if command.name.startswith(absences.PREFIX):
+        yield from of_absences.announce(reader, command)
+    elif command.name.startswith(_RECOVERY):
         text = "The cluster was recovered from the loss of a quorum"
         yield RecordEvent(kind="cluster.recovered", text=text, severity=Severity.WARNING)
     elif members := _MEMBERS.fullmatch(command.name):

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from dwd.base import subjects
-from dwd.base.ids import hex_id, job_name
+from dwd.base.ids import CONTROL_GROUP, hex_id, job_name
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.events.of_nodes import node_name
 from dwd.meta.core.control.job_commands import AskJob, CreateJob, FinishJob, LeaseJob
@@ -93,6 +93,8 @@ def _subjects(reader: Reader, arguments: Mapping[str, str]) -> Iterator[str]:
             yield _PLAIN[name](value)
         elif name in _GROUPS and _NUMBER.fullmatch(value):
             yield subjects.group(int(value))
+        elif name == "group" and value == "control":
+            yield subjects.group(CONTROL_GROUP)
         elif name in _NODES:
             yield from _nodes(reader, value)
         elif name == "device" and _ID.fullmatch(value):

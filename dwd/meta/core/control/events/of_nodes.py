@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from dwd.base import subjects
 from dwd.base.ids import DeviceId, NodeId, hex_id
+from dwd.meta.core.absences import AbsenceKind, key_of
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
+from dwd.meta.core.control.settings.table import stored_text
 from dwd.meta.core.tx import Reader
 
 _STANDINGS = {
@@ -16,6 +19,8 @@ _STANDINGS = {
     NodeStanding.DRAINING: ("node.draining", "is being drained"),
     NodeStanding.DRAINED: ("node.drained", "is drained"),
 }
+_ANNOUNCED = {AbsenceKind.MAINTENANCE: "maintenance.began", AbsenceKind.FAILOVER: "failover.began"}
+"""While a node has such a notice, that event is the cause of its going down."""
 _STATES = {
     DeviceState.ACTIVE: ("device.recovered", "serves again", Severity.INFO),
     DeviceState.FAILED: ("device.failed", "failed", Severity.WARNING),
@@ -71,7 +76,8 @@ def set_liveness(reader: Reader, command: commands.SetNodeLiveness) -> Iterator[
         return
     node = subjects.node(row[0])
     if command.liveness is Liveness.DOWN:
-        yield went_down(row[0])
+        announced = (kind for absence, kind in _ANNOUNCED.items() if stored_text(reader, key_of(absence, command.node)))
+        yield replace(went_down(row[0]), causes=tuple(Cause(about=node, kinds=(kind,)) for kind in announced))
     else:
         causes = (Cause(about=node, kinds=("node.down",)),)
         yield RecordEvent(kind="node.up", text=f"{row[0]} answers again", about=(node,), causes=causes)
