@@ -99,6 +99,8 @@ def _questions(client: AdminClient) -> Iterator[tuple[str, Callable[..., Any], M
     yield "shard-decisions", client.shards.ListShardDecisions, client.shards_pb.ListShardDecisionsRequest(limit=200)
     yield "settings", client.settings.ListClusterSettings, client.settings_pb.ListClusterSettingsRequest()
     yield "setting-versions", client.settings.ListSettingVersions, client.settings_pb.ListSettingVersionsRequest()
+    yield "goals", client.topology.ListGoals, client.topology_pb.ListGoalsRequest()
+    yield "autopilot", client.topology.ShowAutopilot, client.topology_pb.ShowAutopilotRequest()
     yield "raft", client.raft.RaftStatus, client.raft_pb.RaftStatusRequest()
     yield "recoveries", client.raft.ListRecoveries, client.raft_pb.ListRecoveriesRequest()
     yield "heal", client.healing.HealStatus, client.heal_pb.HealStatusRequest()

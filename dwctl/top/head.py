@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dwctl import heal_page, status_page
-from dwctl.tables import Line
+from dwctl.tables import Line, printable
 from dwctl.top import cells
 from dwctl.top.lines import spread, width_of_line
 from dwctl.top.panels import clock_time
@@ -36,7 +36,8 @@ def sentences(found: diagnosis_pb2.Overview, rates: Rates) -> list[str]:
     """Returns the same for a pipe, where nothing is drawn and nothing is cut."""
     status = found.status
     figures = (" ".join("".join(text for text, _ in line).split()) for line in (*_traffic(rates, 0), _healing(found)))
-    return [status_page.title(status), status_page.usage_line(status), *figures, *status.reasons, *found.heal.alarms]
+    told = (status_page.title(status), status_page.usage_line(status), *figures, *status.reasons, *found.heal.alarms)
+    return [printable(line) for line in told]
 
 
 def _title(found: diagnosis_pb2.Overview, width: int) -> Line:

@@ -141,7 +141,11 @@ def _node_state(node: admin_pb2.NodeInfo) -> Cell:
         return cells.state(node.state)
     if node.full:
         return Cell("full", "red")
-    return cells.state("up") if node.standing in {"", "active"} else Cell(node.standing, "yellow")
+    if node.standing not in {"", "active"}:
+        return Cell(node.standing, "yellow")
+    if node.failed_over or node.maintenance_until_unix_ms:
+        return Cell("failed over" if node.failed_over else "maintenance", "yellow")
+    return cells.state("up")
 
 
 def _flow(flow: Flow | None) -> tuple[Cell, ...]:
@@ -158,6 +162,8 @@ def _node_details(node: admin_pb2.NodeInfo, devices: Iterable[admin_pb2.DeviceIn
     yield from (("gRPC", node.grpc), ("S3", node.s3), ("admin", node.admin))
     if node.HasField("uptime_seconds"):
         yield "running for", format_duration(node.uptime_seconds)
+    if node.maintenance_until_unix_ms:
+        yield "maintenance", f"until {when(node.maintenance_until_unix_ms)} {node.maintenance_reason}"
     for device in devices:
         room = f", {format_bytes(device.used_bytes)} used, {format_bytes(device.free_bytes)} free"
         reason = f": {device.reason}" if device.reason else ""

@@ -130,6 +130,7 @@ def test_diagnosis_goes_on_when_nodes_are_cut_off_hang_or_die(faulty: Faulty, tm
     text, secret = planted_secrets()["API token"]
     faulty.dwctl("bucket", "create", "photos").good()
     faulty.dwctl("object", "delete", "photos", "--prefix", text, "--yes").good()
+    faulty.dwctl("bucket", "survive", "photos", "node").good()
     assert secret in bundle("open", "--no-redact")[1]["cluster/jobs.json"]
     assert not any(secret in content for content in bundle("redacted")[1].values())
 
@@ -137,7 +138,7 @@ def test_diagnosis_goes_on_when_nodes_are_cut_off_hang_or_die(faulty: Faulty, tm
     faulty.obey(cut=[[n2, n3]])
     until("the cut is found", lambda: "n2: it cannot call n3" in faults(faulty).get("unreachable-node", ""))
     faulty.obey(cut=[[n1, n3], [n2, n3], [n3, n1], [n3, n2]])
-    until("n3 is missed", lambda: "node-down" in faults(faulty))
+    until("n3 is missed", lambda: {"node-down", "survival-goal"} <= faults(faulty).keys())
     assert json.loads(bundle("cut")[1]["nodes/n3/machine.json"])["unreached"].keys() == {"n1", "n2"}
 
     faulty.obey()
@@ -152,7 +153,10 @@ def test_diagnosis_goes_on_when_nodes_are_cut_off_hang_or_die(faulty: Faulty, tm
 
 
 @pytest.mark.campaign
-def test_top_wakes_no_shard_and_outlives_its_node(make_cluster: Callable[..., Cluster]) -> None:
+def test_top_wakes_no_shard_and_outlives_its_node(
+    make_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("DWD_RAFT_HIBERNATE_SECONDS", "2")  # top asks four times as often
     cluster = make_cluster(3)
     with Terminal(cluster.env, "top", "--interval", "0.5", columns=120, lines=40) as screen:
         screen.shows("^ 1 +asleep")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from contextlib import nullcontext
 from typing import Annotated
 
 import typer
@@ -25,7 +26,8 @@ def doctor(
 ) -> None:
     """Check the set-up for likely faults. Exits 1 on a warning or worse, or if facts were missing."""
     sink = output(as_json)
-    with admin(context) as client:
+    with admin(context) as client, sink.steps() if sink.on_terminal else nullcontext(str) as step:
+        step("asking every node")
         found = client.ask(client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest(skip=skip or ()))
     if sink.as_json:
         sink.table(doctor_page.findings(found), as_document(found))

@@ -19,6 +19,7 @@ class Source(StrEnum):
     WORKERS = "workers"
     CONTROL = "control"
     BACKUPS = "backups"
+    GOALS = "goals"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,6 +31,8 @@ class Node:
     version: str = ""
     clock_offset_seconds: float = 0.0
     """From the median of a quorum's clocks; positive when ahead."""
+    in_maintenance: bool = False
+    failed_over: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +73,16 @@ class Bucket:
     survives_devices: int
     shortfall: str = ""
     """What the cluster lacks for the profile."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MissedGoal:
+    """The survival goal of a bucket, where it is not kept or is at risk."""
+
+    bucket: str
+    goal: str
+    only_at_risk: bool
+    reason: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -132,6 +145,7 @@ class Facts:
     scrub_period_days: float = 0.0
     workers: tuple[Worker, ...] = ()
     buckets: tuple[Bucket, ...] = ()
+    missed_goals: tuple[MissedGoal, ...] = ()
     jobs: tuple[Job, ...] = ()
     staged_layout_ms: int = 0
     """Since when a layout waits for an operator; 0 where none does."""

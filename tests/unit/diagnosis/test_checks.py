@@ -19,6 +19,7 @@ from dwd.diagnosis.core.facts import (
     Facts,
     Group,
     Job,
+    MissedGoal,
     Node,
     Source,
     Worker,
@@ -106,8 +107,13 @@ DOWN = second("nodes", up=False, version="")
 PORT = (ClosedPort(node="n2", listener="s3", address="10.0.0.1:7480", error="Connection refused"),)
 SOON = {"begins_unix_ms": NOW - 80 * DAY_MS, "ends_unix_ms": NOW + 10 * DAY_MS}
 NONE = (Bucket(name="logs", profile="none", survives_devices=0),)
+GOAL = MissedGoal(bucket="photos", goal="zone", only_at_risk=False, reason="z1 holds most")
 
 FIRING = [
+    ("node-down", "advice", "it is in maintenance", second("nodes", up=False, in_maintenance=True)),
+    ("failed-over", "advice", "n2", second("nodes", failed_over=True)),
+    ("survival-goal", "critical", "its goal zone is not kept: z1", sound(missed_goals=(GOAL,))),
+    ("survival-goal", "warning", "at risk", sound(missed_goals=(replace(GOAL, only_at_risk=True),))),
     ("node-down", "warning", "n2: n1 gets no answer at 10.0.0.1:7400", DOWN),
     ("unreachable-node", "critical", "n2: it cannot call n3", second("machines", unreached={"n3": "refused"})),
     ("unreachable-port", "warning", "10.0.0.1:7480: Connection refused", sound(closed_ports=PORT)),
@@ -165,6 +171,9 @@ FIRING = [
     ("plain-http", "warning", "0.0.0.0:443 has no TLS", listener(encrypted=False)),
 ]
 QUIET = [
+    ("failed-over", second("nodes", failed_over=True, in_maintenance=True)),
+    ("failed-over", second("nodes", failed_over=True, up=False)),
+    ("survival-goal", sound(buckets=NONE)),
     ("node-down", second("machines", unreached={"n3": "refused"})),
     ("unreachable-node", replace(DOWN, machines=(replace(SOUND.machines[0], unreached={"n2": "refused"}),))),
     ("unreachable-port", replace(DOWN, closed_ports=PORT)),

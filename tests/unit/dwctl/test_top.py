@@ -24,13 +24,14 @@ def overview(seconds: int, *, nodes: int = 12) -> pb.Overview:
     """A cluster after so many seconds, in which node K answers K requests a second and fails one."""
     found = pb.Overview()
     found.status.cluster_name, found.status.health = "lab", "degraded"
-    found.status.reasons.extend(["the first reason", "the second", "the third"])
+    found.status.reasons.extend(["the first\x1b[2J\nreason", "the second", "the third"])
     for k in range(1, nodes + 1):
         found.status.nodes.add(id=f"id{k}", name=f"n{k}", state="up", uptime_seconds=seconds, cpu_seconds=seconds / 4)
         told = found.traffic.add(
             node=f"id{k}", uptime_seconds=seconds, sent_bytes=2048 * seconds, bounds_seconds=BOUNDS
         )
         told.operations.add(name="GetObject", failed=seconds, durations=[0, k * seconds, 0, 0])
+    found.status.nodes[-1].failed_over = True
     for number in range(3):
         group = found.status.groups.add(group=number, leader="id1", commit_index=90)
         group.members.add(node="id1", role="voter", leader=True, state="leader")
@@ -104,6 +105,7 @@ def test_wide_screen_shows_more_columns_and_all_rows() -> None:
     header = next(line for line in lines if line.startswith(" node")).split()
     second = next(line for line in lines if line.startswith(" n2")).split()
     assert second[header.index("behind")] == "40"
+    assert "failed over" in next(line for line in lines if line.startswith(" n12"))
     assert ("behind" in "\n".join(seen()[:9]), any(line.startswith(" n12") for line in lines)) == (False, True)
 
 

@@ -23,6 +23,7 @@ _SOURCES: Mapping[Source, Callable[[AdminContext], Awaitable[sources.Addition]]]
     Source.WORKERS: sources.workers,
     Source.CONTROL: sources.control,
     Source.BACKUPS: sources.backups,
+    Source.GOALS: sources.goals,
 }
 
 

@@ -18,7 +18,6 @@ from dwd.admin.rpc.workers import list_workers
 from dwd.base.errors import DwError
 from dwd.base.ids import hex_id, job_name, stamp_ms
 from dwd.base.json_form import from_json
-from dwd.base.policy import Policy
 from dwd.base.units import DAY_MS
 from dwd.diagnosis.core.check import some
 from dwd.diagnosis.core.facts import (
@@ -30,6 +29,7 @@ from dwd.diagnosis.core.facts import (
     Facts,
     Group,
     Job,
+    MissedGoal,
     Node,
     Source,
     Worker,
@@ -39,9 +39,11 @@ from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.rows import NodeRow, Standing
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.placement.core.choice import choose
+from dwd.placement.goals import policy_of
 from dwd.placement.settings import AUTOMATIC_LAYOUT
 from dwd.runtime.abreast import abreast
 from dwd.runtime.workers import WorkerState
+from dwd.survival.core.goals import GoalState
 
 Addition = Callable[[Facts], Facts]
 CONNECTIONS_AT_ONCE = 64
@@ -59,6 +61,8 @@ async def status(context: AdminContext) -> Addition:
             up=node.id in up,
             version=node.version,
             clock_offset_seconds=node.clock_offset_seconds,
+            in_maintenance=node.maintenance_until_unix_ms > found.now_unix_ms,
+            failed_over=node.failed_over,
         )
         for node in found.nodes
     )
@@ -195,10 +199,7 @@ async def control(context: AdminContext) -> Addition:
     buckets: list[Bucket] = []
     for page in view.bucket_pages():
         for row in page:
-            policy = Policy(
-                profile=row.profile, tier=row.tier, criticality=row.criticality, allow_fallback=row.allow_fallback
-            )
-            chosen = choose(policy, domains, tier)
+            chosen = choose(policy_of(row, topology), domains, tier)
             survives, name = chosen.survives.devices, chosen.profile.name
             buckets.append(Bucket(name=row.name, profile=name, survives_devices=survives, shortfall=chosen.shortfall))
         await asyncio.sleep(0)
@@ -216,6 +217,23 @@ async def control(context: AdminContext) -> Addition:
     staged = topology.staged_layout
     staged_ms = stamp_ms(staged.staged) if staged is not None and not AUTOMATIC_LAYOUT.of(topology) else 0
     return lambda facts: replace(facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms)
+
+
+async def goals(context: AdminContext) -> Addition:
+    missed: list[MissedGoal] = []
+    for page in context.meta.view.bucket_pages():
+        missed += [
+            MissedGoal(
+                bucket=aim.bucket,
+                goal=aim.policy.goal,
+                only_at_risk=verdict.state is GoalState.AT_RISK,
+                reason=verdict.reason,
+            )
+            for aim, verdict in await context.survival.assessor.verdicts(page)
+            if verdict.state is not GoalState.KEPT
+        ]
+        await asyncio.sleep(0)
+    return lambda facts: replace(facts, missed_goals=tuple(missed))
 
 
 async def backups(context: AdminContext) -> Addition:

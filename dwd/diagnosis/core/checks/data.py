@@ -30,6 +30,19 @@ def no_redundancy(facts: Facts) -> Iterator[Finding]:
 
 
 @check(
+    "survival-goal",
+    "A survival goal is not kept",
+    "The loss that the bucket is meant to survive would stop it.",
+    Source.GOALS,
+)
+def survival_goal(facts: Facts) -> Iterator[Finding]:
+    for missed in facts.missed_goals:
+        found, state = (warning, "at risk") if missed.only_at_risk else (critical, "not kept")
+        evidence = f"its goal {missed.goal} is {state}: {missed.reason}"
+        yield found(f"bucket {missed.bucket}", evidence, "dwctl topology goals")
+
+
+@check(
     "no-backup",
     "Objects are not backed up",
     "Redundancy does not bring back what was deleted by mistake, or lost with the site.",
@@ -111,4 +124,13 @@ def layout_not_applied(facts: Facts) -> Iterator[Finding]:
         yield warning("cluster", f"automatic layouts are off, and one was staged {since} ago", "dwctl layout apply")
 
 
-CHECKS = (no_redundancy, no_backup, backup_late, paused_worker, failing_worker, stuck_job, layout_not_applied)
+CHECKS = (
+    no_redundancy,
+    survival_goal,
+    no_backup,
+    backup_late,
+    paused_worker,
+    failing_worker,
+    stuck_job,
+    layout_not_applied,
+)

@@ -33,7 +33,22 @@ SETTINGS = (*ALIKE, LOG_LEVEL)
 def node_down(facts: Facts) -> Iterator[Finding]:
     for node in facts.nodes:
         if not node.up:
-            yield warning(node.name, f"{facts.asked} gets no answer at {node.address}", f"dwctl why {node.name}")
+            found, expected = (advice, "; it is in maintenance") if node.in_maintenance else (warning, "")
+            yield found(
+                node.name, f"{facts.asked} gets no answer at {node.address}{expected}", f"dwctl why {node.name}"
+            )
+
+
+@check(
+    "failed-over",
+    "A running node has not been returned",
+    "It serves no clients and leads no group, so the others carry its share.",
+    Source.STATUS,
+)
+def failed_over(facts: Facts) -> Iterator[Finding]:
+    for node in facts.nodes:
+        if node.up and node.failed_over and not node.in_maintenance:
+            yield advice(node.name, "it answers, and is failed over", f"dwctl failover node {node.name} --return")
 
 
 @check(
@@ -132,4 +147,4 @@ def _spread(values: dict[str, str]) -> str:
     return "; ".join(f"{value} on {some(nodes)}" for value, nodes in ranked)
 
 
-CHECKS = (node_down, unreachable_node, unreachable_port, clock, version_mix, settings_differ, debug_log)
+CHECKS = (node_down, failed_over, unreachable_node, unreachable_port, clock, version_mix, settings_differ, debug_log)
