@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from dwd.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
@@ -94,13 +94,13 @@ async def explain(
     return Explanation(bucket=bucket, policy=policy, choice=choose(policy, where, tier(context)), domains=where)
 
 
-def stored_as(context: AdminContext, bucket: str, policy: Policy) -> str:
+def stored_as(context: AdminContext, policy: Policy) -> str:
     """The scheme that the policy means today; empty while there is no layout."""
     try:
         here = domains(context)
     except Unavailable:
         return ""
-    chosen = choose(replace(policy, goal=context.topology.goal(bucket)), here, tier(context))
+    chosen = choose(policy, here, tier(context))
     return (chosen.meanwhile or chosen.profile).scheme
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from typing import Any
 
 import grpc
@@ -178,7 +179,7 @@ def _bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
         criticality=info.policy.criticality.name.lower(),
         allow_fallback=info.policy.allow_fallback,
         survival_goal="" if goal is Goal.NONE else goal,
-        stored_as=profiles.stored_as(context, info.name, info.policy),
+        stored_as=profiles.stored_as(context, replace(info.policy, goal=goal)),
         compression=info.compression,
         encryption=keys.encryption_name(info.encryption),
         named_key=info.encryption.named_key,
