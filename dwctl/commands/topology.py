@@ -35,7 +35,7 @@ def tree(
         Column(name="size", rank=2, is_number=True),
         Column(name="data if lost", is_state=True),
         Column(name="quorum if lost", is_state=True),
-        Column(name="notes", rank=0 if any(one.notes for one in found.domains) else 3),
+        Column(name="notes", rank=3),
     )
     labels = _drawn(found.domains) if sink.on_terminal else _paths(found.domains)
     rows = (
@@ -51,6 +51,9 @@ def tree(
         for label, one in zip(labels, found.domains, strict=True)
     )
     sink.table(table("domains", columns, rows), as_document(found))
+    if sink.on_terminal:  # a narrow one leaves out the column
+        for line in _notes(found.domains):
+            sink.note(line)
     if found.now.unreadable:
         sink.note(f"already now, blocks of {', '.join(found.now.unreadable)} may be unreadable: `dwctl heal status`")
     if found.now.groups_stopped:
@@ -113,6 +116,12 @@ def _paths(domains: Sequence[topology_pb2.FailureDomain]) -> Iterator[str]:
     for one in domains:
         path[one.depth :] = [one.name or "-"]
         yield "/".join(path)
+
+
+def _notes(domains: Sequence[topology_pb2.FailureDomain]) -> Iterator[str]:
+    nodes = [one for one in domains if one.level == "node"]
+    for note in dict.fromkeys(note for one in nodes for note in one.notes):
+        yield f"{note}: {', '.join(one.name for one in nodes if note in one.notes)}"
 
 
 def _data(cost: topology_pb2.LossCost) -> str:

@@ -58,8 +58,7 @@ def test_a_node_that_is_failed_over_leads_nothing_and_serves_nobody_until_it_ret
         assert [one["name"] for one in tree if one["level"] == "node" and one["notes"] == ["failed over"]] == [name]
     finally:
         cluster.dwctl("failover", "node", name, "--return", "--yes")
-    until("it serves again", lambda: 503 not in doors(cluster, name))
-    assert doors(cluster, name)[:2] == (200, 403)
+    until("it serves again", lambda: doors(cluster, name) == (200, 200, 401))
     back, away = cluster.dwctl("failover", "history").good().json["failovers"][:2]
     assert (back["manner"], away["manner"], away["source"], away["outcome"]) == ("return", "node", name, "done")
 

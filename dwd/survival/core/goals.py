@@ -79,7 +79,9 @@ class GoalJudge:
             if aim.policy.profile in {"", AUTO} or not aim.bucket
             else f", or `dwctl bucket set-profile {aim.bucket} auto`"
         )
-        return _not_kept(f"{written.scheme} does not survive the loss of {self._now.named(goal, domain)}", more + other)
+        return _not_kept(
+            f"the profile {written.scheme} does not survive the loss of {self._now.named(goal, domain)}", more + other
+        )
 
     def _stored_otherwise(self, aim: Aim) -> Verdict | None:
         goal, layouts = aim.policy.goal, (self._picture.layout,) if self._picture.layout else ()

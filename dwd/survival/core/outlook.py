@@ -59,8 +59,9 @@ class Outlook:
         self.picture = picture
         self._rows = {row.node: row for row in picture.topology.nodes}
         works = {DeviceHealth.UP, DeviceHealth.DOWN} if mended else {DeviceHealth.UP}
-        self.devices = [view for view in picture.devices if view.health in works and view.node not in without]
-        """Those that can be read."""
+        heard = (view for view in picture.devices if mended or view.device in picture.spaces)
+        self.devices = [view for view in heard if view.health in works and view.node not in without]
+        """Those that can be read. A silent one does not count, for control notes a death late or not at all."""
         self.nodes = {
             n for n, row in self._rows.items() if (mended or row.liveness is Liveness.UP) and n not in without
         }

@@ -33,7 +33,9 @@ class Stock:
         """Returns a sentence for each thing that may be worse than the layouts say."""
         found = []
         if self.astray:
-            found.append(f"{counted(self.astray, 'block')} with fragments missing or out of place await repair")
+            found.append(
+                f"repair is pending for {counted(self.astray, 'block')} with fragments missing or out of place"
+            )
         if self.silent:
             found.append(f"{counted(len(self.silent), 'shard')} did not tell what is stored")
         return found

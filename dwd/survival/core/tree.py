@@ -16,7 +16,7 @@ from dwd.survival.core.picture import Picture
 T = TypeVar("T")
 
 LEVELS = ("region", "zone", "rack", "node", "device")
-UP, DEGRADED, DOWN = "up", "degraded", "down"
+UP, DEGRADED, UNREACHABLE, DOWN = "up", "degraded", "unreachable", "down"
 _GONE = frozenset({DeviceState.LOST, DeviceState.RETIRED})
 
 
@@ -85,11 +85,12 @@ class _Grower:
 
     def _node(self, row: NodeRow) -> Branch:
         devices = [self._device(one, row) for one in self._devices.get(row.node, ())]
-        sound = all(one.health == UP for one in devices)
+        healths = {one.health for one in devices}
+        alive = UP if healths <= {UP} else UNREACHABLE if healths == {UNREACHABLE} else DEGRADED
         return Branch(
             level="node",
             name=row.name,
-            health=DOWN if row.liveness is Liveness.DOWN else UP if sound else DEGRADED,
+            health=DOWN if row.liveness is Liveness.DOWN else alive,
             notes=_notes(row, self._maintenance.get(row.node), self._failovers.get(row.node), self._picture.now_ms),
             used_bytes=sum(one.used_bytes for one in devices),
             total_bytes=sum(one.total_bytes for one in devices),
@@ -100,11 +101,12 @@ class _Grower:
     def _device(self, row: DeviceRow, node: NodeRow) -> Branch:
         space = self._picture.spaces.get(row.device)
         down = node.liveness is Liveness.DOWN or row.state is DeviceState.FAILED
+        alive = UNREACHABLE if space is None else DEGRADED if row.state is DeviceState.READ_ONLY else UP
         notes = ("draining",) if row.draining else () if row.state is DeviceState.ACTIVE else (row.state.name.lower(),)
         return Branch(
             level="device",
             name=hex_id(row.device),
-            health=DOWN if down else DEGRADED if row.state is DeviceState.READ_ONLY else UP,
+            health=DOWN if down else alive,
             notes=notes,
             used_bytes=space.total - space.free if space else 0,
             total_bytes=space.total if space else 0,

@@ -149,7 +149,7 @@ async def test_only_force_passes_what_cannot_be_proven(trouble: str) -> None:
         at.full = {NodeId(2), NodeId(3), NodeId(5)}
     else:
         at.stock = Stock(blocks=at.stock.blocks, astray=1)
-    with pytest.raises(SafetyRefused, match=r"photos could not be written|await repair"):
+    with pytest.raises(SafetyRefused, match=r"photos could not be written|repair is pending"):
         await at.start("failover.zone", {"zone": "z1"})
     assert (await at.carry_out("failover.zone", zone="z1", force=True)).state is JobState.DONE
 

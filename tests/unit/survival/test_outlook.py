@@ -143,3 +143,11 @@ async def test_a_goal_is_checked_when_set(places: tuple[str, ...], goal: Goal, p
         return
     with pytest.raises(SafetyRefused, match=refusal):
         check(at, goal, profile)
+
+
+@virtual
+async def test_a_silent_node_counts_as_lost_before_control_has_noted_it() -> None:
+    picture = site().picture()
+    silent = replace(picture, spaces={device: space for device, space in picture.spaces.items() if device != 106})
+    assert Outlook(silent).cost(Goal.ZONE, "z1").unreadable == ("rs-4-2",)
+    assert [one.name for _, one in tree_of(silent).walk() if one.health == "unreachable"][:1] == ["n6"]
