@@ -243,7 +243,7 @@ COMMENTS = {
     'dwd.admin.v1.Failovers.ShowRegionHealth': 'Tells how the regions see each other, without waiting for any. Errors: NotFound (no federation).',
     'dwd.admin.v1.Failovers.UndrainRegion': 'Lets a draining region take writes again, and calls off what closed it. Errors: NotFound, Conflict.',
     'dwd.admin.v1.FailureDomain.depth': 'its parent is the last domain before it with a smaller depth',
-    'dwd.admin.v1.FailureDomain.health': '"up", "degraded" or "down"',
+    'dwd.admin.v1.FailureDomain.health': '"up", "degraded", "unreachable" or "down"',
     'dwd.admin.v1.FailureDomain.if_lost': 'besides all that is down already',
     'dwd.admin.v1.FailureDomain.level': '"region", "zone", "rack", "node" or "device"',
     'dwd.admin.v1.FailureDomain.name': 'empty for nodes that name no zone or rack',

@@ -103,7 +103,7 @@ class FailureDomain(_message.Message):
     depth: _builtins.int
     """its parent is the last domain before it with a smaller depth"""
     health: _builtins.str
-    """"up", "degraded" or "down" """
+    """"up", "degraded", "unreachable" or "down" """
     used_bytes: _builtins.int
     """of the devices that answered, with their reserves"""
     total_bytes: _builtins.int
