@@ -21,7 +21,7 @@ PYTEST := $(PY) -m pytest
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays power-loss history fuzz fuzz-rest perf perf-cost scale docs man check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-cost scale docs man check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -136,6 +136,12 @@ sim-relays: $(READY) ## a simulated cluster with a relay tree, under faults: fiv
 
 mutants-relays: $(READY) ## plant known bugs of the relay tree: its simulator must find each
 	$(PY) -m tests.sim.mutate --relays $(MUTANTS)
+
+sim-shards: $(READY) ## shards that split, merge and move, under faults: five minutes of fresh seeds (or SEEDS=1000)
+	$(PY) -m tests.sim.shards.run $(if $(SEEDS),--seeds $(SEEDS))
+
+mutants-shards: $(READY) ## plant known bugs of splits and merges: their simulator must find each
+	$(PY) -m tests.sim.mutate --shards $(MUTANTS)
 
 scale: $(READY) ## decision cores and state machines at 1 to 1,000 nodes, beside the last kept table (QUICK=1; KEEP=1 keeps it)
 	$(PY) -m perf.scale $(if $(QUICK),--quick) $(if $(KEEP),--keep)

@@ -18,7 +18,7 @@ from typing import Protocol, TypeVar
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError, InvariantViolation, StorageFailed, WrongShard
+from dwd.base.errors import Busy, DwError, StorageFailed, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.resharding_commands import EndResharding, NoteResharding, PublishResharding
@@ -26,7 +26,6 @@ from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.shard.resharding.commands import CallOff, CloseShard, GetShardStanding, ShardStanding
 from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.store.databases import Databases
-from dwd.meta.store.machine import SqliteMachine
 from dwd.meta.store.mirrors import Mirrors
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.types import SnapshotMeta
@@ -62,8 +61,16 @@ class Resharder:
     name = "shards.reshard"
 
     def __init__(
-        self, *, node: NodeId, host: FoundingHost, databases: Databases, meta: MetaClient, clock: Clock
+        self,
+        *,
+        node: NodeId,
+        host: FoundingHost,
+        databases: Databases,
+        meta: MetaClient,
+        clock: Clock,
+        stragglers_seconds: float = STRAGGLERS_SECONDS,
     ) -> None:
+        self._stragglers_seconds = stragglers_seconds
         self._node, self._host, self._databases, self._meta, self._clock = node, host, databases, meta, clock
         self._local = LocalGroups(host, databases)
         self._mirrored: set[GroupId] = set()
@@ -129,7 +136,7 @@ class Resharder:
         """Returns whether pages are left to copy."""
         self._mirrored.update(one.parents)
         for parent in one.parents:
-            if not await self._host.examine(parent, partial(_with_mirrors, lambda mirrors: mirrors.advance(children))):
+            if not await self._with_mirrors(parent, lambda mirrors: mirrors.advance(children)):
                 return True
         if self._node not in one.ready:
             await self._meta.control(NoteResharding(resharding=one.id, node=self._node), deadline=self._soon())
@@ -147,8 +154,7 @@ class Resharder:
             return False
         self._meta.freshness.require()  # an old copy of control could found a replica again that was removed since
         for child in unborn:
-            finish = partial(_with_mirrors, partial(Mirrors.finish, child=child))
-            copies = [await self._host.examine(parent, finish) for parent in one.parents]
+            copies = [await self._with_mirrors(parent, partial(Mirrors.finish, child=child)) for parent in one.parents]
             await self._host.found(child, replica, partial(self._databases.make_child, copies, one, child))
             self._founded.add(child)
             _log.info("shard founded", group=child, parents=one.parents)
@@ -164,7 +170,7 @@ class Resharder:
         """Ends a resharding that is done, and one whose job is over before a parent has closed."""
         if one.published:
             waited = self._clock.monotonic() - self._published_at.setdefault(one.id, self._clock.monotonic())
-            over = set(one.born) >= set(one.voters) or waited >= STRAGGLERS_SECONDS
+            over = set(one.born) >= set(one.voters) or waited >= self._stragglers_seconds
         else:
             running = any(row.job == one.job for row in self._meta.view.live_jobs())
             over = not running and await call_off(self._meta, one, deadline=self._soon())
@@ -185,8 +191,11 @@ class Resharder:
             if group not in mapped and shard_map.has_replaced(group):
                 await self._host.drop_replica(group)
             elif group in self._mirrored and self._host.serves(group):
-                await self._host.examine(group, partial(_with_mirrors, Mirrors.discard))
+                await self._with_mirrors(group, Mirrors.discard)
             self._mirrored.discard(group)
+
+    async def _with_mirrors(self, group: GroupId, work: Callable[[Mirrors], T]) -> T:
+        return await self._host.examine(group, lambda _machine: _harmlessly(work, self._databases.mirrors(group)))
 
     def _soon(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
@@ -205,12 +214,10 @@ def _may_close(one: Resharding) -> bool:
     return set(one.ready) >= set(one.voters)
 
 
-def _with_mirrors(work: Callable[[Mirrors], T], machine: StateMachine) -> T:
+def _harmlessly(work: Callable[[Mirrors], T], mirrors: Mirrors) -> T:
     """Raises Busy for a copy that cannot be written: that must not stop the replica, whose own file is sound."""
-    if not isinstance(machine, SqliteMachine):
-        raise InvariantViolation("a replica without a database is split or merged")
     try:
-        return work(machine.mirrors)
+        return work(mirrors)
     except StorageFailed as error:
-        machine.mirrors.discard()
+        mirrors.discard()
         raise Busy(error.code, error.message, hint="make room in the data directory, or cancel the job") from error

@@ -16,13 +16,14 @@ from pathlib import Path
 import apsw
 
 from dwd.base.errors import NoSpace, StorageFailed
+from dwd.meta.store.generations import DATABASE, MIRROR
 from dwd.runtime.files import File
 from dwd.testing.inodes import Resize, Write, apply_content, sectors
 from dwd.testing.recording_files import RecordingFiles
 from dwd.testing.recording_vfs import RecordingVfs
 from tests.twins.virtual_time import SeededRng
 
-DATABASE = "state.db"
+DATABASES = (DATABASE, MIRROR)
 NOTHING, ALL, PREFIX = range(3)
 """How much of what was not synced survives a power loss; else any of its sectors do."""
 
@@ -60,7 +61,7 @@ class MemoryFileUndo:
     def __init__(self, disk: SimDisk, path: Path) -> None:
         self._disk = disk
         self._descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
-        self._database = path.name.startswith(DATABASE)
+        self._database = path.name.startswith(DATABASES)
         self._size: int | None = None
         """As far as it is known without asking."""
         self.changes: list[_Change] = []

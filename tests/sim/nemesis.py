@@ -15,15 +15,12 @@ from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from tests.sim import operator
 from tests.sim.network import Weather
-from tests.sim.plan import VOTERS
-from tests.twins.meta_group import SHARD
 from tests.twins.virtual_time import SeededRng
 
 if TYPE_CHECKING:
     from tests.sim.process import SimNode
     from tests.sim.world import World
 
-GROUPS = (CONTROL_GROUP, SHARD)
 CRASH_STEPS = 60
 """A node may die inside any of so many next changes to its disk."""
 SKEW_MS = 400
@@ -36,8 +33,6 @@ class Nemesis:
         self._world = world
         self._rng = rng
         self._down_seconds: dict[NodeId, float] = {}
-        self._harmed: NodeId | None = None
-        """The node whose disk lost what was synced, until all is well again."""
         self._healing = False
         self._jobs: dict[asyncio.Task[None], None] = {}
         self._faults: dict[str, Callable[[], None]] = {
@@ -52,11 +47,11 @@ class Nemesis:
             "isolate_leader": self._isolate_leader,
             "succession": self._succession,
             "storm": self._storm,
-            "pause": self._pause,
+            "pause": lambda: self._stand_still(self._any()),
             "slow_disk": self._slow_disk,
-            "full_disk": self._full_disk,
+            "full_disk": lambda: self._fill(self._any()),
             "failed_sync": self._failed_sync,
-            "lose_replica": self._lose_replica,
+            "lose_replica": lambda: self._lose(self._any()),
             "away": lambda: self._kill(self._any(), power=True, seconds=AWAY_SECONDS),
             "skew": self._skew,
             "compact": self._compact,
@@ -118,7 +113,7 @@ class Nemesis:
         self._after(0.05 if self._healing else down, lambda: None if node.up else node.start())
 
     def _kill_leader(self) -> None:
-        leader = self._world.leader(SHARD)
+        leader = self._world.leader(self._world.any_shard())
         if leader is not None:
             self._kill(leader, power=bool(self._rng.below(2)))
 
@@ -138,19 +133,16 @@ class Nemesis:
 
         self._later(0, going)
 
-    def _pause(self) -> None:
+    def _stand_still(self, node: SimNode, seconds: float | None = None) -> None:
         """The process stands still; its timers come late, its messages wait."""
-        node = self._any()
         if node.endpoint is not None and node.endpoint.life.paused is None:
             life = node.endpoint.life
             self._world.loop.pause(life)
-            self._after(self._seconds(0.2, 4.0), lambda: self._world.loop.resume(life))
+            self._after(seconds or self._seconds(0.2, 4.0), lambda: self._world.loop.resume(life))
 
-    def _lose_replica(self) -> None:
+    def _lose(self, node: SimNode) -> None:
         """An empty disk in the place of the old one."""
-        node = self._any()
         if self._may_harm():
-            self._harmed = node.id
             node.kill(power=True)
             node.disk.wipe()
             self._after(self._seconds(0.1, 2.0), lambda: None if node.up else node.start())
@@ -163,8 +155,7 @@ class Nemesis:
         node.slowness = self._rng.uniform(3, 60)
         self._after(self._seconds(0.5, 4.0), lambda: setattr(node, "slowness", 1.0))
 
-    def _full_disk(self) -> None:
-        node = self._any()
+    def _fill(self, node: SimNode) -> None:
         node.disk.full = True
         self._after(self._seconds(0.5, 3.0), lambda: setattr(node.disk, "full", False))
 
@@ -187,7 +178,7 @@ class Nemesis:
         self._cut({(node.id, other) if outwards else (other, node.id) for other in others})
 
     def _isolate_leader(self) -> None:
-        leader = self._world.leader(GROUPS[self._rng.below(2)])
+        leader = self._world.leader(self._group(2))
         if leader is None:
             return
         others = [other.id for other in self._world.nodes if other is not leader]
@@ -200,7 +191,7 @@ class Nemesis:
         """Leaders fall one after another, soon after they rose, each with entries that few others have; then all come
         back at about the same time (figure 8 of the paper).
         """
-        group = GROUPS[self._rng.below(4) > 0]
+        group = self._group(4)
         until = self._world.loop.time() + self._rng.uniform(3, 9)
 
         async def going() -> None:
@@ -245,12 +236,12 @@ class Nemesis:
         host = node.host
         if host is None:
             return
-        for group in GROUPS:
+        for group in self._world.groups():
             if host.serves(group):
                 self._later(0, lambda group=group: node.run(lambda _: host.compact(group)))  # type: ignore[misc]
 
     def _transfer(self) -> None:
-        group = GROUPS[self._rng.below(2)]
+        group = self._group(2)
         leader = self._world.leader(group)
         if leader is None or leader.host is None:
             return
@@ -262,9 +253,11 @@ class Nemesis:
 
     def _may_harm(self) -> bool:
         """Whether everything that was synced anywhere is still there."""
-        if self._harmed is not None and all(_whole(self._world, group) for group in GROUPS):
-            self._harmed = None
-        return self._harmed is None and all(_whole(self._world, group) for group in GROUPS)
+        return all(_whole(self._world, group) for group in self._world.groups())
+
+    def _group(self, among: int) -> GroupId:
+        """Control once among so many times, else a shard."""
+        return self._world.any_shard() if self._rng.below(among) else CONTROL_GROUP
 
     def _any(self) -> SimNode:
         return self._world.nodes[self._rng.below(len(self._world.nodes))]
@@ -307,13 +300,15 @@ def _whole(world: World, group: GroupId) -> bool:
         return False
     status = leader.host.status(group)
     members = status.configuration.voters()
-    if len({m.node for m in members}) < VOTERS or status.configuration.is_joint:
+    if len({m.node for m in members}) < world.voters or status.configuration.is_joint:
         return False
     for member in members:
         host = world.node(member.node).host
-        if host is None or not host.serves(group):
+        if host is None or group not in host.groups():
             return False
         there = host.status(group)
+        if there.failed or there.quarantined:
+            return False
         if there.replica != member.replica or there.tail_doubt or there.last < status.commit:
             return False
     return True

@@ -173,11 +173,11 @@ class SimNode:
             start_worker=SimMailboxes(self._sync_seconds),
         )
         self._log = log
-        databases = Databases(disk.root / "groups", cluster=CLUSTER, files=files, vfs=disk.vfs_name)
+        databases = self._open_databases()
         host = Host(
             node=self.id,
             log=WatchedLog(log, world.watch, self.id),
-            transport=SimTransport(world.network, endpoint),
+            transport=self._transport(endpoint),
             machines=lambda group: WatchedMachine(databases.open(group), world.watch, self.id, group),
             discard_machine=databases.discard,
             snapshots=disk.root / "snapshots",
@@ -192,7 +192,7 @@ class SimNode:
             node=self.id,
             host=host,
             databases=databases,
-            peers=SimPeers(world.network, endpoint),
+            peers=self._peers(endpoint),
             clock=self.clock,
             rng=self.rng,
         )
@@ -212,7 +212,20 @@ class SimNode:
                     rng=self.rng,
                 )
             )
+        self._equip(runner, host, databases, client)
         self.host, self.client = host, client
+
+    def _open_databases(self) -> Databases:
+        return Databases(self.disk.root / "groups", cluster=CLUSTER, files=self.disk.files, vfs=self.disk.vfs_name)
+
+    def _transport(self, endpoint: Endpoint) -> SimTransport:
+        return SimTransport(self._world.network, endpoint)
+
+    def _peers(self, endpoint: Endpoint) -> SimPeers:
+        return SimPeers(self._world.network, endpoint)
+
+    def _equip(self, runner: WorkerRunner, host: Host, databases: Databases, client: MetaClient) -> None:
+        """Starts what the nodes of another kind of world run besides."""
 
     async def _create_replica(self, node: NodeId, group: GroupId, replica: ReplicaId, *, witness: bool) -> None:
         await self._ask(node, lambda there: there.listening().prepare_replica(group, replica, witness=witness))

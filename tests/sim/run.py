@@ -80,8 +80,8 @@ def _campaign(arguments: argparse.Namespace, simulate: Callable[[int], Outcome])
         f" {total['faults'] / max(sim_seconds, 1e-9):.2f} faults a simulated second"
     )
     print(f"faults: {faults}; unknown outcomes: {total['unknown']}; replicas lost: {total['lost']}")
-    if relayed := [f"{count} {name}" for name, count in sorted(total.items()) if name.startswith("relayed ")]:
-        print(", ".join(relayed))
+    if told := [f"{count} {name}" for name, count in sorted(total.items()) if name.startswith(("relayed ", "shard"))]:
+        print(", ".join(told))
     return 1 if failed else 0
 
 

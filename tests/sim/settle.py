@@ -13,8 +13,7 @@ from dwd.raft.core.types import MemberRole
 from dwd.raft.host.applier import GATHER_ENTRIES
 from tests.sim import operator
 from tests.sim.clients import Client
-from tests.sim.plan import VOTERS
-from tests.twins.meta_group import SHARD, content_hash
+from tests.twins.meta_group import content_hash
 
 if TYPE_CHECKING:
     from tests.sim.process import SimNode
@@ -25,13 +24,12 @@ QUIET_SECONDS = 20.0
 READ_SECONDS = 20.0
 LAG_ENTRIES_MAX = 100 + GATHER_ENTRIES
 """A sound follower lags by what is on its way to it, and by what it gathers to apply at once."""
-GROUPS = (CONTROL_GROUP, SHARD)
 
 
 async def until_settled(world: World) -> None:
     """Clients go on meanwhile: they must be served again, every member catch up, and every node be a member."""
     deadline = world.loop.time() + SETTLE_SECONDS
-    while (why := unsettled(world)) is not None:
+    while (why := world.unsettled()) is not None:
         if world.watch.violations:
             return
         if world.loop.time() > deadline:
@@ -50,18 +48,15 @@ def unsettled(world: World) -> str | None:
     for node in world.nodes:
         if not node.ready:
             return f"node {node.id} is not up"
-    for group in GROUPS:
+    for group in world.groups():
         leader = world.leader(group)
         if leader is None or leader.host is None:
             return f"group {group} has no leader"
         status = leader.host.status(group)
         if status.configuration.is_joint:
             return f"group {group} is in a joint configuration"
-        wanted = len(world.nodes) if group == CONTROL_GROUP else VOTERS
-        if world.plan.reconciled and len({m.node for m in status.configuration.members}) != wanted:
-            return f"group {group} has members {status.configuration.members}"
-        if world.plan.reconciled and sum(m.role is MemberRole.VOTER for m in status.configuration.members) != VOTERS:
-            return f"group {group} has members that do not vote"
+        if astray := world.astray(group, status.configuration):
+            return astray
         for member in status.configuration.members:
             host = world.node(member.node).host
             if host is None:
@@ -83,7 +78,8 @@ async def read_everywhere(world: World, client: Client) -> None:
     """Every key from every node: what was acknowledged must be seen, by the linearizability of these reads. A node that
     an operator took out of a group and left there is not asked: what it knows of where to ask may be of any age.
     """
-    for node in [n for n in world.nodes if all(n in _members(world, group) for group in GROUPS)]:
+    needed = (CONTROL_GROUP,) if world.plan.reconciled else world.groups()
+    for node in [n for n in world.nodes if all(n in members_of(world, group) for group in needed)]:
         for number in range(world.plan.keys):
             until = world.loop.time() + READ_SECONDS
             while not (answered := await client.get(node, f"k{number:02}")) and world.loop.time() < until:  # noqa: ASYNC110
@@ -91,18 +87,25 @@ async def read_everywhere(world: World, client: Client) -> None:
             if not answered:
                 world.watch.report("liveness", f"node {node.id} does not answer a read after everything was healed")
                 return
+    await until_applied(world)
+
+
+async def until_applied(world: World) -> None:
+    """Waits until every replica has applied all that its leader has."""
     deadline = world.loop.time() + QUIET_SECONDS
     while world.loop.time() < deadline and not _all_applied(world):  # noqa: ASYNC110 - many parties
         await asyncio.sleep(0.1)
 
 
 def _all_applied(world: World) -> bool:
-    for group in GROUPS:
+    for group in world.groups():
         leader = world.leader(group)
         if leader is None or leader.host is None:
             return False
         last = leader.host.status(group).last
         for member in leader.host.status(group).configuration.members:
+            if member.role is MemberRole.WITNESS:
+                continue
             host = world.node(member.node).host
             if host is None or not host.serves(group) or host.status(group).applied < last:
                 return False
@@ -111,13 +114,13 @@ def _all_applied(world: World) -> bool:
 
 def compare_databases(world: World) -> None:
     """Replicas at the same index hold the same rows."""
-    for group in GROUPS:
+    for group in world.groups():
         found: dict[int, tuple[int, str]] = {}
-        for node in _members(world, group):
+        for node in members_of(world, group):
             if node.host is None or not node.host.serves(group):
                 continue
             index = node.host.status(group).applied
-            digest = content_hash(_database(world, node.id, group), vfs=node.disk.vfs_name)
+            digest = content_hash(database_of(world, node.id, group), vfs=node.disk.vfs_name)
             other, known = found.setdefault(index, (node.id, digest))
             if known != digest:
                 world.watch.report(
@@ -127,13 +130,13 @@ def compare_databases(world: World) -> None:
             world.watch.report("convergence", f"group {group} stands at {sorted(found)} after everything was healed")
 
 
-def _members(world: World, group: GroupId) -> list[SimNode]:
+def members_of(world: World, group: GroupId) -> list[SimNode]:
     leader = world.leader(group)
     if leader is None or leader.host is None:
         return []
     return [world.node(m.node) for m in leader.host.status(group).configuration.members]
 
 
-def _database(world: World, node: NodeId, group: GroupId) -> Path:
+def database_of(world: World, node: NodeId, group: GroupId) -> Path:
     folder = world.node(node).disk.root / "groups" / f"group-{hex_id(group)}"
     return folder / (folder / "CURRENT").read_text().strip() / "state.db"

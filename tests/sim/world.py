@@ -16,6 +16,7 @@ import time
 import traceback
 import warnings
 from collections import Counter
+from collections.abc import Coroutine
 from contextvars import copy_context
 from dataclasses import dataclass
 from pathlib import Path
@@ -67,6 +68,10 @@ class Outcome:
 
 
 class World:
+    node_kind = SimNode
+    voters = VOTERS
+    """A group of fewer is not whole."""
+
     def __init__(self, plan: Plan, loop: VirtualLoop, root: Path) -> None:
         self.plan = plan
         self.loop = loop
@@ -97,8 +102,32 @@ class World:
         self.network.watch = self.watch.sending
         timing = SeededRng(self.rng.bits(60))
         loop.work_seconds = lambda: timing.uniform(0.0001, 0.001)
-        self.nodes = [SimNode(self, number) for number in range(1, plan.nodes + 1)]
+        self.nodes = [self.node_kind(self, number) for number in range(1, plan.nodes + 1)]
         self.nemesis = Nemesis(self, SeededRng(self.rng.bits(60)))
+
+    # -- what another kind of world may have otherwise --------------------------------------------------------------
+
+    def groups(self) -> tuple[GroupId, ...]:
+        """Control and the shards."""
+        return (CONTROL_GROUP, SHARD)
+
+    def any_shard(self) -> GroupId:
+        """The one that the next fault is aimed at."""
+        return SHARD
+
+    def astray(self, group: GroupId, present: Configuration) -> str | None:
+        """Says why these are not the members that the group should have."""
+        if not self.plan.reconciled:
+            return None
+        if len({m.node for m in present.members}) != (len(self.nodes) if group == CONTROL_GROUP else VOTERS):
+            return f"group {group} has members {present.members}"
+        if sum(m.role is MemberRole.VOTER for m in present.members) != VOTERS:
+            return f"group {group} has members that do not vote"
+        return None
+
+    def unsettled(self) -> str | None:
+        """Says what keeps the cluster from being at rest."""
+        return settle.unsettled(self)
 
     # -- what nodes tell ------------------------------------------------------------------------------------------
 
@@ -137,10 +166,9 @@ class World:
         await self._begin()
         self.began = self.loop.time()
         self.busy = True
-        crowd = Crowd(self)
-        tasks = [self.loop.create_task(crowd.run()), self.loop.create_task(self.nemesis.run())]
-        until, steps = self.began + self.plan.seconds, 0
-        while self.loop.time() < until and not self.watch.violations:
+        self._crowd = Crowd(self)
+        tasks, steps = [self.loop.create_task(work) for work in self._load()], 0
+        while self._goes_on() and not self.watch.violations:
             await asyncio.sleep(STEP_SECONDS)
             steps += 1
             if steps % 10 == 0:
@@ -153,7 +181,7 @@ class World:
             await settle.until_settled(self)
         self.busy = False
         if not self.watch.violations:
-            await settle.read_everywhere(self, crowd.clients[0])
+            await settle.read_everywhere(self, self._crowd.clients[0])
         if not self.watch.violations:
             settle.compare_databases(self)
             for violation in check([*self.history, *self.under_way]):
@@ -161,6 +189,14 @@ class World:
         self.ended = self.loop.time()
         for task in tasks:
             task.cancel()
+
+    def _load(self) -> list[Coroutine[Any, Any, None]]:
+        """What runs beside the cluster."""
+        return [self._crowd.run(), self.nemesis.run()]
+
+    def _goes_on(self) -> bool:
+        """Whether the time of faults lasts."""
+        return self.loop.time() < self.began + self.plan.seconds
 
     async def _begin(self) -> None:
         for node in self.nodes:
@@ -199,9 +235,7 @@ class World:
         """No disk here rots: nothing may be found damaged, and no invariant broken."""
         for node in self.nodes:
             host = node.host
-            for group in (CONTROL_GROUP, SHARD) if host is not None else ():
-                if group not in host.groups():  # type: ignore[union-attr]
-                    continue
+            for group in host.groups() if host is not None else ():
                 status = host.status(group)  # type: ignore[union-attr]
                 if status.failed is not None or status.quarantined is not None:
                     why = status.failed or status.quarantined

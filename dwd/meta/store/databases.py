@@ -19,6 +19,7 @@ from dwd.meta.store import children
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.machine import SqliteMachine
 from dwd.meta.store.meter import Meter
+from dwd.meta.store.mirrors import Mirrors
 from dwd.meta.store.reader import THREADS, Readers
 from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.ports import StateMachine
@@ -102,6 +103,10 @@ class Databases:
             self._just_made.add(child)
         return first
 
+    def mirrors(self, group: GroupId) -> Mirrors:
+        """For work on the group's lane (`Host.examine`). Raises Unavailable when the group is not on this node."""
+        return self._machine(group).mirrors
+
     def version(self, group: GroupId) -> int:
         """The active version as far as it is known here: no group is below the oldest."""
         machine = self._machines.get(group)
@@ -120,10 +125,7 @@ class Databases:
 
     def readers(self, group: GroupId) -> Readers:
         """Raises Unavailable when the group is not on this node."""
-        with self._lock:
-            machine = self._machines.get(group)
-        if machine is None:
-            raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group)
+        machine = self._machine(group)
         known = self._readers.get(group)
         if known is not None and known[0] is machine:
             return known[1]
@@ -147,6 +149,13 @@ class Databases:
             readers.close()
         self._readers.clear()
         self._loop = None
+
+    def _machine(self, group: GroupId) -> SqliteMachine:
+        with self._lock:
+            machine = self._machines.get(group)
+        if machine is None:
+            raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group)
+        return machine
 
     def _rested(self, group: GroupId) -> None:
         """On the group's thread: its machine closed its files, the readers should theirs."""
