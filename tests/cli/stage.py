@@ -84,6 +84,7 @@ def staged(folder: Path) -> Iterator[None]:
         for name, value in {"XDG_CONFIG_HOME": folder, "DWCTL_CLUSTER": folder, "NO_COLOR": 1, "TERM": "xterm"}.items():
             patch.setenv(name, str(value))
         patch.setattr("time.time", lambda: NOW_MS / 1000)
+        patch.setattr("time.monotonic", lambda: 0.0)
         patch.setattr("time.sleep", _wait)
         yield
 

@@ -69,6 +69,10 @@ def test_pages_about_buckets_work_as_they_are_written(three: Machines) -> None:
         how_to(three, name).through()
 
 
+def test_page_about_scripts_works_as_it_is_written(three: Machines) -> None:
+    how_to(three, "script-dwctl").through()
+
+
 def test_pages_about_keys_and_certificates_work_as_they_are_written(three: Machines) -> None:
     how_to(three, "add-an-operator").through()
     page = how_to(three, "rotate-keys")
