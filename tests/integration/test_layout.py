@@ -51,6 +51,8 @@ def test_a_seventh_node_is_planned_and_an_older_layout_refused_when_less_would_b
         older = [e["epoch"] for e in shown["epochs"] if 0 < e["devices"] < 6]
         assert fails(cluster, 3, "layout", "apply", "--yes") == "layout.nothing_staged"
         if older:  # the cluster grew from fewer nodes, and that layout is still kept
+            assert cluster.dwctl("layout", "revert", str(older[0]), "--dry-run").good().json["refusals"]
+            assert fails(cluster, 3, "layout", "apply", "--yes") == "layout.nothing_staged"
             assert fails(cluster, 4, "layout", "revert", str(older[0]), "--yes") == "layout.less_survived"
             assert cluster.dwctl("layout", "show").good().json["staged"]["hash"]
             assert fails(cluster, 8, "layout", "apply", "--plan", "00000000", "--yes") == "layout.changed"
