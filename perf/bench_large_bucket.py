@@ -61,10 +61,14 @@ class Measured:
     times_ms: dict[str, list[float]]
 
 
+def shard_directory(folder: Path, node: str) -> Path:
+    return DevFolder(root=folder).data(node) / "groups" / f"group-{hex_id(SHARD)}"
+
+
 def shard_of(folder: Path) -> tuple[SqliteMachine, GroupReader]:
     """Open the shard of the node, which must be stopped."""
     identity = json.loads((DevFolder(root=folder).identity("n1") / "identity.json").read_text())
-    directory = DevFolder(root=folder).data("n1") / "groups" / f"group-{hex_id(SHARD)}"
+    directory = shard_directory(folder, "n1")
     machine = SqliteMachine(directory, cluster=ClusterId(identity["cluster_id"]), group=SHARD, files=OsFiles())
     return machine, GroupReader(SHARD, lambda: machine.live, vfs="")
 
@@ -88,6 +92,11 @@ def fill_up(folder: Path, objects: int) -> None:
             s3.put_object(Bucket=BUCKET, Key=MODEL, Body=os.urandom(MIB), ContentType="image/jpeg")
         finally:
             cluster.down()
+    fill_stopped(folder, objects)
+
+
+def fill_stopped(folder: Path, objects: int) -> None:
+    """Put objects like MODEL into the first node's replica, until it has so many beside it."""
     machine, reader = shard_of(folder)
     with closing(machine), closing(reader):
         epoch, there = bucket_of(machine, reader)
@@ -103,6 +112,7 @@ def fill_up(folder: Path, objects: int) -> None:
             headers=row.headers,
             checksum=row.checksum,
             sealing=row.sealing,
+            inline=found.inline,
             blocks=tuple(placed.owned.stored for placed in found.blocks),
         )
         for done in fill(machine, model, range(there, objects), unix_ms=time.time_ns() // 1_000_000):

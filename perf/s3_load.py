@@ -68,6 +68,8 @@ class Result:
     seconds: float = 0.0
     cpu: float = 0.0
     latencies: list[float] = field(default_factory=list)
+    ended: list[float] = field(default_factory=list)
+    """For each latency, the seconds from the start of the load to the end of that operation."""
     errors: list[str] = field(default_factory=list)
 
 
@@ -105,6 +107,7 @@ class Client:
                 result.errors.append(repr(error)[:1_000])
             else:
                 result.latencies.append(time.perf_counter() - began)
+                result.ended.append(time.perf_counter() - self._ends + load.seconds)
 
     async def _put(self, store: S3Store, number: int) -> None:
         start = number % 4096

@@ -27,6 +27,7 @@ QUICK = {
     "large_bucket": "measure --objects 50_000",
     "buckets": "--rounds 2 --keys 100_000 --seconds 3",
     "bulk": "--objects 30_000",
+    "split": "--objects 50_000 --seconds 4",
     "policies": "",
     "topology": "",
     "groups": "--groups 50 100",

@@ -1,8 +1,8 @@
 """Fills a shard with objects through its real state machine, without Raft and S3 around it.
 
-Every object is one `PutObject` command with one block of its own. No fragment is written. Keys come in folders of a
-hundred, the folders in scattered order. The blocks of one batch share a few hundred of the 65,536 places, which spares
-the disk. All places are filled alike in the end.
+Every object is one `PutObject` command with one block of its own or none. No fragment is written. Keys come in folders
+of a hundred, the folders in scattered order. The blocks of one batch share a few hundred of the 65,536 places, which
+spares the disk. All places are filled alike in the end.
 """
 
 from __future__ import annotations
@@ -45,8 +45,8 @@ def _put(model: PutObject, number: int, unix_ms: int) -> PutObject:
     noise = hashlib.md5(number.to_bytes(8), usedforsecurity=False).digest()
     place = (number // BATCH * PLACES_A_BATCH + noise[0] % PLACES_A_BATCH) % 2**16
     block = BlockId(stamp_of(unix_ms).to_bytes(8) + place.to_bytes(2) + noise[1:3] + number.to_bytes(4))
-    stored = replace(model.blocks[0], block=block, crc32c=int.from_bytes(noise[3:7]))
-    return replace(model, key=key_of(number), etag=noise.hex(), blocks=(stored,))
+    stored = tuple(replace(one, block=block, crc32c=int.from_bytes(noise[3:7])) for one in model.blocks)
+    return replace(model, key=key_of(number), etag=noise.hex(), blocks=stored)
 
 
 def _apply(machine: SqliteMachine, commands: list[Command], session: int, unix_ms: int) -> None:
