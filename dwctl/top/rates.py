@@ -30,7 +30,7 @@ class Flow:
 
     @property
     def requests(self) -> float:
-        return sum(self.durations)
+        return sum(self.durations, 0.0)
 
     def add(self, other: Flow) -> None:
         self.refused += other.refused

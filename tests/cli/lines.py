@@ -17,6 +17,8 @@ LEFT_OUT = frozenset({"--watch", "-w", "--follow", "-f", "--dry-run", "--json", 
 """Options of examples that never end, or that the tests add themselves."""
 COUNTS = {"blocks_done": 12_000, "fragments_found": 72_000, "fragments_expected": 72_000, "fragments_bad": 0}
 COUNTS |= {f"blocks_{name}": 0 for name in ("degraded", "unreadable", "unknown")}
+IDLE = {"NodeTraffic.uptime_seconds": float}
+BUSY = IDLE | {"NodeInfo.uptime_seconds": float, "OperationTraffic.durations": lambda call: [900 * call]}
 EMPTY = {"Object.size": 0, "Object.etag": "d41d8cd98f00b204e9800998ecf8427e"}
 
 
@@ -82,8 +84,8 @@ INSTEAD = (
     Line("runbook show region-failover"),
     Line("shard history"),
     Line("shard history 3", piped=True),
-    Line("top --once"),
-    Line("top", piped=True),
+    Line("top --once", BUSY),
+    Line("top", IDLE, piped=True),
     Line("validate explain"),
     Line("validate explain bucket"),
     Line("wait node/n2=up job/j142=done"),

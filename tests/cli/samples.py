@@ -65,7 +65,10 @@ GIVEN: dict[str, Any] = {
     "ShowAccessReply.policy": '{"Statement": []}',
     "StopDrillsReply.injected": [],
 }
-"""Values by message and field. None leaves the field out, and a range repeats its sample."""
+"""Values by message and field. None leaves the field out, and a range repeats its sample.
+
+A function is given the number of the call.
+"""
 
 
 class Waited(BaseException):
@@ -106,7 +109,7 @@ class SampleNode:
             if isinstance(told := given.get(f"{kind.name}.{one.name}", ...), range):
                 fields[one.name] = [self._value(one, depth) for _ in told]
             elif told is not ...:
-                fields[one.name] = told
+                fields[one.name] = told(len(self.called)) if callable(told) else told
             elif one.message_type is not None and one.message_type.GetOptions().map_entry:
                 key, value = (self._value(inner, depth) for inner in one.message_type.fields)
                 fields[one.name] = {key: value}
