@@ -17,6 +17,10 @@ S3_VENV := .venv-s3
 S3_READY := $(S3_VENV)/.ready
 SOURCES := dwd dwctl tools tests $(wildcard perf) examples
 PYTEST := $(PY) -m pytest
+# One more than two cores: tests of elections and time-outs wait much, and a core would idle meanwhile.
+TEST_WORKERS ?= 3
+# Many containers set this. Each worker of each run would then compile the tests anew, and each daemon what was edited.
+unexport PYTHONDONTWRITEBYTECODE
 # Only these files are collected: collecting all takes each worker many seconds. tests/conftest.py groups and orders them.
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
@@ -53,7 +57,7 @@ demo-recovery: $(READY) ## a cluster is deleted under its clients, restored from
 
 # Tests that start real processes come second: one worker has the shared cluster, the other those of single files.
 test: $(READY) ## every test but the campaign
-	$(PYTEST) -n 2 --dist worksteal -m "not integration and not campaign"
+	$(PYTEST) -n $(TEST_WORKERS) --dist worksteal -m "not integration and not campaign"
 	$(WITH_DAEMONS)
 
 proto: $(READY) ## generate dwd/pb from proto/
@@ -83,7 +87,7 @@ type: $(READY) ## mypy --strict
 	$(PY) -m mypy
 
 unit: $(READY) ## unit tests only
-	$(PYTEST) -n 2 --dist worksteal tests/unit
+	$(PYTEST) -n $(TEST_WORKERS) --dist worksteal tests/unit
 
 integration: $(READY) ## tests that start real daemons
 	$(WITH_DAEMONS)

@@ -4,6 +4,7 @@ for all integration tests that leave it healthy; log tails of every daemon when 
 
 from __future__ import annotations
 
+import gc
 import logging
 import os
 from collections.abc import Generator, Iterator
@@ -51,6 +52,20 @@ class ByCluster(LoadScopeScheduling):
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> ByCluster | None:
     """Stands in for `--dist loadgroup`, whose marks xdist 3.8 silently ignores under pytest 9.2."""
     return ByCluster(config, log) if config.getoption("dist") == "loadgroup" else None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Hides the imported modules and the collected tests from the garbage collector. They stay to the end, and every
+    full collection would go through all of them again.
+    """
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.enable()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

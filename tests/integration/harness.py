@@ -26,6 +26,7 @@ from dwctl.dev.layout import DevFolder, make_plan
 from dwctl.session import as_document, cluster_status, connected
 from dwd.base.errors import DwError
 from dwd.runtime.clock import SystemClock
+from tests.integration.forked import run_forked
 
 T = TypeVar("T")
 clock = SystemClock()
@@ -156,7 +157,12 @@ class Cluster:
         ran.good()
 
     def dwctl(self, *arguments: str, json_out: bool = True) -> Ran:
-        return run("dwctl.main", *arguments, *(("--json",) if json_out else ()), env=self.env, source=self.source)
+        """Forks in tests. It starts as users start it for `dev`, for another tree, and outside of pytest."""
+        words = (*arguments, *(("--json",) if json_out else ()))
+        if self.source is not None or words[0] == "dev" or "PYTEST_CURRENT_TEST" not in os.environ:
+            return run("dwctl.main", *words, env=self.env, source=self.source)
+        code, out, err = run_forked(words, {**os.environ, **self.env}, seconds=COMMAND_SECONDS)
+        return Ran(code=code, out=out, err=err)
 
     # -- nodes --------------------------------------------------------------------------------------------------
 

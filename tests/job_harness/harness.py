@@ -17,12 +17,14 @@ from dwd.jobs.kinds import JobKind
 from dwd.meta.core.apply import Command
 from dwd.meta.core.control.job_commands import LeaseJob
 from dwd.meta.core.control.job_rows import JobRow, JobState
-from tests.twins.job_cluster import JobCluster, JobNode
+from tests.twins.job_cluster import OPTIONS, JobCluster, JobNode
 from tests.twins.virtual_time import run_mortally
 
 HARMS = ("kill before", "kill after", "pause before", "pause after")
 PAUSE_SECONDS = 60.0
 """Past every lease, and long enough for a successor to be well on its way."""
+AFTERMATH_SECONDS = max(2 * OPTIONS.lease, OPTIONS.retry_max)
+"""By then every runner has met the end of its lease, and has tried again whatever it meant to."""
 
 
 def nothing(_cluster: JobCluster) -> None: ...
@@ -50,6 +52,7 @@ class Harm:
     how: str
     seen: int = 0
     struck: NodeId | None = None
+    wakes: float = 0.0
 
     def hook(self, node: JobNode, command: Command, when: str) -> None:
         if isinstance(command, LeaseJob):
@@ -63,6 +66,7 @@ class Harm:
             node.cluster.kill(node.id)
         else:
             node.cluster.pause(node.id, PAUSE_SECONDS)
+            self.wakes = node.clock.monotonic() + PAUSE_SECONDS
 
 
 def survive(scenario: Scenario) -> int:
@@ -90,7 +94,8 @@ async def _once(scenario: Scenario, harm: Harm) -> None:
     cluster.hook = harm.hook
     job = cluster.create(scenario.kind, scenario.arguments, plan)
     row = await cluster.over(job)
-    await asyncio.sleep(2 * PAUSE_SECONDS)  # whoever slept wakes, and does its worst
+    asleep_seconds = max(0.0, harm.wakes - cluster.clock.monotonic())
+    await asyncio.sleep(asleep_seconds + AFTERMATH_SECONDS)  # whoever slept wakes, and does its worst
     assert cluster.job(job) == row, "a job that was over changed"
     assert row.state is scenario.ends, (row.state, row.error)
     assert len(cluster.finishes(job)) == 1

@@ -92,11 +92,9 @@ def _watched() -> Iterator[Watch]:
             watch.longest_seconds, watch.what = took, repr(handle)
 
     # As in a daemon: what the process began with is no matter of later collections.
+    # It stays frozen, because `gc.unfreeze` would also thaw all that tests/conftest.py froze.
     gc.collect()
     gc.freeze()
-    try:
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(asyncio.Handle, "_run", timed)
-            yield watch
-    finally:
-        gc.unfreeze()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(asyncio.Handle, "_run", timed)
+        yield watch

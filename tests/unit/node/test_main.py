@@ -12,10 +12,9 @@ from dwd.node.interpreter import GC_THRESHOLDS
 
 @pytest.fixture
 def collector() -> Iterator[None]:
-    """Leaves the garbage collector of this process as it was."""
+    """Leaves the garbage collector of this process running as it was. What is frozen stays so."""
     thresholds = gc.get_threshold()
     yield
-    gc.unfreeze()
     gc.set_threshold(*thresholds)
     gc.enable()
 

@@ -6,7 +6,6 @@ import dataclasses
 import gc
 import subprocess
 import sys
-from collections.abc import Iterator
 from dataclasses import FrozenInstanceError, dataclass, field, replace
 from types import FunctionType
 
@@ -15,12 +14,6 @@ import pytest
 from dwd.runtime.importing import importing
 
 HEAVY = ("rich", "pygments", "reportlab", "celpy", "lark", "opentelemetry.sdk.trace", "opentelemetry.exporter.otlp")
-
-
-@pytest.fixture(autouse=True)
-def thawed() -> Iterator[None]:
-    yield
-    gc.unfreeze()
 
 
 def test_heavy_libraries_stay_unloaded_when_a_daemon_starts() -> None:
