@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 from tests.integration.clients import content
-from tests.integration.harness import Cluster
+from tests.integration.harness import Cluster, until
+
+COUNT = 12_000
 
 
 def test_buckets_are_filled_copied_and_emptied_by_dwctl_alone(cluster: Cluster, tmp_path: Path) -> None:
@@ -27,3 +34,36 @@ def test_buckets_are_filled_copied_and_emptied_by_dwctl_alone(cluster: Cluster, 
         result = cluster.dwctl("bucket", "empty", name, "--yes").good().json["result"]
         assert result == f"deleted {count} objects in bucket {name}"
         cluster.dwctl("bucket", "delete", name, "--yes").good()
+
+
+@pytest.mark.campaign
+def test_bucket_is_filled_and_emptied_while_its_shards_split_and_merge(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
+    cluster, source = make_cluster(3), tmp_path / "in"
+    source.mkdir()
+    for number in range(COUNT):
+        (source / f"{number:05}").write_bytes(content(str(number), 100 if number % 200 else 40_000))
+    cluster.dwctl("bucket", "create", "bulk").good()
+
+    def shards() -> list[str]:
+        return [str(one["group"]) for one in cluster.dwctl("shard", "list").good().json["shards"]]
+
+    def job(name: str) -> Any:
+        return cluster.dwctl("job", "show", name).good().json
+
+    with ThreadPoolExecutor(1) as pool:
+        filling = pool.submit(cluster.dwctl, "object", "cp", "-r", str(source), "dwd://bulk", "--parallel", "1")
+        until("objects arrive", lambda: cluster.dwctl("object", "list", "bulk", "--limit", "1").json["objects"])
+        cluster.dwctl("shard", "split", shards()[0], "--at", f"bulk/{COUNT // 2:05}", "--yes").good()
+        assert filling.result().good().json["copied"] == COUNT
+    assert cluster.dwctl("object", "cp", "-r", str(source), "dwd://bulk").good().json["unchanged"] == COUNT
+    emptying = cluster.dwctl("bucket", "empty", "bulk", "--pace", "8", "--yes", "--no-wait").good().json["job"]
+    until("it has begun", lambda: job(emptying)["done"])
+    cluster.dwctl("job", "pause", emptying).good()
+    cluster.dwctl("shard", "split", shards()[1], "--yes").good()
+    assert not job(emptying)["over"]
+    cluster.dwctl("job", "resume", emptying).good()
+    cluster.dwctl("shard", "merge", shards()[0], "--yes").good()
+    cluster.dwctl("job", "watch", emptying).good()
+    cluster.dwctl("bucket", "delete", "bulk", "--yes").good()

@@ -138,3 +138,22 @@ def test_page_about_a_lost_quorum_works_as_it_is_written(three: Machines) -> Non
     page.values["3f0c9a7e"] = re.findall(r"--hash (\w+)", page.through("recover plan"))[0]
     page.through()
     assert len(ask(three, "object list photos")["objects"]) == 4
+
+
+def test_pages_about_settings_and_history_work_as_they_are_written(three: Machines) -> None:
+    for name in (
+        *("roll-back-a-setting", "change-a-setting", "change-the-tier"),
+        *("find-out-what-happened", "find-out-why-something-waits", "set-a-survival-goal"),
+    ):
+        how_to(three, name).through()
+
+
+def test_pages_about_shards_and_planned_outages_work_as_they_are_written(three: Machines) -> None:
+    three.add(4)
+    settle(three, devices=4)
+    for name in (
+        *("take-a-node-down-for-maintenance", "fail-over-a-zone", "find-hot-keys", "move-a-shard", "split-a-shard"),
+        *("choose-a-shard-mode", "let-autopilot-remove-dead-nodes"),
+    ):
+        how_to(three, name).through()
+    require_pictures(three)
