@@ -17,6 +17,7 @@ from tools import command_lines
 
 LINE_COLUMNS_MAX = 120
 GENERATED = {"docs/commands.md", "docs/settings.md"}
+INDEX = "docs/README.md"
 TOP = ("dwd", "dwctl", "tests", "tools", "perf", "proto", "deploy", "docs", "examples")
 
 _PATH = re.compile(rf"(?<![\w/.-])(?:{'|'.join(TOP)})/[\w./{{}},*-]+")
@@ -31,7 +32,8 @@ _FILES = {"toml", "service", "log", "md", "json"}
 def found(root: Path) -> Iterator[str]:
     """Everything wrong in the pages below `root`, as `page:line: what`."""
     metrics = metric_names(root)
-    for page in sorted([*root.glob("docs/*.md"), *root.glob("docs/design/*.md"), *root.glob("docs/how-to/*.md")]):
+    pages = sorted([*root.glob("docs/*.md"), *root.glob("docs/design/*.md"), *root.glob("docs/how-to/*.md")])
+    for page in pages:
         name = page.relative_to(root).as_posix()
         if name in GENERATED:
             continue
@@ -39,8 +41,16 @@ def found(root: Path) -> Iterator[str]:
             for breach in breaches_in(root, page, line, metrics):
                 yield f"{name}:{number}: {breach}"
         yield from (f"{name}:{number}: {breach}" for number, breach in command_lines.breaches(page.read_text()))
+    yield from unlisted(root, pages)
     for page in root.glob("README.md"):
         yield from (f"{page.name}:{number}: {breach}" for number, breach in command_lines.breaches(page.read_text()))
+
+
+def unlisted(root: Path, pages: list[Path]) -> Iterator[str]:
+    """Names the pages that the index does not link to."""
+    for index in root.glob(INDEX):
+        linked = {index, *(index.parent / link for link in _LINK.findall(index.read_text()))}
+        yield from (f"{INDEX}:1: it does not list {page.relative_to(root)}" for page in pages if page not in linked)
 
 
 def breaches_in(root: Path, page: Path, line: str, metrics: set[str]) -> Iterator[str]:

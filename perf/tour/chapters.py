@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 from dwctl.dev.layout import DevFolder, DevNode, free_ports, load_plan, write_config, write_plan
+from perf.scale.table import kept
 from perf.tour.record import Record
 from perf.tour.visitors import CALM_RATE, LARGE_EVERY, Visitors, write_files
 from tools import misconfigure
@@ -18,7 +17,6 @@ TOP = "dwctl top --once --interval 2"
 LIMIT, RISE_SECONDS = 120, 80.0
 """The threshold of operations a second, and when the visitors would reach it."""
 OUTAGE_OBJECTS = 2_000
-KEPT_SCALE = Path(__file__).parents[1] / "scale" / "kept.json"
 
 
 def fill(record: Record, objects: int) -> None:
@@ -151,16 +149,16 @@ def end(record: Record, visitors: Visitors, objects: int) -> None:
 
 
 def quote_scale(record: Record) -> None:
-    if not KEPT_SCALE.exists():
+    run, figures = kept()
+    if not figures:
         return
-    kept = json.loads(KEPT_SCALE.read_text())
     record.say("## Beyond six nodes")
     record.say(
         f"""`make scale` runs the real decisions and state machines at up to 1,000 nodes, without daemons.
         [Its page](design/scale.md) says what each row means. The columns count nodes. The tour does not run it,
-        and shows the kept run: {kept["run"]}."""
+        and shows the kept run: {run}."""
     )
-    for title, rows in kept["figures"].items():
+    for title, rows in figures.items():
         sizes = sorted({size for by_size in rows.values() for size in by_size}, key=int)
         cells = [[title, *(f"{int(size):,}" for size in sizes)], ["---", *["---:"] * len(sizes)]]
         cells += [[name, *(f"{row[size]:,g}" if size in row else "-" for size in sizes)] for name, row in rows.items()]

@@ -110,3 +110,8 @@ def test_command_lines_pass_when_they_parse(tree: Path, text: str) -> None:
 def test_command_line_is_named_when_it_does_not_parse(tree: Path, text: str, fault: str) -> None:
     (found,) = faults(tree, text, "docs/how-to/page.md")
     assert fault in found
+
+
+def test_page_is_named_when_the_index_does_not_list_it(tree: Path) -> None:
+    assert faults(tree, "[other](other.md)", "docs/README.md") == []
+    assert faults(tree, "", "docs/how-to/new.md") == ["docs/README.md:1: it does not list docs/how-to/new.md"]
