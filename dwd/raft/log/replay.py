@@ -247,6 +247,7 @@ def bounds_of(opening: GroupOpening) -> GroupBounds:
         last_index=opening.last_index,
         last_term=opening.last_term,
         doubt=opening.doubt,
+        witness=opening.witness,
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -122,6 +123,19 @@ async def test_segments_stay_few_when_one_of_many_groups_is_busy_and_pinning_one
     assert len(recovered) == 201
     assert {r.doubt for r in recovered.values()} == {Doubt.NONE}
     assert [e.index for e in recovered[BUSY].entries] == list(range(recovered[BUSY].compacted.index + 1, 6001))
+    await log.close()
+
+
+async def test_witness_is_recovered_as_one_when_later_segments_have_begun() -> None:
+    bench = Bench()
+    log = await bench.open()
+    await log.write([replace(entries(1, 1, 1), witness=True)])
+    for first in range(1, 1200, 60):
+        await log.write([entries(BUSY, first, 60)])
+    assert len(bench.segments()) > 1
+    await log.close()
+    log = await bench.open()
+    assert {group: one.witness for group, one in log.recovered().items()} == {1: True, BUSY: False}
     await log.close()
 
 
