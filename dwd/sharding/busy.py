@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.errors import Conflict
-from dwd.base.ids import GroupId, job_name
+from dwd.base.ids import GroupId, JobId, job_name
 from dwd.base.numbers import parse_number
 from dwd.jobs.ports import JobView
 from dwd.meta.core.control.job_rows import JobRow
@@ -36,6 +36,13 @@ def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:
 def job_on(view: JobView, group: GroupId) -> JobRow | None:
     """Returns the oldest live job that concerns this shard."""
     return jobs_by_shard(view).get(group)
+
+
+def require_first(view: JobView, job: JobId, group: GroupId) -> None:
+    """Two jobs may have been planned at once, and the older one goes on. Raises Conflict for the other."""
+    first = job_on(view, group)
+    if first is not None and first.job < job:
+        raise in_the_way(first, group)
 
 
 def in_the_way(job: JobRow, group: GroupId) -> Conflict:

@@ -28,7 +28,7 @@ from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import Liveness, NodeStanding
 from dwd.meta.core.membership import pin_of
 from dwd.meta.records import CALL_SECONDS
-from dwd.sharding.busy import in_the_way, job_on
+from dwd.sharding.busy import in_the_way, job_on, require_first
 from dwd.sharding.core.decisions import Action
 from dwd.sharding.core.facts import ShardFacts, require_shard
 from dwd.sharding.core.placing import best_target, would_stay
@@ -115,13 +115,12 @@ class MoveKind:
         await _repin(job, move, move.before)
 
     async def _pin(self, job: RunningJob, move: Details) -> None:
-        """Two jobs may have been planned at once. The older one goes on."""
+        """The children of a shard would inherit the pin, and nobody would take it from them."""
         setting = pins.setting_of(move.group)
         if (await self._topology()).setting(setting) == move.during:
             return
-        first = job_on(self._meta.view, move.group)
-        if first is not None and first.job < job.id:
-            raise in_the_way(first, move.group)
+        require_first(self._meta.view, job.id, move.group)
+        _require_no_resharding(await self._topology(), move.group)
         if _nodes(await self._look(move)) != move.members:
             raise _overruled(move.group)
         _ = await job.control(SetSetting(name=setting, value=move.during, expected=move.before))
@@ -181,8 +180,7 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
     """Raises SafetyRefused, and Conflict while the members are changing."""
     group, present, pinned = shard.group, pins.as_it_is(shard.group, shard.members), pin_of(topology, shard.group)
     settled = pinned.roles == present.roles if pinned else len(shard.voters) == len(present.roles)
-    if topology.shard_map.resharding_of(group):  # it may outlast a job that was cancelled
-        raise Conflict("shard.busy", f"shard {group} is in a split or merge that has not ended", hint="try again soon")
+    _require_no_resharding(topology, group)
     if shard.members.is_joint or not settled:
         hint = f"wait until `dwctl raft status {group}` shows nothing to do"
         raise Conflict("shard.members_changing", f"the members of shard {group} are changing", hint=hint)
@@ -215,6 +213,11 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
         estimates=(f"the rows of {shard.objects:,} objects are copied; their bytes stay where they are",),
         details=to_json(details),
     )
+
+
+def _require_no_resharding(topology: Topology, group: GroupId) -> None:
+    if topology.shard_map.resharding_of(group):  # it may outlast a job that was cancelled
+        raise Conflict("shard.busy", f"shard {group} is in a split or merge that has not ended", hint="try again soon")
 
 
 def _trouble(topology: Topology, shard: ShardFacts, move: Details) -> Conflict | None:

@@ -10,25 +10,35 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
+import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Protocol, TypeVar
 
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError, StorageFailed, WrongShard
+from dwd.base.errors import (
+    Busy,
+    DeadlineExceeded,
+    DwError,
+    InvariantViolation,
+    OutcomeUnknown,
+    StorageFailed,
+    Unavailable,
+    WrongShard,
+)
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.resharding_commands import EndResharding, NoteResharding, PublishResharding
-from dwd.meta.core.control.shard_map import Resharding
+from dwd.meta.core.control.shard_map import Resharding, ShardMap
 from dwd.meta.core.shard.resharding.commands import CallOff, CloseShard, GetShardStanding, ShardStanding
 from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.store.databases import Databases
 from dwd.meta.store.mirrors import Mirrors
 from dwd.raft.core.configuration_codec import decode_configuration
-from dwd.raft.core.types import SnapshotMeta
+from dwd.raft.core.types import ZERO_INDEX, SnapshotMeta
 from dwd.raft.ports import StateMachine
 from dwd.runtime.worker import Progress
 
@@ -76,32 +86,44 @@ class Resharder:
         self._mirrored: set[GroupId] = set()
         self._founded: set[GroupId] = set()
         self._published_at: dict[int, float] = {}
+        self._stored: set[GroupId] | None = None
+        """Groups that may have files here. A crash during a drop leaves files that the host knows nothing of."""
 
     @property
     def idle_seconds(self) -> float:
-        under_way = self._under_way()
-        if any(self._node in one.voters and _may_close(one) and not self._is_done(one) for one in under_way):
+        if self._is_switching():
             return SWITCHING_SECONDS
-        return WAITING_SECONDS if under_way else IDLE_SECONDS
+        return WAITING_SECONDS if self._under_way() else IDLE_SECONDS
 
     async def work(self) -> Progress:
-        """Takes each resharding a step further. Raises the first failure once all have had their turn."""
+        """Takes each resharding a step further. Raises the first failure once all have had their turn.
+
+        A worker that raises rests for up to a minute. So this one does not while requests may wait for it.
+        """
         copying, trouble = False, list[DwError]()
         for one in self._under_way():
-            try:
-                if self._meta.leads(CONTROL_GROUP):
-                    await self._oversee(one)
-                if self._node in one.voters and not self._is_done(one):
+            if self._node in one.voters and not self._is_done(one):
+                with _noting(trouble):
                     copying |= await self._serve(one)
-            except DwError as error:
-                trouble.append(error)
-        await self._tidy()
-        if trouble:
+            if self._meta.leads(CONTROL_GROUP):
+                with _noting(trouble):
+                    await self._oversee(one)
+        if topology := self._meta.view.topology_or_none():
+            with _noting(trouble):
+                await self._tidy(topology.shard_map)
+        if trouble and not self._is_switching():
             raise trouble[0]
+        if trouble:
+            _log.warning("a split or merge is held up", code=trouble[0].code, error=trouble[0].message)
+            return Progress.THROTTLED
         return Progress.BUSY if copying else Progress.IDLE
 
     def _under_way(self) -> tuple[Resharding, ...]:
-        return self._meta.view.topology().shard_map.reshardings
+        topology = self._meta.view.topology_or_none()
+        return () if topology is None else topology.shard_map.reshardings
+
+    def _is_switching(self) -> bool:
+        return any(self._node in one.voters and _may_close(one) and not self._is_done(one) for one in self._under_way())
 
     def _is_done(self, one: Resharding) -> bool:
         return one.published and self._node in one.born
@@ -114,8 +136,10 @@ class Resharder:
             if not all(map(self._host.serves, one.parents)):
                 return False
             first = await self._standing(one, one.parents[0])
-            if not first.closed:
+            if not first.closed_for:
                 return await self._prepare(one, children)
+            if first.closed_for != one.id:  # this copy of control is old, and `one` was called off long ago
+                return False
             if not await self._found(one, unborn, first):
                 return False
         if not one.published and self._host.leads(children[0]):
@@ -127,8 +151,8 @@ class Resharder:
 
     async def _standing(self, one: Resharding, parent: GroupId) -> ShardStanding:
         """A read round also makes this replica apply what is committed, which a follower else puts off."""
-        standing = await self._meta.read_nearby(parent, GetShardStanding(), deadline=self._soon())
-        if standing.closed or not _may_close(one):
+        standing = await self._databases.readers(parent).answer(GetShardStanding(), index_min=ZERO_INDEX)
+        if standing.closed_for or not _may_close(one):
             return standing
         return await self._local.answer(parent, GetShardStanding(), deadline=self._soon())
 
@@ -138,16 +162,21 @@ class Resharder:
         for parent in one.parents:
             if not await self._with_mirrors(parent, lambda mirrors: mirrors.advance(children)):
                 return True
-        if self._node not in one.ready:
+        if self._node not in one.ready and all(map(self._votes_in, one.parents)):
             await self._meta.control(NoteResharding(resharding=one.id, node=self._node), deadline=self._soon())
         return False
+
+    def _votes_in(self, parent: GroupId) -> bool:
+        """A new replica of a merge's second parent votes once it has the rows. No request is to wait for those."""
+        status = self._host.status(parent)
+        return any(one.replica == status.replica for one in status.configuration.voters())
 
     async def _found(self, one: Resharding, unborn: list[GroupId], first: ShardStanding) -> bool:
         """Returns whether the children run here now."""
         for other in one.parents[1:]:
             with suppress(WrongShard):  # it is closed already
                 await self._meta.shard(other, CloseShard(resharding=one.id), deadline=self._soon())
-            if not (await self._standing(one, other)).closed:
+            if not (await self._standing(one, other)).closed_for:
                 return False
         replica = self._host.status(one.parents[0]).replica
         if decode_configuration(first.configuration).find(replica) is None:
@@ -177,19 +206,22 @@ class Resharder:
         if over:
             await self._meta.control(EndResharding(resharding=one.id), deadline=self._soon())
 
-    async def _tidy(self) -> None:
+    async def _tidy(self, shard_map: ShardMap) -> None:
         """Gives up copies that nobody waits for, and the replicas of shards that were replaced."""
-        shard_map = self._meta.view.topology().shard_map
         if not shard_map.last_group:
             return
+        if self._stored is None:
+            self._stored = await asyncio.to_thread(self._databases.stored)
+        self._stored.update(self._host.groups())
         mapped = {one.group for one in shard_map.ranges}
         self._founded = {child for child in self._founded if shard_map.resharding_of(child)}
         self._published_at = {
             first: at for first, at in self._published_at.items() if shard_map.resharding_of(GroupId(first))
         }
-        for group in [group for group in self._host.groups() if shard_map.resharding_of(group) is None]:
+        for group in [group for group in sorted(self._stored) if shard_map.resharding_of(group) is None]:
             if group not in mapped and shard_map.has_replaced(group):
                 await self._host.drop_replica(group)
+                self._stored.remove(group)
             elif group in self._mirrored and self._host.serves(group):
                 await self._with_mirrors(group, Mirrors.discard)
             self._mirrored.discard(group)
@@ -208,6 +240,19 @@ async def call_off(meta: MetaClient, one: Resharding, *, deadline: float) -> boo
     except WrongShard:
         return False
     return True
+
+
+@contextmanager
+def _noting(trouble: list[DwError]) -> Iterator[None]:
+    """Keeps a failure for later. That others do not answer is none: the next look asks them again."""
+    try:
+        yield
+    except InvariantViolation:
+        raise
+    except (Unavailable, DeadlineExceeded, OutcomeUnknown) as error:
+        _log.debug("a split or merge waits", code=error.code, error=error.message)
+    except DwError as error:
+        trouble.append(error)
 
 
 def _may_close(one: Resharding) -> bool:

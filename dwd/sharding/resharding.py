@@ -77,6 +77,8 @@ class Steps:
     async def reserve(self, job: RunningJob, cut: bytes = b"") -> None:
         """The step RESERVE. From here on the parents get the first one's voters, and keep them."""
         parents = details_of(job).parents
+        for parent in parents:
+            busy.require_first(self.meta.view, job.id, parent)
         standings = [await self._fit(parent) for parent in parents]
         voters = data_voters(decode_configuration(standings[0].configuration)).members
         await job.control(BeginResharding(job=job.id, parents=parents, cut=cut, voters=tuple(m.node for m in voters)))
@@ -88,12 +90,14 @@ class Steps:
         """
         patience = self._clock.monotonic() + READY_SECONDS_MAX
         topology, closed = await self.topology(), False
-        while one := next((one for one in topology.shard_map.reshardings if one.job == job.id), None):
+        while one := _resharding_of(job, topology):
             closed = closed or one.published or await self._try_to_close(job, one, topology, patience)
             if closed:
                 await job.report(blocker=_waiting_for(topology, one.voters, one.born, "start the new shards"))
             await job.wait(LOOK_SECONDS)
             topology = self.meta.view.topology()
+            if _resharding_of(job, topology) is None:  # this node's copy may be from before the reservation
+                topology = await self.topology()
         if not all(map(topology.shard_map.has_replaced, details_of(job).parents)):
             raise Conflict("shard.called_off", "it was called off, and nothing has changed", hint="start it again")
 
@@ -109,9 +113,10 @@ class Steps:
             await job.wait(TRIM_LOOK_SECONDS)
 
     async def children(self, job: RunningJob) -> list[GroupId]:
-        """Returns the shards that have the parents' keys now."""
+        """Returns the shards that have the parents' keys now. The first may have been merged with its neighbour."""
         details, ranges = details_of(job), (await self.topology()).shard_map.ranges
-        return [one.group for one in ranges if details.start <= one.start < details.end]
+        first = max(one.start for one in ranges if one.start <= details.start)
+        return [one.group for one in ranges if first <= one.start < details.end]
 
     async def verify(self, job: RunningJob) -> list[GroupId]:
         """Returns the children, once each has answered."""
@@ -146,7 +151,7 @@ class Steps:
             raise _busy(parent, "was split or merged meanwhile") from error
         if standing.version < max(schema.VERSION, self.meta.version(CONTROL_GROUP)):
             raise too_early("splitting or merging", max(schema.VERSION, standing.version + 1))
-        if standing.trimming or standing.closed:
+        if standing.trimming or standing.closed_for:
             raise _busy(parent, "still trims after its split" if standing.trimming else "is being replaced")
         return standing
 
@@ -172,6 +177,10 @@ def backup_warnings(steps: Steps) -> tuple[str, ...]:
     if not steps.meta.view.has_records(BACKUP_TRACKS):
         return ()
     return ("backups take a new base; a continuous one cannot restore to the moments until that is done",)
+
+
+def _resharding_of(job: RunningJob, topology: Topology) -> Resharding | None:
+    return next((one for one in topology.shard_map.reshardings if one.job == job.id), None)
 
 
 def _away(topology: Topology, voters: Sequence[NodeId]) -> list[str]:

@@ -60,9 +60,13 @@ class SplitKind:
 
     async def verify(self, job: RunningJob) -> None:
         children = await self._steps.verify(job)
+        if len(children) != 2:  # the job was paused, and others have split or merged the children
+            return job.conclude(f"Shard {details_of(job).parents[0]} was split, and its halves have changed since.")
         span = self._steps.meta.view.topology().shard_map.span_of(children[-1])
         at = "" if span is None else f" at {key_text(span[0])}"
-        job.conclude(f"Shard {details_of(job).parents[0]} was split{at} into {' and '.join(map(str, children))}.")
+        return job.conclude(
+            f"Shard {details_of(job).parents[0]} was split{at} into {' and '.join(map(str, children))}."
+        )
 
     async def cancelled(self, job: RunningJob) -> None:
         """Leaves it to `Resharder`, which calls the split off unless the shard has closed, and else finishes it."""

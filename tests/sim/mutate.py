@@ -74,9 +74,9 @@ def main() -> int:
         parser.error(f"no mutant {', '.join(unknown)}; there are {', '.join(known)}")
     patches = [patch for name, patch in known.items() if not arguments.names or name in arguments.names]
     print(f"{'mutant':<44} {'caught by':<22} {'seed':>5} {'simulated':>10} {'wall':>8}")
-    verdicts = []
+    verdicts, sound = [], set[int]()
     for patch in patches:
-        verdict = judge(patch, arguments.budget, run=not arguments.check)
+        verdict = judge(patch, arguments.budget, run=not arguments.check, sound=sound)
         verdicts.append(verdict)
         if verdict.problem:
             print(f"{verdict.mutant:<44} {verdict.problem}", flush=True)
@@ -93,8 +93,8 @@ def main() -> int:
     return 1 if bad else 0
 
 
-def judge(patch: Path, budget: float, *, run: bool = True) -> Verdict:
-    """Plant one bug and look for it."""
+def judge(patch: Path, budget: float, *, run: bool = True, sound: set[int] | None = None) -> Verdict:
+    """Plant one bug and look for it. `sound` gathers the seeds that were seen to hold without any."""
     base = Path("/dev/shm")
     copy = Path(tempfile.mkdtemp(prefix="dwd-mutant-", dir=base if base.is_dir() else None))
     left_out = ("*.patch", "*.pyc.*") if run else ("*.patch", "__pycache__")
@@ -112,12 +112,12 @@ def judge(patch: Path, budget: float, *, run: bool = True) -> Verdict:
         )
         if applied.returncode:
             return Verdict(mutant=patch.stem, checker="", problem=f"DOES NOT APPLY: {applied.stderr.strip()[:200]}")
-        return _hunt(patch.stem, copy, budget, simulator) if run else Verdict(mutant=patch.stem, checker="-")
+        return _hunt(patch.stem, copy, budget, simulator, sound) if run else Verdict(mutant=patch.stem, checker="-")
     finally:
         shutil.rmtree(copy, ignore_errors=True)
 
 
-def _hunt(name: str, copy: Path, budget: float, simulator: str = CLUSTER) -> Verdict:
+def _hunt(name: str, copy: Path, budget: float, simulator: str = CLUSTER, sound: set[int] | None = None) -> Verdict:
     """A seed that finds it. What it finds must be the bug's doing: the same seed has to hold without it."""
     began = time.monotonic()
     found, told = _run(copy, simulator, "--common", "--stop", "--budget", str(budget))
@@ -129,10 +129,13 @@ def _hunt(name: str, copy: Path, budget: float, simulator: str = CLUSTER) -> Ver
         return Verdict(mutant=name, checker="", problem=f"SURVIVED {found['seeds']} seeds")
     if any(slip in message for slip in SLIPS):
         return Verdict(mutant=name, checker="", problem=f"IS NO BUG BUT A SLIP: {message[:200]}")
-    without, told = _run(ROOT, simulator, "--seed", str(found["seed"]))
-    if without is None or without["checker"]:
-        told = told if without is None else f"{without['checker']}: {without['message']}"
-        return Verdict(mutant=name, checker="", problem=f"SEED {found['seed']} FAILS WITHOUT IT TOO: {told[:200]}")
+    sound = set() if sound is None else sound
+    if found["seed"] not in sound:
+        without, told = _run(ROOT, simulator, "--seed", str(found["seed"]))
+        if without is None or without["checker"]:
+            told = told if without is None else f"{without['checker']}: {without['message']}"
+            return Verdict(mutant=name, checker="", problem=f"SEED {found['seed']} FAILS WITHOUT IT TOO: {told[:200]}")
+        sound.add(found["seed"])
     return Verdict(
         mutant=name,
         checker=str(found["checker"]),

@@ -46,5 +46,6 @@ def test_bug_is_not_found_when_something_else_explains_it(
 
 
 def test_patches_apply_to_the_tree_of_today() -> None:
-    for patch in sorted([*mutate.MUTANTS.glob("*.patch"), *mutate.RELAY_MUTANTS.glob("*.patch")]):
+    folders = (mutate.MUTANTS, mutate.RELAY_MUTANTS, mutate.SHARD_MUTANTS)
+    for patch in sorted(one for folder in folders for one in folder.glob("*.patch")):
         assert not mutate.judge(patch, 0.0, run=False).problem, patch.stem

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -28,6 +29,8 @@ from dwd.runtime.threads import started_pool
 
 READERS_MAX = 64
 """Groups with connections open for reading; beyond them the first that opened close. Reading anew opens anew."""
+
+_FOLDER = re.compile(r"group-([0-9a-f]{16})")
 
 OnChanged = Callable[[frozenset[Part]], None]
 
@@ -89,6 +92,12 @@ class Databases:
         with self._lock:
             self._machines.pop(group, None)
         Generations(folder_of(self._root, group), self._files).discard()
+
+    def stored(self) -> set[GroupId]:
+        """Returns the groups that have files here, whether or not the host knows them. It blocks."""
+        names = self._files.list(self._root) if self._files.exists(self._root) else []
+        found = [match for name in names if (match := _FOLDER.fullmatch(name))]
+        return {GroupId(int(match[1], 16)) for match in found if self._files.list(self._root / match[0])}
 
     def make_child(self, copies: Sequence[Path], resharding: Resharding, child: GroupId) -> SnapshotMeta:
         """For `Host.found`: makes the child's database of copies of its parents, durably. They are used up."""

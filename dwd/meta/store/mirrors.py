@@ -71,10 +71,10 @@ class Mirrors:
         if child not in self._running:
             source = self._writer()
             with translated("beginning a copy of the database"):
-                self._require_space(database.size(source))
                 for suffix in ("", "-wal", "-shm"):
                     if self._files.exists(left := Path(f"{self._path(child)}{suffix}")):
                         self._files.remove(left)
+                self._require_space(database.size(source))
                 copy = apsw.Connection(str(self._path(child)), vfs=self._vfs or None)
                 copy.execute("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF").fetchall()
                 self._running[child] = (copy, copy.backup("main", source, "main"))

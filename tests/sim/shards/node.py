@@ -51,6 +51,7 @@ class ShardNode(SimNode):
     _world: ShardWorld
     hears_control = True
     """While it does not, its map grows old and its shards go on."""
+    workers: WorkerRunner
     book: JobBook
     gauges: Gauges
 
@@ -67,6 +68,7 @@ class ShardNode(SimNode):
         world, clock, steps = self._world, self.clock, Steps(client, self.clock)
         move = MoveKind(meta=client, survey=ShardSurvey(client.view, self), clock=clock)
         kinds = (SplitKind(steps), MergeKind(steps), move)
+        self.workers = runner
         self.book = JobBook(meta=client, kinds=kinds, clock=clock)
         self.gauges = Gauges(node=self.id, host=host, meta=client, meter=databases.meter, clock=clock)
         resharder = Resharder(

@@ -242,12 +242,12 @@ class ShardStanding(_message.Message):
 
     CONFIGURATION_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
-    CLOSED_FIELD_NUMBER: _builtins.int
+    CLOSED_FOR_FIELD_NUMBER: _builtins.int
     TRIMMING_FIELD_NUMBER: _builtins.int
     TRIMMED_FIELD_NUMBER: _builtins.int
     configuration: _builtins.bytes
     version: _builtins.int
-    closed: _builtins.bool
+    closed_for: _builtins.int
     trimming: _builtins.bool
     trimmed: _builtins.int
     def __init__(
@@ -255,13 +255,13 @@ class ShardStanding(_message.Message):
         *,
         configuration: _builtins.bytes = ...,
         version: _builtins.int = ...,
-        closed: _builtins.bool = ...,
+        closed_for: _builtins.int = ...,
         trimming: _builtins.bool = ...,
         trimmed: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed", b"closed", "configuration", b"configuration", "trimmed", b"trimmed", "trimming", b"trimming", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_for", b"closed_for", "configuration", b"configuration", "trimmed", b"trimmed", "trimming", b"trimming", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -61,12 +61,13 @@ ReshardingCommand = CloseShard | CallOff | TrimShard | EndClaims | ForgetNames
 class ShardStanding:
     """How far a shard is with splits and merges. `trimmed` counts rows while it trims.
 
-    `configuration` is encoded. That of a closed shard is the one that its children begin with.
+    `configuration` is encoded. That of a closed shard is the one that its children begin with. `closed_for`
+    names the resharding that has closed it, and is 0 while it is open.
     """
 
     configuration: bytes
     version: int
-    closed: bool = False
+    closed_for: int = 0
     trimming: bool = False
     trimmed: int = 0
 

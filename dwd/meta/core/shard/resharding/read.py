@@ -42,11 +42,11 @@ def _standing(reader: Reader) -> commands.ShardStanding:
     if version < schema.VERSION:
         return commands.ShardStanding(configuration=configuration, version=version)
     trimming = reader.row("SELECT trimmed FROM trimming")
-    closing = reader.row("SELECT configuration FROM closing")
+    closing = reader.row("SELECT configuration, resharding FROM closing")
     return commands.ShardStanding(
         configuration=closing[0] if closing else configuration,
         version=version,
-        closed=closing is not None,
+        closed_for=closing[1] if closing else 0,
         trimming=trimming is not None,
         trimmed=trimming[0] if trimming else 0,
     )
