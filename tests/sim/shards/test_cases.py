@@ -194,6 +194,7 @@ def test_keys_are_served_soon_when_a_long_partition_ends_between_close_and_map()
         cut = at(world, Moment.BORN, lambda _: world.network.cut.update(permutations((N1, N2, N3), 2)))
         await world.operators.split(SHARD, CUT)
         await world.wait_for("the partition", lambda: cut)
+        world.busy = False  # no checker decides a history with minutes of unknown outcomes
         await asyncio.sleep(150)
         assert world.shards() == (SHARD,)
         world.network.cut.clear()

@@ -10,4 +10,4 @@ from tests.sim.world import run
 def test_promises_hold_when_shards_split_and_merge_under_faults() -> None:
     outcome = run(shard_plan(1, seconds=12), ShardWorld)
     assert not outcome.violations, "again: python -m tests.sim.shards.run --seed 1 --seconds 12"
-    assert all(outcome.counts[what] for what in ("faults", "shard.split done"))
+    assert all(outcome.counts[what] for what in ("faults", "shard maps published"))

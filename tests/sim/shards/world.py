@@ -31,7 +31,7 @@ from dwd.raft.host.host import Host
 from dwd.raft.ports import StateHash, StateMachine
 from tests.sim import settle
 from tests.sim.shards.checkers import Births, OnceInAllShards
-from tests.sim.shards.chronicle import Chronicle
+from tests.sim.shards.chronicle import Chronicle, Moment
 from tests.sim.shards.ledger import WEBHOOK, Ledger
 from tests.sim.shards.nemesis import ShardNemesis
 from tests.sim.shards.node import ShardNode
@@ -107,6 +107,9 @@ class ShardWorld(World):
         for look in (self._look_at_the_rows, self._look_at_the_hashes, self._look_at_the_webhook):
             if not self.watch.violations:
                 await look()
+        self.counts["shard maps published"] = sum(
+            Moment.PUBLISHED in job.moments for job in self.chronicle.jobs.values()
+        )
         self.counts["shards answered for their parents"] = self._once.inherited
 
     def _goes_on(self) -> bool:
