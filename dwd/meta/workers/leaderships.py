@@ -17,7 +17,7 @@ from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id, stamp_ms
 from dwd.meta.client import MetaClient
 from dwd.meta.core.absences import FAILOVER_JOBS, not_leading
-from dwd.meta.core.control.rows import Liveness, NodeStanding
+from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.core.leaderships import Leading, Move, plan_moves
 from dwd.meta.leaderships import Leaderships
 from dwd.observability import metrics
@@ -83,19 +83,18 @@ class LeadershipWorker:
         return Progress.BUSY if moves else Progress.IDLE
 
     def _takers(self) -> frozenset[NodeId]:
-        topology, now_ms = self._client.view.topology(), self._clock.unix_ms()
-        since = now_ms - int(SETTLE_SECONDS * 1000)
-        return frozenset(
-            row.node
-            for row in topology.nodes
-            if row.standing is NodeStanding.ACTIVE
-            and row.liveness is Liveness.UP
-            and stamp_ms(row.liveness_since) <= since
-        ) - not_leading(topology, now_ms)
+        active = frozenset(row.node for row in self._settled() if row.standing is NodeStanding.ACTIVE)
+        return active - not_leading(self._client.view.topology(), self._clock.unix_ms())
+
+    def _settled(self) -> list[NodeRow]:
+        """Returns the nodes that have been up for a while. The others are given nothing, and keep what they lead."""
+        since = self._clock.unix_ms() - int(SETTLE_SECONDS * 1000)
+        rows = self._client.view.topology().nodes
+        return [row for row in rows if row.liveness is Liveness.UP and stamp_ms(row.liveness_since) <= since]
 
     async def _ask(self) -> Mapping[NodeId, Leading]:
         """Nodes that do not answer lead nothing as far as this goes, and are given nothing."""
-        nodes = iter([row.node for row in self._client.view.topology().nodes if row.liveness is Liveness.UP])
+        nodes = iter([row.node for row in self._settled()])
         led: dict[NodeId, Leading] = {}
 
         async def ask() -> None:

@@ -114,3 +114,12 @@ async def test_a_node_that_is_failed_over_gives_all_away_once_its_job_has_ended(
     cluster.jobs = []
     await cluster.settle()
     assert cluster.led() == [0, 3, 3]
+
+
+async def test_a_node_that_just_came_keeps_what_it_was_given() -> None:
+    """So it is when a node is switched on, and `failover node --return` follows at once."""
+    cluster = Cluster(nodes=3, groups=3)
+    cluster.leader = {GroupId(g): NodeId(g + 1) for g in range(3)}
+    cluster.rows[1] = node_row(1, liveness_since=Stamp(2 << 60))
+    await cluster.settle()
+    assert cluster.moved == []
