@@ -23,6 +23,7 @@ from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, GetSettingsHistory, SettingChangeRow, SettingEdit
 from dwd.meta.core.control.settings.compatible import commands_for
 from dwd.placement.core.depots import is_depot
+from dwd.placement.goals import GOAL
 from dwd.settings.declaration import AnySetting, Values
 from dwd.settings.keys import split_key
 from dwd.settings.proposal import Proposal
@@ -83,7 +84,8 @@ def judged(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot) 
     proposal.require_consistent()
     for key, text in proposal.edits.items():
         name, scope = split_key(key)
-        if text and name in CATALOGUE and (check := CHECKS.get(CATALOGUE[name])):
+        # A bucket that loses its own goal gets that of the cluster, which was never checked for it.
+        if (text or name == GOAL.name) and name in CATALOGUE and (check := CHECKS.get(CATALOGUE[name])):
             check(context, Values(proposal.after, scope))
     return proposal
 

@@ -6,6 +6,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from importlib import import_module
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,7 +19,7 @@ from dwd.admin.rpc.layouts import LayoutsServicer
 from dwd.admin.rpc.lifecycle import LifecycleServicer
 from dwd.admin.rpc.profiles import ProfilesServicer
 from dwd.admin.settings.catalogue import CATALOGUE
-from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.ids import NodeId
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.pb.admin.v1 import devices_pb2, heal_pb2, layout_pb2, lifecycle_pb2, profiles_pb2
@@ -264,3 +265,14 @@ async def test_request_is_refused_when_it_is_neither_wishes_nor_a_rollback(desk:
     for request in (pb.SettingsChangeRequest(), pb.SettingsChangeRequest(rollback={}, reason="two\nlines")):
         with pytest.raises(InvalidArgument):
             await desk.send(request)
+
+
+async def test_bucket_keeps_its_own_goal_when_it_could_not_keep_that_of_the_cluster(tmp_path: Path) -> None:
+    async with opened(tmp_path) as desk:
+        desk.context.survival = SimpleNamespace(assessor=SimpleNamespace(require_version=lambda _what: None))
+        await desk.add_bucket("weak", "none")
+        await desk.set("survival.goal", "none", bucket="weak")
+        await desk.set("survival.goal", "device")
+        with pytest.raises(SafetyRefused, match="bucket weak could not survive"):
+            await desk.set("survival.goal", None, bucket="weak")
+        assert await desk.get("survival.goal", bucket="weak") == ("none", "bucket")
