@@ -44,7 +44,7 @@ def survival_parts(essentials: Essentials, metadata: Metadata, failover: LocalPa
     return SurvivalParts(
         assessor=failover.assessor,
         failovers=failover.history,
-        autopilot=Autopilot(meta=meta, jobs=jobs, clock=clock),
-        maintenance=Maintenance(meta, clock),
+        autopilot=Autopilot(meta=meta, jobs=jobs, clock=clock, now_ms=metadata.host.unix_ms),
+        maintenance=Maintenance(meta, clock, now_ms=metadata.host.unix_ms),
         door=door,
     )

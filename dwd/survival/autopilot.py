@@ -6,6 +6,7 @@ promises. A removal that an operator cancelled, or that failed, is not started a
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from dwd.base import subjects
@@ -41,8 +42,9 @@ class Autopilot:
     name = "survival.autopilot"
     idle_seconds = 5.0
 
-    def __init__(self, *, meta: JobMeta, jobs: JobBook, clock: Clock) -> None:
-        self._meta, self._jobs, self._clock = meta, jobs, clock
+    def __init__(self, *, meta: JobMeta, jobs: JobBook, clock: Clock, now_ms: Callable[[], int]) -> None:
+        """`now_ms` is the time of the log. A leader whose own clock jumps a day ahead leads on for a moment."""
+        self._meta, self._jobs, self._clock, self._now_ms = meta, jobs, clock, now_ms
         self._waiting_since: float | None = None
 
     async def review(self) -> list[DeadNode]:
@@ -72,7 +74,7 @@ class Autopilot:
         return Progress.IDLE
 
     def _dead(self) -> list[DeadNode]:
-        return dead_nodes(self._meta.view.topology(), self._jobs.live(), self._clock.unix_ms())
+        return dead_nodes(self._meta.view.topology(), self._jobs.live(), self._now_ms())
 
     async def _objection(self, row: NodeRow) -> str:
         arguments = {"node": row.name}
@@ -89,7 +91,7 @@ class Autopilot:
     async def _remove(self, row: NodeRow) -> None:
         """Planning took time, in which the node may have come back or an operator may have spoken."""
         topology = await self._meta.read(GetTopology(), deadline=self._soon())
-        still = dead_nodes(topology, self._jobs.live(), self._clock.unix_ms())
+        still = dead_nodes(topology, self._jobs.live(), self._now_ms())
         if any(one.row == row and not one.waits_for for one in still):
             since = format_time(stamp_ms(row.liveness_since))
             await self._tell(

@@ -6,7 +6,7 @@ because the grace of autopilot is counted from its end.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from dwd.base import subjects
@@ -33,8 +33,9 @@ class Maintenance:
     name = "survival.maintenance"
     idle_seconds = 5.0
 
-    def __init__(self, meta: JobMeta, clock: Clock) -> None:
-        self._meta, self._clock = meta, clock
+    def __init__(self, meta: JobMeta, clock: Clock, *, now_ms: Callable[[], int]) -> None:
+        """`now_ms` is the time of the log, so that a clock that jumps clears nothing away."""
+        self._meta, self._clock, self._now_ms = meta, clock, now_ms
         self._told: set[Absence] = set()
         """Those that have run out and whose end is in the history."""
 
@@ -46,7 +47,7 @@ class Maintenance:
                 "a maintenance lasts from 1 second to 7 days",
                 hint="drain a node that will be away for longer: `dwctl node drain NODE`",
             )
-        notice = Notice(seconds=seconds, by=by, reason=check_reason(reason), asked_ms=self._clock.unix_ms())
+        notice = Notice(seconds=seconds, by=by, reason=check_reason(reason), asked_ms=self._now_ms())
         for row in nodes:
             await self._meta.control(announcement(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._soon())
             text = f"{row.name} is in maintenance for {format_duration(seconds)}{reason and ': '}{reason}"
@@ -56,7 +57,7 @@ class Maintenance:
     async def end(self, nodes: Sequence[NodeRow], *, by: str) -> None:
         """Lets the maintenance of those nodes that are in one run out now."""
         topology = await self._meta.read(GetTopology(), deadline=self._soon())
-        notice = Notice(seconds=0, by=by, asked_ms=self._clock.unix_ms())
+        notice = Notice(seconds=0, by=by, asked_ms=self._now_ms())
         present = absences(topology, AbsenceKind.MAINTENANCE)
         for row in nodes:
             if row.node in present and present[row.node].notice.seconds:
@@ -65,7 +66,7 @@ class Maintenance:
     async def work(self) -> Progress:
         if not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        topology, now_ms = self._meta.view.topology(), self._clock.unix_ms()
+        topology, now_ms = self._meta.view.topology(), self._now_ms()
         every = [one for kind in AbsenceKind for one in absences(topology, kind).values()]
         self._told.intersection_update(every)
         for absence in every:

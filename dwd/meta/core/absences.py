@@ -87,12 +87,6 @@ def absences(topology: Topology, kind: AbsenceKind) -> dict[NodeId, Absence]:
     return {one.node: one for one in found if one is not None}
 
 
-def in_maintenance(topology: Topology, node: NodeId, now_ms: int) -> bool:
-    """Returns whether the node is expected to be away now, so that nothing should be made of its silence."""
-    found = absences(topology, AbsenceKind.MAINTENANCE).get(node)
-    return found is not None and found.holds(now_ms)
-
-
 def not_leading(topology: Topology, now_ms: int) -> frozenset[NodeId]:
     """Returns the nodes that are to be given no leadership now."""
     kinds = (AbsenceKind.FAILOVER, AbsenceKind.RELIEF)

@@ -112,6 +112,10 @@ class HostView:
         """How this node's clock stands among those of its fellow voters."""
         return self._guard.status()
 
+    def unix_ms(self) -> int:
+        """Returns the time that this node would put into a log. A clock that jumps or is wrong does not move it."""
+        return self._guard.unix_ms()
+
     def watch(self, group: GroupId, callback: LeadershipCallback) -> Callable[[], None]:
         """Call `callback` at once and at every change of leader or term; returns what ends it."""
         return self._leadership(group).watch(callback)

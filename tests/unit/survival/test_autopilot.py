@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -11,7 +12,7 @@ from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Goal, Policy
 from dwd.healing.core.needs import is_dead
-from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement, in_maintenance
+from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_commands import AskJob, CreateJob
@@ -32,8 +33,11 @@ class Watch:
     def __init__(self, places: tuple[str, ...] = SEVEN, *, on: bool = True) -> None:
         self.site: Site = site(places, stored="replica-3")
         node = self.site.cluster.nodes[NodeId(1)]
-        self.autopilot = Autopilot(meta=node, jobs=self.site.book(1), clock=node.clock)
-        self.maintenance = Maintenance(node, node.clock)
+        self.ahead_ms = 0
+        self.now_ms = node.clock.unix_ms
+        own: Any = SimpleNamespace(monotonic=node.clock.monotonic, unix_ms=lambda: self.now_ms() + self.ahead_ms)
+        self.autopilot = Autopilot(meta=node, jobs=self.site.book(1), clock=own, now_ms=self.now_ms)
+        self.maintenance = Maintenance(node, own, now_ms=self.now_ms)
         self.site.apply(SetSetting(name=AUTOPILOT.name, value="on" if on else ""))
         self.site.apply(SetSetting(name=GRACE.name, value=f"{GRACE_SECONDS}s"))
 
@@ -51,6 +55,10 @@ class Watch:
 
     def row(self, node: int) -> NodeRow:
         return self.site.topology().nodes[node - 1]
+
+    def in_maintenance(self, node: int) -> bool:
+        found = absences(self.site.topology(), AbsenceKind.MAINTENANCE).get(NodeId(node))
+        return found is not None and found.holds(self.now_ms())
 
     def is_rebuilt(self, node: int) -> bool:
         return is_dead(self.site.blocks.devices()[DeviceId(100 + node)], self.site.cluster.clock.unix_ms(), 1000)
@@ -151,10 +159,10 @@ async def test_maintenance_holds_back_rebuilds_and_the_grace_begins_at_its_end()
     await watch.maintenance.begin([watch.row(5)], 150, by="ann", reason="new fans")
     watch.site.down(5)
     await watch.passes(140)
-    assert in_maintenance(watch.site.topology(), NodeId(5), watch.site.cluster.clock.unix_ms())
+    assert watch.in_maintenance(5)
     assert not watch.is_rebuilt(5)
     await watch.passes(GRACE_SECONDS)
-    assert not in_maintenance(watch.site.topology(), NodeId(5), watch.site.cluster.clock.unix_ms())
+    assert not watch.in_maintenance(5)
     assert watch.is_rebuilt(5)
     assert watch.removals() == []
     await watch.passes(30)
@@ -186,3 +194,15 @@ async def test_maintenance_refuses_bad_input_and_changes_nothing(seconds: int, r
     with pytest.raises(InvalidArgument):
         await watch.maintenance.begin([watch.row(5)], seconds, by="ann", reason=reason)
     assert not absences(watch.site.topology(), AbsenceKind.MAINTENANCE)
+
+
+@virtual
+async def test_no_grace_and_no_maintenance_ends_when_the_clock_of_the_leader_jumps_a_day_ahead() -> None:
+    watch = Watch()
+    await watch.maintenance.begin([watch.row(4)], 600, by="ann", reason="")
+    await watch.passes(GRACE_SECONDS + 10)
+    watch.site.down(5)
+    watch.ahead_ms = 86_400_000
+    await watch.passes(30)
+    assert watch.removals() == []
+    assert watch.in_maintenance(4)
