@@ -200,6 +200,11 @@ def test_wishes_of_operators_are_told_when_they_change_a_job(control: Group) -> 
     assert kinds == ["job.started", "job.paused", "job.resumed", "job.cancelling", "job.cancelled"]
 
 
+def test_copy_is_in_the_history_of_both_its_buckets(control: Group) -> None:
+    job = start(control, "bucket.copy", **{"from": "photos/2026/", "to": "archive/"})
+    assert history(control)[-1].about == (f"job/j{job}", "bucket/photos", "bucket/archive")
+
+
 @pytest.mark.parametrize("full", [True, False])
 def test_no_command_ends_the_replica_when_it_is_nonsense(control: Group, full: bool) -> None:
     for kind in typing.get_args(commands.ControlCommand):

@@ -95,6 +95,8 @@ def _subjects(reader: Reader, arguments: Mapping[str, str]) -> Iterator[str]:
             yield subjects.group(int(value))
         elif name == "group" and value == "control":
             yield subjects.group(CONTROL_GROUP)
+        elif name in _NODES and "/" in value:  # a place of bucket.copy
+            yield subjects.bucket(value.partition("/")[0])
         elif name in _NODES:
             yield from _nodes(reader, value)
         elif name == "device" and _ID.fullmatch(value):
