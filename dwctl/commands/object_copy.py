@@ -39,6 +39,8 @@ class Wish:
     upward: bool
     recursive: bool
     dry_run: bool
+    into_directory: bool
+    """One object that is downloaded keeps its own name, below `local`."""
 
 
 def cp(
@@ -76,7 +78,15 @@ def cp(
         )
     upward = there is None
     local = Path(source if upward else target)
-    wish = Wish(local=local, bucket=place[0], key=place[1], upward=upward, recursive=recursive, dry_run=dry_run)
+    wish = Wish(
+        local=local,
+        bucket=place[0],
+        key=place[1],
+        upward=upward,
+        recursive=recursive,
+        dry_run=dry_run,
+        into_directory=target.endswith("/") or local.is_dir(),
+    )
     with admin(context) as client:
         _copy(client, wish, parallel, output(as_json))
 
@@ -148,7 +158,7 @@ def _download(wish: Wish, nodes: Nodes, tally: Tally) -> Direction:
             raise NotFound(
                 "objects.no_such_key", f"no object {wish.key!r} in bucket {wish.bucket}", hint="say -r for a prefix"
             )
-        root, name = (root, wish.key.rpartition("/")[2]) if root.is_dir() else (root.parent, root.name)
+        root, name = (root, wish.key.rpartition("/")[2]) if wish.into_directory else (root.parent, root.name)
         only = Item(path=name, key=wish.key, size=listed.size, listed=listed)
     elif wish.key and next(bucket.objects(), None) is None:
         raise NotFound(

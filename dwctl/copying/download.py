@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import stat
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -150,8 +151,11 @@ class Download:
         ):
             _lock(file, parent, hidden)
             try:
+                mode = _permissions(parent, name)
+                _permit(file, mode, also=stat.S_IRUSR | stat.S_IWUSR)  # the next run may have to go on with it
                 yield file
                 file.flush()
+                _permit(file, mode)
                 modified_ns = _listed(item).modified_unix_ms * 1_000_000
                 os.utime(file.fileno(), ns=(modified_ns, modified_ns))
                 os.replace(hidden, name, src_dir_fd=parent, dst_dir_fd=parent)
@@ -170,6 +174,19 @@ def _lock(file: BinaryIO, parent: int, name: str) -> None:
         if held.st_nlink == 1 and os.path.samestat(held, os.stat(name, dir_fd=parent, follow_symlinks=False)):
             return
     raise Conflict("dwctl.file_busy", "another copy is writing this file")
+
+
+def _permissions(parent: int, name: str) -> int | None:
+    """Returns those of the file that is to be replaced, so that a private one stays private."""
+    with suppress(FileNotFoundError):
+        return os.stat(name, dir_fd=parent, follow_symlinks=False).st_mode & 0o777
+    return None
+
+
+def _permit(file: BinaryIO, mode: int | None, *, also: int = 0) -> None:
+    if mode is not None:
+        with suppress(PermissionError):  # some file systems keep no permissions
+            os.fchmod(file.fileno(), mode | also)
 
 
 def _listed(item: Item) -> Listed:

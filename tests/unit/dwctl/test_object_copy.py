@@ -254,3 +254,23 @@ def test_bulk_deletion_starts_only_when_the_name_is_typed(
 @pytest.mark.parametrize("words", ["", "k --prefix p", "k --all-versions"])
 def test_delete_wants_either_a_key_or_a_prefix(dwctl: Dwctl, node: Node, words: str) -> None:
     assert (dwctl("object", "delete", "bkt", *words.split(), "--yes").code, node.asked) == (2, [])
+
+
+async def test_private_file_stays_private_when_it_is_replaced(served: Served, tmp_path: Path) -> None:
+    target = write(tmp_path / "to", {"key": b"old", "script": b"old"})
+    (target / "key").chmod(0o400)
+    (target / "script").chmod(0o4750)
+    await fill(served.bucket, {"key": b"new", "script": b"new"})
+    assert (await served.cp("-r", "dwd://bkt", target)).document["copied"] == 2
+    assert [(target / name).stat().st_mode & 0o7777 for name in ("key", "script")] == [0o400, 0o750]
+
+
+async def test_target_is_a_directory_when_it_ends_in_a_slash(served: Served, tmp_path: Path) -> None:
+    await fill(served.bucket, {"d/f": b"1"})
+    assert (await served.cp("dwd://bkt/d/f", f"{tmp_path}/to/new/")).code == 0
+    assert files_in(tmp_path / "to") == {"new/f": b"1"}
+
+
+def test_prefix_is_refused_when_it_is_not_utf8(node: Node, dwctl: Dwctl) -> None:
+    ran = dwctl("object", "delete", "bkt", "--prefix", os.fsdecode(b"\xff"), "--yes")
+    assert ran.code == 2
