@@ -142,7 +142,7 @@ class Resharder:
                 return False
             if not await self._found(one, unborn, first):
                 return False
-        if not one.published and self._host.leads(children[0]):
+        if not one.published:
             await self._publish(one, children)
         if self._node not in one.born:
             note = NoteResharding(resharding=one.id, node=self._node, born=True)
@@ -190,6 +190,7 @@ class Resharder:
         return True
 
     async def _publish(self, one: Resharding, children: list[GroupId]) -> None:
+        """Every voter tries, so the keys wait for no single one."""
         if all(map(self._host.leader_node, children)):
             for child in children:
                 await self._meta.read_group(child, GetShardStanding(), deadline=self._soon())

@@ -203,6 +203,20 @@ def test_keys_are_served_soon_when_a_long_partition_ends_between_close_and_map()
     play(script)
 
 
+def test_children_serve_when_the_worker_beside_their_leader_is_stuck() -> None:
+    async def script(world: ShardWorld) -> None:
+        job = await world.operators.split(SHARD, CUT)
+        while (leader := world.leader(GroupId(SHARD + 1))) is None:  # noqa: ASYNC110 - sooner than the worker looks
+            await asyncio.sleep(0.001)
+        stuck = world.nodes[leader.id - 1].workers
+        stuck.pause("shards.reshard")
+        await world.wait_for("the children", lambda: world.shards() != (SHARD,), seconds=2)
+        stuck.resume("shards.reshard")
+        await over(world, job)
+
+    play(script)
+
+
 def test_split_goes_on_when_the_disk_was_full_during_the_copy() -> None:
     async def script(world: ShardWorld) -> None:
         voter = world.node(N3)
