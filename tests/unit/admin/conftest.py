@@ -23,7 +23,7 @@ from dwd.runtime.workers import WorkerRunner
 from dwd.security.authority import Authority, create_authority
 from dwd.security.credentials import Credential, request_certificate
 from dwd.security.peers import Peer
-from tests.twins.meta_group import CLUSTER
+from tests.twins.meta_group import CLUSTER, ONE_SHARD
 from tests.unit.node.rows import node_row
 
 CLOCK = SystemClock()
@@ -77,7 +77,9 @@ class AdminCluster:
     opened: list[Channels] = field(default_factory=list)
 
     def topology(self) -> Any:
-        return SimpleNamespace(nodes=self.rows, removed=(), setting=lambda name: self.settings.get(name, ""))
+        return SimpleNamespace(
+            nodes=self.rows, removed=(), shard_map=ONE_SHARD, setting=lambda name: self.settings.get(name, "")
+        )
 
     async def add(self, number: int, *, serving: bool = True) -> AdminNode:
         credential = node_credential(self.authority, number)
