@@ -23,7 +23,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.security.keyring import Keyring, new_keyring
 from tests.twins.block_shelf import BlockShelf
 from tests.twins.meta_group import CLUSTER
-from tests.twins.meta_nodes import CLOCK, running, soon
+from tests.twins.meta_nodes import CLOCK, Node, running, soon
 
 INLINE_BYTES_MAX = 16 * 1024
 
@@ -37,6 +37,7 @@ class ObjectNode:
     shelf: BlockShelf
     ring: Keyring
     meta: MetaClient
+    groups: Node
     read_ahead_failures: list[BaseException]
 
 
@@ -75,5 +76,6 @@ async def object_node(
                 shelf=shelf,
                 ring=ring,
                 meta=meta,
+                groups=nodes[NodeId(1)],
                 read_ahead_failures=failures,
             )

@@ -21,6 +21,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ShardCommand
 from dwd.meta.core.shard.placing.commands import PlaceVersions, StageSaved, VersionPlacement, staging_dot
+from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.meta.core.shard.shared.commands import StageRemote
 from dwd.meta.core.shard.shared.queries import GetArrived
 from dwd.meta.core.shard.shared.rows import Content
@@ -35,7 +36,7 @@ BLOCKS_AT_ONCE = 4
 """So many blocks of one version are stored side by side."""
 BLOCK_SECONDS = 120.0
 ROOM_SECONDS = 600.0
-_PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old"})
+_PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old", KEY_ELSEWHERE})
 
 Propose = Callable[[GroupId, ShardCommand], Awaitable[Receipt]]
 

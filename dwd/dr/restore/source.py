@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
+from functools import partial
+from itertools import takewhile
 
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import JobId, Stamp, stamp_ms
@@ -23,6 +25,7 @@ from dwd.meta.core.shard.placing.commands import (
     NO_VIGIL,
     PLACEMENTS_MAX,
     InspectedVersion,
+    InspectionAnswer,
     InspectVersions,
     SoughtVersion,
 )
@@ -90,17 +93,22 @@ class Source:
     async def inspect(
         self, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool = False
     ) -> list[InspectedVersion]:
-        """Returns what one shard has in these places. Raises Conflict NO_VIGIL once the vigil has ended."""
-        meta = self.parts.meta
+        """Returns what the cluster has in these places. Raises Conflict NO_VIGIL once the vigil has ended."""
         found: list[InspectedVersion] = []
         while rest := tuple(sought[len(found) : len(found) + PLACEMENTS_MAX]):
             query = InspectVersions(job=self.job, bucket=bucket, sought=rest, whole=whole)
-            group = meta.view.group_of(bucket, rest[0].slot.key)
-            answer = await meta.read_group(group, query, deadline=self.parts.deadline())
+            answer = await self.parts.meta.following(partial(self._ask_first, query), deadline=self.parts.deadline())
             if self.job and not answer.watching:
                 raise Conflict(NO_VIGIL, "the restore has ended in a shard", hint="start it again")
             found += answer.found
         return found
+
+    async def _ask_first(self, query: InspectVersions) -> InspectionAnswer:
+        """Asks the shard of the first key about its own keys. A split may have cut the batch since it was made."""
+        group_of = partial(self.parts.meta.view.group_of, query.bucket)
+        group = group_of(query.sought[0].slot.key)
+        own = tuple(takewhile(lambda one: group_of(one.slot.key) == group, query.sought))
+        return await self.parts.meta.read_group(group, replace(query, sought=own), deadline=self.parts.deadline())
 
     def hidden_by(self, item: Item, latest: InspectedVersion, row: BucketRow) -> Stamp | None:
         """Returns the stamp of a key's latest version, if an overwriting restore has to put the item over it."""
