@@ -87,12 +87,18 @@ def split_a_hot_shard(record: Record, visitors: Visitors) -> None:
     else:
         record.say("In this run the forecast did not come in time, so the cluster splits at the threshold itself.")
     record.show("dwctl shard history --limit 1")
+    record.until("the halves serve", lambda: len(record.ask("shard list")["shards"]) > 1)
     record.show(TOP)
+    visitors.speed_up(0)
+    record.say(
+        """Both halves serve already. The clients calm down, and the settings go back to what they were. Each half
+        still trims away the rows of the other, and the tour takes the rests out of that work."""
+    )
+    record.show("dwctl settings unset shards.mode shards.window shards.split_operations")
+    record.show("dwctl worker set meta.upkeep --pace 0")
     record.show(f"dwctl job watch {job}")
     record.show("dwctl shard list")
-    visitors.speed_up(0)
-    record.say("The clients calm down, and the settings go back to what they were.")
-    record.show("dwctl settings unset shards.mode shards.window shards.split_operations")
+    record.until("no shard moves", lambda: not record.ask("job list")["jobs"])
 
 
 def lose_a_zone(record: Record, objects: int) -> None:

@@ -17,7 +17,7 @@ BUCKET = "photos"
 LARGE_EVERY, LARGE_BYTES, SMALL_BYTES = 100, 200_000, 1_000
 WRITE_EVERY = 10
 THREADS = 16
-CALM_RATE = 20.0
+CALM_RATE, RATE_MAX = 20.0, 200.0
 PATIENCE_SECONDS = 10.0
 """A request is sent to one node after the other for so long, as a load balancer and a client's retries would."""
 
@@ -52,7 +52,7 @@ class Visitors:
 
     @property
     def rate(self) -> float:
-        return CALM_RATE + self._rise * (time.monotonic() - self._since)
+        return min(RATE_MAX, CALM_RATE + self._rise * (time.monotonic() - self._since))
 
     def go_to(self, s3: dict[str, Any]) -> None:
         self._stores = [_store(s3, endpoint) for endpoint in s3["endpoints"]]
