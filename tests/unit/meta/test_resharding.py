@@ -27,7 +27,7 @@ from dwd.meta.core.shard.history.commands import GetHolds, ScanVersions, SetHold
 from dwd.meta.core.shard.resharding import merge, trim
 from dwd.meta.core.shard.resharding.commands import ClaimedAnswer, TrimShard
 from dwd.meta.core.shard.rows import PlacedBlock
-from dwd.meta.core.shard.shared.commands import ShareBucket
+from dwd.meta.core.shard.shared.commands import ForgetBucket, ShareBucket
 from dwd.meta.core.shard.shared.queries import FeedPage
 from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.meta.core.versions import NEWEST, OLDEST
@@ -324,6 +324,25 @@ def test_page_of_a_region_s_feed_does_not_end_between_entries_of_one_position(ru
             while (page := (await store.ask_all(FeedPage(bucket=BUCKET, region=RegionId(2), after=after)))[0]).parcels:
                 after, keys = page.until, keys + [parcel.entry.slot.key for parcel in page.parcels]
         assert len(set(keys)) == 8
+
+    run(story)
+
+
+def test_bucket_that_is_half_forgotten_at_a_split_leaves_no_sums_behind(run: Any) -> None:
+    async def story(store: Store) -> None:
+        share = ShareBucket(bucket=BUCKET, created=Stamp(1), identity=1, own=RegionId(1), peers=(RegionId(2),))
+        store.site.apply(GroupId(1), share)
+        await store.put(LEFT), await store.put(LEFT + "2")
+        await store.objects.set_versioning(USER, BUCKET, Versioning.ENABLED, deadline=store.site.soon())
+        await store.put(LEFT), await store.put(LEFT + "2")
+        forget = ForgetBucket(bucket=BUCKET, created=share.created)
+        with patch("dwd.meta.core.shard.shared.shares.STEP_ROWS", 1):
+            store.site.apply(GroupId(1), forget)
+        store.split(b"other\0")
+        reshaping.trim(store.site)
+        for group in store.site.shards:
+            store.site.apply(group, forget)
+        assert store.site.rows("SELECT * FROM leaves") == store.site.rows("SELECT * FROM shares") == []
 
     run(story)
 

@@ -20,8 +20,12 @@ UPDATE buckets SET
     uploads = (SELECT count(*) FROM uploads WHERE {_INSIDE})
 WHERE bucket = ?1
 """  # noqa: S608 - constant
-_BY_BUCKET = ("shares", "feeds", "cursors")
-"""Both children keep these rows of a bucket that is cut, and go on from where their parent stood."""
+_BY_BUCKET = {"shares": "own != 0", "feeds": "TRUE", "cursors": "TRUE"}
+"""Both children keep these rows of a bucket that is cut, and go on from where their parent stood.
+
+Of other buckets, the rows go that meet the condition. A share that is half forgotten stays until that is done, because
+its leaves no longer add up to the entries that the trim takes out of them.
+"""
 
 
 def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
@@ -33,8 +37,8 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
         (*_as_columns(bounds.start), *_as_columns(bounds.end)),
     )
     tx.run("UPDATE holds SET broken = 1")  # a backup follows shards by their ids, so it has to take a new base
-    for table in _BY_BUCKET:
-        tx.run_many(f"DELETE FROM {table} WHERE bucket = ?", _outside(tx, table, bounds))  # noqa: S608 - constant
+    for table, goes in _BY_BUCKET.items():
+        tx.run_many(f"DELETE FROM {table} WHERE bucket = ? AND {goes}", _outside(tx, table, bounds))  # noqa: S608
     tx.run_many(
         "UPDATE buckets SET epoch = 0, sealed = 0, objects = 0, bytes = 0, uploads = 0 WHERE bucket = ?",
         _outside(tx, "buckets", bounds),
