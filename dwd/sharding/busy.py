@@ -6,15 +6,22 @@ from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, JobId, job_name
 from dwd.base.numbers import parse_number
 from dwd.jobs.ports import JobView
-from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.sharding.core.decisions import Action
 
+BACKUP_KIND = "backup.run"
 _KINDS = frozenset(action.job_kind for action in Action)
 
 
 def shard_jobs(view: JobView) -> list[JobRow]:
     """Returns the live jobs of shards, the oldest first."""
     return [job for job in view.live_jobs() if job.kind in _KINDS]
+
+
+def backup_under_way(view: JobView) -> str:
+    """Returns the name of a job that takes a backup, or nothing. One that is paused or blocked does not count."""
+    going = (job for job in view.live_jobs() if job.state is not JobState.PAUSED and not job.blocker)
+    return next((job_name(job.job) for job in going if job.kind == BACKUP_KIND), "")
 
 
 def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:

@@ -20,7 +20,7 @@ from dwd.meta.events import record
 from dwd.meta.records import CALL_SECONDS
 from dwd.runtime.worker import Progress
 from dwd.sharding.books import Books
-from dwd.sharding.busy import jobs_by_shard, shard_jobs
+from dwd.sharding.busy import backup_under_way, jobs_by_shard, shard_jobs
 from dwd.sharding.core.budget import Ledger
 from dwd.sharding.core.decisions import Decision, DecisionRow, Hold
 from dwd.sharding.core.rules import WINDOW, rules_of
@@ -90,6 +90,7 @@ class SteeringWorker:
             ledger=ledger,
             job=job_name(live[0].job) if live else "",
             concerned=jobs_by_shard(self._meta.view),
+            backup=backup_under_way(self._meta.view),
         )
         steering.observe(seen)
         keys = {shard.group: await self._survey.keys(shard) for shard in steering.keys_wanted(seen)}

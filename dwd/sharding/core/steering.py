@@ -52,6 +52,8 @@ class Situation:
     job: str = ""
     concerned: Collection[GroupId] = ()
     """The shards that live jobs work on. Their load is in part that work's."""
+    backup: str = ""
+    """The job of a backup that is getting on. Splits that came faster than a base takes would never let it end."""
 
 
 class Steering:
@@ -176,8 +178,8 @@ def _checked(wish: Decision, seen: Situation) -> Decision:
         return wish
     if wish.action is Action.SPLIT and len(seen.shards) >= SHARDS_A_NODE_MAX * len(seen.topology.nodes):
         return wish.noting(f"there are {SHARDS_A_NODE_MAX} shards for each node; add nodes", Hold.TOO_MANY)
-    if seen.job:
-        return wish.noting(f"job {seen.job} is under way", Hold.OTHER_JOB)
+    if in_the_way := _job_in_the_way(wish, seen):
+        return wish.noting(in_the_way, Hold.OTHER_JOB)
     if wish.keeps_gap and (left := ledger.gap_left_seconds(seen.now_ms, rules.gap_seconds)):
         return wish.noting(f"the minimum gap after the last change ends in {format_duration(left)}", Hold.GAP)
     budget = daily_budget(sum(shard.objects for shard in seen.shards), rules.budget_share)
@@ -185,6 +187,15 @@ def _checked(wish: Decision, seen: Situation) -> Decision:
     if not ledger.allows(wish.keys, budget, seen.now_ms):
         return wish.noting(spending, Hold.BUDGET)
     return wish.noting(spending, Hold.DRY_RUN if rules.dry_run else None)
+
+
+def _job_in_the_way(wish: Decision, seen: Situation) -> str:
+    """Returns why the wish waits for a job, or nothing."""
+    if seen.job:
+        return f"job {seen.job} is under way"
+    if seen.backup and wish.action is Action.SPLIT:
+        return f"it would make the backup of job {seen.backup} begin anew"
+    return ""
 
 
 def _seasons_from(former: Sequence[Watch], shard: ShardFacts) -> Seasons:

@@ -5,16 +5,19 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from dwd.base.errors import DwError, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
+from dwd.dr.backup.tracks import RUN_KIND
 from dwd.jobs.book import JobBook
 from dwd.jobs.kinds import JobPlan
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.events.commands import ListEvents
+from dwd.meta.core.control.job_rows import JobWish
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.versions import NEWEST, OLDEST
@@ -104,6 +107,18 @@ async def test_hot_shard_gets_a_job_with_a_decision_an_event_and_a_gap(steered: 
     decided, started = (await steered.meta.read(ListEvents(about=("group/1",)), deadline=soon())).events[-2:]
     assert (decided.kind, started.kind) == ("shard.decided", "job.started")
     assert steered.worker.notable_loads() == {SHARD: pytest.approx(2)}
+
+
+async def test_split_waits_for_a_backup_that_it_would_set_back(steered: Steered) -> None:
+    backup: Any = SimpleNamespace(name=RUN_KIND, plan=steered.plan)
+    book = JobBook(meta=steered.meta, kinds=[backup], clock=steered.clock)
+    job, _ = await book.start(RUN_KIND, {}, agreed="", force=False, asked_by="op", deadline=soon())
+    await steered.windows(3, reads=70)
+    (row,) = await steered.books.decisions(SHARD, 9)
+    assert (row.held, row.considered[-1]) == ("other job", f"it would make the backup of job j{job} begin anew")
+    await book.ask(job, JobWish.PAUSE, deadline=soon())
+    await steered.windows(1, reads=70)
+    assert [one.kind for one in steered.meta.view.live_jobs()] == [RUN_KIND, "shard.split"]
 
 
 async def test_refused_job_costs_no_budget_and_history_is_bounded(
