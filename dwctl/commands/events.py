@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -15,12 +15,13 @@ from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import parse_event_name
-from dwd.base.units import parse_duration
+from dwd.base.units import first_few, parse_duration
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import events_pb2
 
+SUBJECTS_NAMED_MAX = 12
 EXAMPLE = "Example: dwctl events --since 2h; dwctl events --node n3 --follow; dwctl events e142"
 LATEST_DEFAULT = 50
 LIMIT_MAX = 300_000
@@ -150,7 +151,7 @@ def _show_chain(client: AdminClient, event: str, sink: Output) -> None:
     found = client.ask(client.events.GetEvent, client.events_pb.GetEventRequest(id=event))
     own = found.event
     lines = [event_line(own), f"  kind: {own.kind} ({own.severity})"]
-    lines += [f"  about: {_some(own.about)}"] if own.about else []
+    lines += [f"  about: {first_few(own.about, SUBJECTS_NAMED_MAX)}"] if own.about else []
     if own.cause:
         lost = found.causes[0].cause if found.causes else own.cause
         lines += ["what led to it:", *([f"  {lost} (not shown, or not kept any more)"] if lost else [])]
@@ -163,7 +164,3 @@ def _show_chain(client: AdminClient, event: str, sink: Output) -> None:
     sink.value(as_document(found), "\n".join(lines))
     if found.stale:
         sink.note(STALE)
-
-
-def _some(subjects: Sequence[str], most: int = 12) -> str:
-    return ", ".join(subjects[:most]) + (f" and {len(subjects) - most:,} more" if len(subjects) > most else "")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from decimal import Decimal
 
@@ -87,3 +88,10 @@ def format_instant(unix_ms: int) -> str:
 def counted(number: int, what: str) -> str:
     """Renders "1 backup" or "2 backups"."""
     return f"{number} {what}" + ("" if number == 1 else "s")
+
+
+def first_few(names: Iterable[object], most: int = 6) -> str:
+    """Names the first `most` and counts the rest: "n1, n2, n3 and 4 more"."""
+    every = [str(name) for name in names]
+    more = len(every) - most
+    return ", ".join(every[:most]) + (f" and {more:,} more" if more > 0 else "")

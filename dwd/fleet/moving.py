@@ -12,6 +12,7 @@ from functools import partial
 
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.ids import CONTROL_GROUP, DeviceId, NodeId
+from dwd.base.units import first_few
 from dwd.fleet.arguments import Details, judged
 from dwd.fleet.core.departure import layout_without
 from dwd.fleet.core.facts import GroupFacts
@@ -96,8 +97,8 @@ class Mover:
     def _votes_blocker(self, left: Sequence[GroupFacts], node: NodeId, name: str) -> str:
         leaderless = [group.name for group in left if not group.leader]
         if leaderless:
-            return f"without a leader: {_named(leaderless)}"
-        told = f"{name} is still a member of {_named([group.name for group in left])}"
+            return f"without a leader: {first_few(leaderless, GROUPS_NAMED_MAX)}"
+        told = f"{name} is still a member of {first_few((group.name for group in left), GROUPS_NAMED_MAX)}"
         down = [row.name for row in self._survey.meta.view.topology().nodes if _is_away(row, node)]
         return f"{told}; down: {', '.join(down[:GROUPS_NAMED_MAX])}" if down else told
 
@@ -163,7 +164,7 @@ class Mover:
             return f"node {name} is down"
         away = [row.name for row in topology.nodes if _is_away(row, node)]
         if away:
-            return f"node {away[0]} is down" if len(away) == 1 else f"nodes are down: {_named(away)}"
+            return f"node {away[0]} is down" if len(away) == 1 else f"nodes are down: {first_few(away)}"
         spaces = await self._survey.fleet.spaces()
         takers = [view.device for view in self._survey.topology.devices().values() if view.placed]
         if takers and all(device in spaces and spaces[device].free == 0 for device in takers):
@@ -206,8 +207,3 @@ def _stays(group: GroupFacts, node: NodeId, *, everything: bool) -> bool:
 
 def _is_away(row: NodeRow, node: NodeId) -> bool:
     return row.node != node and row.liveness is Liveness.DOWN
-
-
-def _named(names: Sequence[str]) -> str:
-    more = len(names) - GROUPS_NAMED_MAX
-    return ", ".join(names[:GROUPS_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")

@@ -20,7 +20,7 @@ from typing import Protocol, TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, stamp_ms
-from dwd.base.units import format_duration
+from dwd.base.units import first_few, format_duration
 from dwd.fleet.rpc.certificates import Held
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.authority_commands import (
@@ -48,7 +48,6 @@ STEPS = (
 READ_SECONDS = 10.0
 LOOK_SECONDS = 1.0
 ASKED_AT_ONCE = 16
-NAMES_SHOWN_MAX = 5
 OPERATORS_MINUTES = 60
 OPERATORS_MINUTES_MAX = 90 * 24 * 60
 
@@ -101,7 +100,7 @@ class Nodes:
             nodes, missing = await self.lacking(is_so)
             if not missing:
                 return nodes
-            await job.report(done=len(nodes) - len(missing), total=len(nodes), blocker=f"{what}: {_names(missing)}")
+            await job.report(done=len(nodes) - len(missing), total=len(nodes), blocker=f"{what}: {first_few(missing)}")
             await job.wait(LOOK_SECONDS)
 
 
@@ -133,10 +132,10 @@ class RotateAuthorityKind:
         old = sorted(node.name for node in topology.nodes if node.version_newest < AUTHORITIES_VERSION)
         if old:
             raise SafetyRefused(
-                "authority.old_nodes", f"nodes whose dwd is too old: {_names(tuple(old))}", hint="upgrade them first"
+                "authority.old_nodes", f"nodes whose dwd is too old: {first_few(old)}", hint="upgrade them first"
             )
         _, away = await self._nodes.lacking(lambda _: True)
-        warnings = [f"waits until they are back, or removed: {_names(away)}"] if away else []
+        warnings = [f"waits until they are back, or removed: {first_few(away)}"] if away else []
         if minutes == 0:
             warnings.append("operators get no time: whose dwctl has not spoken to the cluster meanwhile trusts no node")
         return JobPlan(
@@ -216,7 +215,7 @@ class RotateAuthorityKind:
 
     async def _switch(self, job: RunningJob, name: str, old: str) -> None:
         while unaware := await self._tell_regions():
-            await job.report(blocker=f"regions that do not trust it yet: {_names(unaware)}")
+            await job.report(blocker=f"regions that do not trust it yet: {first_few(unaware)}")
             await job.wait(LOOK_SECONDS)
         nodes = await self._nodes.wait_for(job, lambda held: name in held.trusted, "do not trust it yet")
         await _propose(job, SwitchAuthority(name=name, old=old, nodes=nodes))
@@ -257,7 +256,7 @@ class DropAuthorityKind:
         if missing:
             raise SafetyRefused(
                 "authority.in_use",
-                f"nodes that have a certificate of it, or do not answer: {_names(missing)}",
+                f"nodes that have a certificate of it, or do not answer: {first_few(missing)}",
                 hint="bring them back, or remove them: nobody would speak to them any more",
             )
         return JobPlan(
@@ -328,8 +327,3 @@ def _authority(arguments: Mapping[str, str]) -> str:
     if set(arguments) != {"authority"}:
         raise InvalidArgument("job.bad_argument", "authority=NAME is the one argument")
     return arguments["authority"].strip().lower()
-
-
-def _names(names: tuple[str, ...]) -> str:
-    more = len(names) - NAMES_SHOWN_MAX
-    return ", ".join(names[:NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")

@@ -9,7 +9,7 @@ from dwd.admin import profiles
 from dwd.admin.context import AdminContext
 from dwd.base.errors import Unavailable
 from dwd.base.policy import Policy, tier_name
-from dwd.base.units import counted
+from dwd.base.units import counted, first_few
 from dwd.placement.core.choice import Choice, choose
 from dwd.placement.goals import policy_of
 from dwd.placement.settings import DEFAULT_PROFILE
@@ -47,7 +47,7 @@ def _storage(context: AdminContext, proposal: Proposal) -> Iterator[str]:
     buckets: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for row in context.meta.view.buckets():
         buckets[moved(policy_of(row, proposal.after))].append(row.name)
-    told = {_some(names): move for move, names in buckets.items()}
+    told = {first_few(names, BUCKETS_NAMED): move for move, names in buckets.items()}
     told["new buckets"] = moved(Policy(profile=DEFAULT_PROFILE.of(proposal.after)))
     lines = [
         f"New objects in {whose} are stored as {new}, no longer as {old}."
@@ -66,8 +66,3 @@ def _words(choice: Choice) -> str:
     return (
         f"{profile.scheme} (survives {counted(profile.losses_survived, 'lost device')}, costs {profile.overhead:.2f}x)"
     )
-
-
-def _some(names: list[str]) -> str:
-    more = f" and {len(names) - BUCKETS_NAMED:,} more" if len(names) > BUCKETS_NAMED else ""
-    return ", ".join(names[:BUCKETS_NAMED]) + more

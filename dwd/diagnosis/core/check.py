@@ -8,8 +8,6 @@ from enum import IntEnum
 
 from dwd.diagnosis.core.facts import Facts, Source
 
-NAMED_MAX = 6
-
 
 class Severity(IntEnum):
     ADVICE = 1
@@ -58,10 +56,3 @@ def warning(subject: str, evidence: str, command: str) -> Finding:
 
 def critical(subject: str, evidence: str, command: str) -> Finding:
     return Finding(severity=Severity.CRITICAL, subject=subject, evidence=evidence, command=command)
-
-
-def some(names: Iterable[object]) -> str:
-    """Names the first few and counts the rest: "n1, n2, n3, n4, n5, n6 and 4 more"."""
-    listed = [str(name) for name in names]
-    more = len(listed) - NAMED_MAX
-    return ", ".join(listed[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")

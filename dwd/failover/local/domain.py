@@ -20,7 +20,7 @@ from typing import Literal
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import counted, parse_duration
+from dwd.base.units import first_few, parse_duration
 from dwd.failover.local.core.preflight import Preflight, preflight
 from dwd.failover.local.history import CANCELLED, DONE, PLAN_CHANGED
 from dwd.failover.local.parts import CHECK, LocalParts
@@ -134,7 +134,7 @@ class DomainFailover:
         if objection := _objection(await self._preflight(details), details):
             raise Unavailable("failover.unsafe", f"do not switch it off yet: {objection}")
         busy = await self._busy(details)
-        cut = f"; clients may still be using {', '.join(busy[:NAMED_MAX])}" if busy else ""
+        cut = f"; clients may still be using {first_few(busy, NAMED_MAX)}" if busy else ""
         job.conclude(f"{details.subject} may be switched off; {await self._parts.history.end(job, DONE)}{cut}")
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -167,7 +167,7 @@ class DomainFailover:
             await job.report(cursor=b"closed")
         until = self._survey.clock.monotonic() + FINISH_SECONDS
         while (busy := await self._busy(details)) and self._survey.clock.monotonic() < until:
-            await job.report(blocker=f"requests in progress on {', '.join(busy[:NAMED_MAX])}")
+            await job.report(blocker=f"requests in progress on {first_few(busy, NAMED_MAX)}")
             await job.wait(POLL_SECONDS)
 
     async def _busy(self, details: Details) -> list[str]:
@@ -199,5 +199,4 @@ def _objection(found: Preflight, details: Details) -> str:
 
 
 def _named(rows: Sequence[NodeRow]) -> str:
-    names, more = sorted(row.name for row in rows), len(rows) - NAMED_MAX
-    return ", ".join(names[:NAMED_MAX]) + (f" and {counted(more, 'more node')}" if more > 0 else "")
+    return first_few(sorted(row.name for row in rows), NAMED_MAX)

@@ -10,7 +10,7 @@ from dwd.base import limits
 from dwd.base.blocks import Handoff, StoredBlock, placement_of
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id, parse_hex_id, stamp_ms, stamp_of
-from dwd.base.units import GIB, KIB, MIB, TIB, format_bytes, format_duration, parse_bytes
+from dwd.base.units import GIB, KIB, MIB, TIB, first_few, format_bytes, format_duration, parse_bytes
 
 
 @given(st.integers(0, 2**63 - 1))
@@ -125,3 +125,8 @@ def test_limits_fit_each_other_when_taken_together() -> None:
     assert limits.INLINE_BYTES_DEFAULT <= limits.INLINE_BYTES_MAX < limits.COMMAND_BYTES_MAX
     assert limits.BLOCK_BYTES + limits.CHUNK_BYTES <= limits.MESSAGE_BYTES_MAX
     assert limits.SMALL_BLOCK_BYTES < limits.BLOCK_BYTES
+
+
+def test_first_few_counts_the_rest_when_there_are_more() -> None:
+    assert first_few(["a", "b"], 2) == "a, b"
+    assert first_few(range(1_002), 2) == "0, 1 and 1,000 more"

@@ -18,8 +18,7 @@ from dwd.admin.rpc.workers import list_workers
 from dwd.base.errors import DwError
 from dwd.base.ids import hex_id, job_name, stamp_ms
 from dwd.base.json_form import from_json
-from dwd.base.units import DAY_MS
-from dwd.diagnosis.core.check import some
+from dwd.base.units import DAY_MS, first_few
 from dwd.diagnosis.core.facts import (
     Backup,
     Bucket,
@@ -251,4 +250,4 @@ async def backups(context: AdminContext) -> Addition:
 
 def _with_silent(context: AdminContext, facts: Facts, source: Source, heard: set[str]) -> Mapping[Source, str]:
     silent = sorted(row.name for row in context.meta.view.topology().nodes if row.name not in heard)
-    return {**facts.missing, source: f"{some(silent)} told nothing"} if silent else facts.missing
+    return {**facts.missing, source: f"{first_few(silent)} told nothing"} if silent else facts.missing

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from dwd.base.units import format_duration
-from dwd.diagnosis.core.check import Finding, advice, check, critical, some, warning
+from dwd.base.units import first_few, format_duration
+from dwd.diagnosis.core.check import Finding, advice, check, critical, warning
 from dwd.diagnosis.core.facts import Facts, Source
 
 REPAIRING = frozenset({"blocks.repair", "blocks.walk"})
@@ -58,7 +58,7 @@ def no_backup(facts: Facts) -> Iterator[Finding]:
     if not covered:
         yield warning("cluster", f"no policy saves its objects, of which there are {facts.objects:,}", command)
     elif "" not in covered and left_out:
-        yield advice("cluster", f"no policy saves the buckets {some(left_out)}", command)
+        yield advice("cluster", f"no policy saves the buckets {first_few(left_out)}", command)
 
 
 @check(

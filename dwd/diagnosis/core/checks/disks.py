@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from dwd.base.units import counted, format_bytes, format_duration
-from dwd.diagnosis.core.check import Finding, advice, check, critical, some, warning
+from dwd.base.units import counted, first_few, format_bytes, format_duration
+from dwd.diagnosis.core.check import Finding, advice, check, critical, warning
 from dwd.diagnosis.core.facts import Facts, Source
 from dwd.diagnosis.core.machine import Disk
 
@@ -103,7 +103,9 @@ def shared_disk(facts: Facts) -> Iterator[Finding]:
         for name, sharing in paths.items():
             if len(sharing) > 1:
                 command = "dwctl device drain DEVICE # all but one of them"
-                yield (advice if machine.loopback else warning)(machine.node, f"{name} holds {some(sharing)}", command)
+                yield (advice if machine.loopback else warning)(
+                    machine.node, f"{name} holds {first_few(sharing)}", command
+                )
 
 
 @check(
@@ -119,7 +121,7 @@ def silent_device(facts: Facts) -> Iterator[Finding]:
             evidence = f"device {device.id} is {device.state}" + (f": {device.reason}" if device.reason else "")
             yield critical(device.node, evidence, f"dwctl why {device.id}")
         elif device.avoided_by:
-            evidence = f"device {device.id} answers {some(device.avoided_by)} slowly or not at all"
+            evidence = f"device {device.id} answers {first_few(device.avoided_by)} slowly or not at all"
             yield warning(device.node, evidence, f"dwctl debug perf --node {device.node}")
     for machine in facts.machines:
         for disk in machine.disks:

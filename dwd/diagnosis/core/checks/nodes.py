@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from dwd.base.units import format_duration
-from dwd.diagnosis.core.check import Finding, advice, check, critical, some, warning
+from dwd.base.units import first_few, format_duration
+from dwd.diagnosis.core.check import Finding, advice, check, critical, warning
 from dwd.diagnosis.core.facts import Facts, Source
 from dwd.raft.core.clocks import OFF_MS, RIGHT_MS
 
@@ -144,7 +144,7 @@ def _spread(values: dict[str, str]) -> str:
     if len(holders) < 2:
         return ""
     ranked = sorted(holders.items(), key=lambda pair: -len(pair[1]))
-    return "; ".join(f"{value} on {some(nodes)}" for value, nodes in ranked)
+    return "; ".join(f"{value} on {first_few(nodes)}" for value, nodes in ranked)
 
 
 CHECKS = (node_down, failed_over, unreachable_node, unreachable_port, clock, version_mix, settings_differ, debug_log)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
-from dwd.base.units import counted
-from dwd.diagnosis.core.check import Finding, advice, check, critical, some, warning
+from dwd.base.units import counted, first_few
+from dwd.diagnosis.core.check import Finding, advice, check, critical, warning
 from dwd.diagnosis.core.facts import Facts, Source
 from dwd.raft.core.quorum import majority
 
@@ -53,7 +53,7 @@ def few_voters(facts: Facts) -> Iterator[Finding]:
 def even_voters(facts: Facts) -> Iterator[Finding]:
     for group in facts.groups:
         if len(group.voters) > SAFE_VOTERS and len(group.voters) % 2 == 0:
-            evidence = f"it has {len(group.voters)} voters: {some(group.voters)}"
+            evidence = f"it has {len(group.voters)} voters: {first_few(group.voters)}"
             yield warning(f"group {group.group}", evidence, f"dwctl raft member auto {group.group}")
 
 
@@ -104,7 +104,7 @@ def shared_machine(facts: Facts) -> Iterator[Finding]:
     for nodes in sharing.values():
         if len(nodes) > 1:
             command = f"dwctl node replace {nodes[-1]} NEW # with a node on a machine of its own"
-            yield found(some(nodes), "they share one kernel", command)
+            yield found(first_few(nodes), "they share one kernel", command)
 
 
 CHECKS = (no_leader, few_voters, even_voters, one_zone, voters_in_one_zone, shared_machine)
