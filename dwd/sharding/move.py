@@ -30,7 +30,7 @@ from dwd.meta.core.membership import pin_of
 from dwd.meta.records import CALL_SECONDS
 from dwd.sharding.busy import in_the_way, job_on, require_first
 from dwd.sharding.core.decisions import Action
-from dwd.sharding.core.facts import ShardFacts, require_shard
+from dwd.sharding.core.facts import ShardFacts
 from dwd.sharding.core.placing import best_target, would_stay
 from dwd.sharding.survey import ShardSurvey
 
@@ -79,7 +79,8 @@ class MoveKind:
             hint = "for example: dwctl shard move 1 --from n1 --to n6"
             raise InvalidArgument("shard.move_arguments", "a move takes `shard`, `from` and perhaps `to`", hint=hint)
         topology = self._meta.view.topology()
-        group = require_shard(topology.shard_map.ranges, number)
+        group = GroupId(number)
+        topology.shard_map.require(group)
         if live := job_on(self._meta.view, group):
             if (live.kind, live.arguments) == (self.name, arguments_of(arguments)):
                 return live.plan

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, InvalidArgument, NotFound, SafetyRefused, WrongShard
+from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
 from dwd.base.json_form import from_json
 from dwd.base.numbers import parse_number
@@ -165,11 +165,7 @@ def shard_named(arguments: Mapping[str, str], shard_map: ShardMap, *others: str)
     if number is None or set(arguments) - {SHARD, *others}:
         raise InvalidArgument("shard.arguments", f"the job takes {' and '.join((f'{SHARD}=NUMBER', *others))}")
     group = GroupId(number)
-    span = shard_map.span_of(group)
-    if span is None:
-        gone = f"shard {group} was split or merged" if shard_map.has_replaced(group) else f"there is no shard {group}"
-        raise NotFound("shard.unknown", gone, hint="see `dwctl shard list`")
-    return group, *span
+    return group, *shard_map.require(group)
 
 
 def backup_warnings(steps: Steps) -> tuple[str, ...]:

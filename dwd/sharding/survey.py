@@ -11,7 +11,7 @@ from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, NodeId
 from dwd.jobs.ports import JobView
 from dwd.meta.core.control.rows import Liveness
-from dwd.sharding.core.facts import Report, ShardFacts, combined, require_shard
+from dwd.sharding.core.facts import Report, ShardFacts, combined
 from dwd.sharding.core.keys import KeyLoad, summed
 
 ASKED_AT_ONCE = 32
@@ -37,9 +37,9 @@ class ShardSurvey:
     async def shard(self, group: int, *, among: Collection[NodeId] | None = None) -> ShardFacts:
         """Returns one shard, as these nodes or all of them see it. Raises NotFound."""
         reports = await self._ask(among, (GroupId(group),), keys=False)
-        ranges = self._view.topology().shard_map.ranges
-        require_shard(ranges, group)
-        return next(shard for shard in combined(ranges, reports) if shard.group == group)
+        shard_map = self._view.topology().shard_map
+        shard_map.require(GroupId(group))
+        return next(shard for shard in combined(shard_map.ranges, reports) if shard.group == group)
 
     async def keys(self, shard: ShardFacts) -> KeyLoad:
         """Returns the load of a shard's keys, from its members alone."""

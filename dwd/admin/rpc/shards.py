@@ -20,7 +20,7 @@ from dwd.sharding.books import DECISIONS_KEPT
 from dwd.sharding.busy import jobs_by_shard
 from dwd.sharding.core.budget import daily_budget
 from dwd.sharding.core.criteria import CRITERIA, Mode, picked_for
-from dwd.sharding.core.facts import ShardFacts, require_shard
+from dwd.sharding.core.facts import ShardFacts
 from dwd.sharding.core.forecast import ERROR_MAX, HORIZON, Forecaster
 from dwd.sharding.core.keys import Spread, key_text, load_median
 from dwd.sharding.core.rules import Rules, rules_of
@@ -84,7 +84,7 @@ class ShardsServicer(shards_pb2_grpc.ShardsServicer):
     async def ForecastShards(self, request: pb.ForecastShardsRequest, context: Context) -> pb.ForecastShardsReply:
         own, rules = self._context, self._rules()
         if request.shard:
-            require_shard(own.meta.view.shard_ranges(), request.shard)
+            own.meta.view.topology().shard_map.require(GroupId(request.shard))
         if not own.meta.leads(CONTROL_GROUP):
             leader = own.host.leader_node(CONTROL_GROUP)
             if not leader or from_node(context):

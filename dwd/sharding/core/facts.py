@@ -6,7 +6,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from dwd.base.errors import NotFound
 from dwd.base.ids import GroupId, NodeId
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.shard.ranges import LAST
@@ -77,13 +76,6 @@ class ShardFacts:
     @property
     def voters(self) -> tuple[NodeId, ...]:
         return tuple(member.node for member in self.members.voters())
-
-
-def require_shard(ranges: Sequence[ShardRange], group: int) -> GroupId:
-    """Raises NotFound shard.unknown."""
-    if all(one.group != group for one in ranges):
-        raise NotFound("shard.unknown", f"there is no shard {group}", hint="`dwctl shard list` shows them")
-    return GroupId(group)
 
 
 def combined(ranges: Sequence[ShardRange], reports: Iterable[Report]) -> tuple[ShardFacts, ...]:

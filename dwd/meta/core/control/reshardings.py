@@ -9,7 +9,7 @@ import json
 from dataclasses import replace
 from typing import assert_never
 
-from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.ids import GroupId, ShardEpoch
 from dwd.meta.core import pins
 from dwd.meta.core.control import resharding_commands as commands
@@ -102,9 +102,7 @@ def _begin(control: Control, command: commands.BeginResharding) -> Resharding:
 
 
 def _free_span(present: ShardMap, group: GroupId) -> tuple[bytes, bytes]:
-    span = present.span_of(group)
-    if span is None:
-        raise NotFound("shard.unknown", f"there is no shard {group}", hint="see `dwctl shard list`")
+    span = present.require(group)
     if present.resharding_of(group) is not None:
         raise Conflict(commands.SHARD_BUSY, f"shard {group} is being split or merged", hint="see `dwctl job list`")
     return span

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from dwd.base.errors import NotFound
 from dwd.base.ids import GroupId, JobId, NodeId, ShardEpoch
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.shard.ranges import LAST
@@ -53,6 +54,14 @@ class ShardMap:
         """Returns the shard keys [start, end) of a shard of this map. The last one ends at LAST."""
         ends = [*(one.start for one in self.ranges[1:]), LAST]
         return next(((one.start, end) for one, end in zip(self.ranges, ends, strict=False) if one.group == group), None)
+
+    def require(self, group: GroupId) -> tuple[bytes, bytes]:
+        """Returns the shard keys [start, end) of a shard. Raises NotFound, which says so if the shard was replaced."""
+        span = self.span_of(group)
+        if span is None:
+            told = f"shard {group} was split or merged" if self.has_replaced(group) else f"there is no shard {group}"
+            raise NotFound("shard.unknown", told, hint="see `dwctl shard list`")
+        return span
 
     def resharding_of(self, group: GroupId) -> Resharding | None:
         """Returns the resharding that the group is a parent or a child of."""
