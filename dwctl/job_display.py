@@ -97,7 +97,7 @@ class Bar:
 
 
 def line(seen: Seen) -> str:
-    """In one line."""
+    """Renders the job in one line."""
     parts = [seen.job.job, step_of(seen.job), counts_of(seen.job), waits_for(seen)]
     return "  ".join(part for part in parts if part)
 
@@ -112,7 +112,8 @@ def step_of(job: jobs_pb2.JobInfo) -> str:
 def counts_of(job: jobs_pb2.JobInfo) -> str:
     if not job.total:
         return ""
-    return f"{amount(job.done, job.unit)} of {amount(job.total, job.unit)}"
+    done = format_bytes(job.done) if job.unit == BYTES else f"{job.done:,}"
+    return f"{done} of {amount(job.total, job.unit)}"
 
 
 def waits_for(seen: Seen) -> str:

@@ -112,7 +112,10 @@ class Output:
         from rich import progress as parts
 
         if unit == "bytes":
-            counts: tuple[parts.ProgressColumn, ...] = (parts.DownloadColumn(), parts.TransferSpeedColumn())
+            counts: tuple[parts.ProgressColumn, ...] = (
+                parts.DownloadColumn(binary_units=True),
+                parts.TransferSpeedColumn(),
+            )
         else:
             counts = (parts.MofNCompleteColumn(), parts.TextColumn(unit))
         return parts.Progress(

@@ -56,16 +56,16 @@ def parse_duration(text: str) -> int:
 
 
 def format_duration(seconds: float) -> str:
-    """Seconds as people read them: "850 ms", "12.3 s", "4 min 5 s", "3 h 20 min"."""
+    """Renders seconds as people read them: "850 ms", "12.3 s", "4 min 5 s", "30 min", "3 h 20 min"."""
     if round(seconds * 1000) < 1000:
         return f"{seconds * 1000:.0f} ms"
     if round(seconds, 1) < 60:
         return f"{seconds:.1f} s"
     minutes, rest = divmod(round(seconds), 60)
     if minutes < 60:
-        return f"{minutes} min {rest} s"
+        return f"{minutes} min" + (f" {rest} s" if rest else "")
     hours, minutes = divmod(minutes, 60)
-    return f"{hours} h {minutes} min"
+    return f"{hours} h" + (f" {minutes} min" if minutes else "")
 
 
 def time_left(seconds: float) -> str:

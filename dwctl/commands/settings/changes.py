@@ -39,7 +39,7 @@ def change_settings(
     sink = output(as_json)
     plan = client.ask(client.settings.PlanSettings, request)
     if dry_run or not plan.changes:
-        last = "nothing was changed (dry run)" if plan.changes else "nothing to change: that is how it is set"
+        last = "dry run: nothing was changed" if plan.changes else "nothing to change: that is how it is set"
         sink.value(as_document(plan), "\n".join((*_plan_lines(plan), last)))
         return
     asks = bool(question or plan.dangers)

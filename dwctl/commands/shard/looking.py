@@ -19,6 +19,8 @@ app = typer.Typer()
 
 ShardArgument = Annotated[int, typer.Argument(min=1, max=GROUP_MAX, help="The shard, as `dwctl shard list` names it.")]
 AnyShardArgument = Annotated[int | None, typer.Argument(min=1, max=GROUP_MAX, help="Only this shard.")]
+RATE_LEAST = 0.1
+"""A table shows no smaller rate than this, other than 0."""
 SHARD = Column(name="shard", is_number=True)
 
 
@@ -66,7 +68,7 @@ def hot(
     sink = output(as_json)
     sink.table(table("keys were used lately", columns, rows), as_document(found))
     if found.unlisted:
-        sink.note(f"no other key had more than {rate(found.unlisted)} operations a second")
+        sink.note(f"no other key had more than {rate(max(found.unlisted, RATE_LEAST))} operations a second")
     for remark in found.remarks:
         sink.note(remark)
 
@@ -92,11 +94,13 @@ def history(
     )
     columns = ("when", SHARD, "mode", "seen", "considered", "chosen", "job")
     sink.table(table("decisions", columns, rows), as_document(found))
+    if not found.decisions:
+        sink.note("splits and merges by operators are in `dwctl events --kind shard`")
 
 
 def rate(figure: float) -> str:
     """Renders a rate with a decimal only where it is small."""
-    return f"{figure:,.0f}" if figure >= 10 or figure < 0.05 else f"{figure:.1f}"
+    return f"{figure:,.0f}" if figure >= 10 or figure < RATE_LEAST / 2 else f"{figure:.1f}"
 
 
 def _row(one: shards_pb2.ShardInfo) -> tuple[str, ...]:

@@ -58,7 +58,7 @@ def _storage(context: AdminContext, proposal: Proposal) -> Iterator[str]:
         yield from lines
         yield "Stored objects stay as they are; `dwctl bucket set-profile BUCKET auto` converts them."
     else:
-        yield f"No bucket is stored in another way on {domains}."
+        yield f"With {domains}, every bucket keeps its profile."
 
 
 def _words(choice: Choice) -> str:

@@ -22,7 +22,7 @@ def explain(seen: Seen, node: NodeSeen, jobs: tuple[Reason, ...] = ()) -> Explan
     if node.standing == "drained":
         after = f"dwctl node undrain {node.name}, or to let it go: dwctl node remove {node.name}"
         reasons.append(Reason(about=f"node {node.name}, which was drained,", waits_for="an operator", next=after))
-    standing = f"{node.name} is {', '.join(words)}"
+    standing = ", ".join(words)
     about = (subjects.node(node.name),)
     return Explanation(id=node.name, what="node", standing=standing, reasons=(*reasons, *jobs), subjects=about)
 

@@ -88,9 +88,9 @@ def test_size_is_off_by_less_than_its_last_digit_when_written_and_read_back(coun
         (0.85, "850 ms"),
         (0.9996, "1.0 s"),
         (12.34, "12.3 s"),
-        (59.97, "1 min 0 s"),
+        (59.97, "1 min"),
         (245, "4 min 5 s"),
-        (3599.9, "1 h 0 min"),
+        (3599.9, "1 h"),
         (12_000, "3 h 20 min"),
     ],
 )

@@ -60,7 +60,7 @@ def test_job_is_followed_to_its_end_and_its_result_printed(
     told = capsys.readouterr()
     assert told.out == "j7 done: all moved\n"
     assert told.err.count("j7  move") == 1
-    assert "j7  move (2/2)  1 blocks of 10 blocks  waits for: n2 is down" in told.err
+    assert "j7  move (2/2)  1 of 10 blocks  waits for: n2 is down" in told.err
 
 
 @pytest.mark.usefixtures("person")

@@ -67,7 +67,7 @@ def test_set_is_refused_when_a_value_is_missing(dwctl: Dwctl, node: Node, words:
 
 
 def test_dry_run_shows_the_plan_and_changes_nothing(dwctl: Dwctl, node: Node) -> None:
-    assert dwctl("cluster", "tier", "set", "high-stakes", "--dry-run").out == f"{LINE}nothing was changed (dry run)\n"
+    assert dwctl("cluster", "tier", "set", "high-stakes", "--dry-run").out == f"{LINE}dry run: nothing was changed\n"
     assert node.changed == []
 
 

@@ -56,7 +56,7 @@ def test_forecast_shows_its_past_error(dwctl: Dwctl, node: Node) -> None:
     one.limit_in_seconds = 420
     node.answers["ForecastShards"] = pb.ForecastShardsReply(shards=[one], mode="predictive", window_seconds=60)
     lines = dwctl("shard", "forecast", "4").out.splitlines()
-    assert {"4\t760\t1,100\t7 min 0 s\t8%\tpredicting", "2026-03-01 12:00:00Z\t700\t760"} < set(lines)
+    assert {"4\t760\t1,100\t7 min\t8%\tpredicting", "2026-03-01 12:00:00Z\t700\t760"} < set(lines)
     node.answers["ForecastShards"] = pb.ForecastShardsReply(window_seconds=60)
     assert dwctl("shard", "forecast").out.startswith("no forecast yet")
 

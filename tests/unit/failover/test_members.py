@@ -133,7 +133,7 @@ async def test_a_new_region_serves_once_it_has_everything(two: World, monkeypatc
     monkeypatch.setattr(eu.parts.throttle, "limit", lambda _: 1)
     monkeypatch.setattr(eu.parts.throttle, "share", lambda _: 1e9)  # so that nothing waits for the limit
     run = await Run(us, "seed").plan()
-    assert run.job.plan.estimates == ("from eu: 1 change (7 KiB), 2 h 0 min at its limit of 1 B/s",)
+    assert run.job.plan.estimates == ("from eu: 1 change (7 KiB), 2 h at its limit of 1 B/s",)
     with pytest.raises(Conflict, match="still being seeded"):
         await Run(us, "failover", region="eu", to="us").plan()
     monkeypatch.setattr(run.job, "wait", lambda _: asyncio.sleep(0.02))
