@@ -20,7 +20,7 @@ from dwd.base.version import VERSION
 
 INTERRUPTED = 130
 PIPE_CLOSED = 141
-"""As shells say them: 128 and the number of SIGINT or SIGPIPE."""
+"""Shells use these exit codes: 128 plus the number of SIGINT or SIGPIPE."""
 COLLECT_AFTER_OBJECTS = 100_000
 """A start makes fewer objects than this and hardly any garbage, so the collector does not run in it."""
 GROUPS = {

@@ -9,7 +9,7 @@ import os
 from typing import TextIO
 
 COLUMNS_UNKNOWN = 80
-"""For pipes, and for terminals that do not tell their size."""
+"""This width holds for pipes, and for terminals that do not tell their size."""
 COLUMNS_MIN = 20
 """On a terminal that is narrower, lines break anywhere."""
 _CODES = {"bold": "1", "dim": "2", "reverse": "7"}

@@ -13,7 +13,7 @@ WIDTH_MAX = 160
 TERM_CHARS_MAX = 26
 """A longer term has its explanation on the next line."""
 STACKED_BELOW = 60
-"""On a narrower terminal every term has."""
+"""On a narrower terminal every term has its explanation on the next line."""
 INDENT = "  "
 
 

@@ -24,7 +24,7 @@ PATIENCE_SECONDS = 12.0
 """A new leader of control calls a silent node down well before this."""
 HEARD_SECONDS = 1.5
 GROUPS_MAX = 1_000
-"""Of one event, each a subject."""
+"""One event has at most so many groups as its subjects."""
 GROUPS_NAMED_MAX = 4
 RECENT_MS = 120_000
 HAND_OVERS = ("failover.began", "failover.relieved")

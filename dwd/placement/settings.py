@@ -51,4 +51,4 @@ CLASS_PLACES = {
     for name in STORAGE_CLASSES
     if name != STANDARD
 }
-"""By storage class. A value is a profile or the scheme of a depot; None leaves the class what it means by itself."""
+"""Each storage class has a setting. Its value is a profile or a depot's scheme; None keeps the class's default."""

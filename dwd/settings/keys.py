@@ -20,7 +20,7 @@ _OWNED = re.compile(r"(.+?)(?:@node/([0-7][0-9a-f]{15})|@bucket/(.+)|\.([0-9]{1,
 
 
 class Level(StrEnum):
-    """Where a value comes from. The last three override the cluster, which overrides the tier, and that the default."""
+    """The source of a value. The last three override the cluster, which overrides the tier and the default."""
 
     DEFAULT = "default"
     TIER = "tier"

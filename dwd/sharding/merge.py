@@ -14,7 +14,7 @@ from dwd.sharding.core.criteria import MERGED_OBJECTS_MAX
 from dwd.sharding.resharding import RESERVE, SWITCH, Details, Steps, backup_warnings, details_of, shard_named
 
 BLOCKS_MAX = 2 * MERGED_OBJECTS_MAX
-"""Of both shards together. Their requests wait while the rows are joined, and should not wait for seconds."""
+"""The limits count both shards together. Requests wait while the rows are joined, and should not wait for seconds."""
 RESTORE_KIND = "backup.restore"
 
 

@@ -38,7 +38,7 @@ READY_SECONDS_MAX = 3_600.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Details:
-    """Of a plan: the parents, and the shard keys [start, end) that they cover."""
+    """The details of a plan name the parents, and the shard keys [start, end) that they cover."""
 
     parents: tuple[GroupId, ...]
     start: bytes

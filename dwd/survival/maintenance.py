@@ -37,7 +37,7 @@ class Maintenance:
         """`now_ms` is the time of the log, so that a clock that jumps clears nothing away."""
         self._meta, self._clock, self._now_ms = meta, clock, now_ms
         self._told: set[Absence] = set()
-        """Those that have run out and whose end is in the history."""
+        """The absences that have run out, and whose end is in the history."""
 
     async def begin(self, nodes: Sequence[NodeRow], seconds: int, *, by: str, reason: str) -> None:
         """Replaces any maintenance that the nodes are in. Raises InvalidArgument."""

@@ -27,7 +27,7 @@ from dwd.survival.core.tree import LEVELS, tree_of
 Context = grpc.aio.ServicerContext[Any, Any]
 
 GOALS_MAX = 500
-"""In one page."""
+"""One page lists at most so many goals."""
 
 
 class TopologyServicer(topology_pb2_grpc.TopologyServicer):

@@ -140,6 +140,6 @@ _FINDERS: Mapping[str, Finder] = {
     "block": _block,
     "object": _object,
 }
-"""By the kind that may stand in front of a name. A name without one is tried in this order."""
+"""The keys are the kinds that may stand in front of a name. A name without one is tried in this order."""
 _REMEMBERED = {"job": "job", "node": "node", "shard": "group", "group": "group", "device": "device", "bucket": "bucket"}
 """Kinds of things that the history remembers once they are gone, and how their subjects begin."""

@@ -30,7 +30,7 @@ class Node:
     up: bool = True
     version: str = ""
     clock_offset_seconds: float = 0.0
-    """From the median of a quorum's clocks; positive when ahead."""
+    """The distance from the median of a quorum's clocks. It is positive when this clock is ahead."""
     in_maintenance: bool = False
     failed_over: bool = False
 

@@ -55,7 +55,7 @@ class Process:
     resident: int
     swapped: int
     cores: float
-    """Those it may run on, or the quota of a control group where that is lower."""
+    """The cores that the daemon may run on, or the quota of a control group where that is lower."""
     boot: str = ""
     """It is equal for processes that share a kernel."""
     system: str = ""
@@ -74,6 +74,6 @@ class Machine:
     disks: tuple[Disk, ...] = ()
     listeners: tuple[Listener, ...] = ()
     settings: Mapping[str, str] = field(default_factory=dict)
-    """Those of its file that checks look at, by `section.key`."""
+    """The settings of its file that checks look at, by `section.key`."""
     unreached: Mapping[str, str] = field(default_factory=dict)
     """The nodes that it called in vain, with the errors."""

@@ -209,7 +209,7 @@ def read_position(connection: apsw.Connection) -> SnapshotMeta:
 
 
 def applied_in(path: Path, vfs: str) -> int:
-    """Where a database stands; 0 if it cannot be read."""
+    """Returns the log index that a database has applied, or 0 if it cannot be read."""
     try:
         connection = connect(path, vfs=vfs)
         try:

@@ -39,7 +39,7 @@ CRITERIA: Mapping[Mode, Criteria] = {
 }
 """The manual mode has none: it changes nothing."""
 FROM_NODES: Mapping[Mode, int] = {Mode.MANUAL: 1, Mode.CONSERVATIVE: 2, Mode.AGGRESSIVE: 10, Mode.PREDICTIVE: 100}
-"""From how many nodes on the intelligent mode picks each."""
+"""The intelligent mode picks each of these modes from so many nodes on."""
 
 
 def effective(chosen: Mode, nodes: int) -> Mode:

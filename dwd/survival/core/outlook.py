@@ -61,11 +61,11 @@ class Outlook:
         works = {DeviceHealth.UP, DeviceHealth.DOWN} if mended else {DeviceHealth.UP}
         heard = (view for view in picture.devices if mended or view.device in picture.spaces)
         self.devices = [view for view in heard if view.health in works and view.node not in without]
-        """Those that can be read. A silent one does not count, for control notes a death late or not at all."""
+        """The devices that can be read. A silent one does not count, for control notes a death late or not at all."""
         self.nodes = {
             n for n, row in self._rows.items() if (mended or row.liveness is Liveness.UP) and n not in without
         }
-        """Those that run."""
+        """The nodes that run."""
         self._working = [
             (group, (group.voters if mended else group.voters & group.working) & self.nodes) for group in picture.groups
         ]

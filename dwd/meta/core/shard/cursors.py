@@ -22,7 +22,7 @@ VALUE_BYTES_MAX = 8 * 1024
 CURSORS_MAX = 200_000
 """Two for each bucket that there may be."""
 NO_BUCKET = ""
-"""Of those who follow the change feed of a whole shard. Their value is a place (`encode_place`)."""
+"""Cursors on the feed of a whole shard have this bucket. Their value is a place (`encode_place`)."""
 
 
 def upgrade(tx: Tx) -> None:

@@ -26,7 +26,7 @@ DAY_MS = 24 * 60 * 60 * 1000
 KEPT_MS = 30 * DAY_MS
 GAP_MS_MAX = DAY_MS
 ROWS_MAX = 300_000
-"""Of both tables together."""
+"""Both tables together hold at most so many rows."""
 SUBJECTS_MAX = 1_024
 SUBJECT_CHARACTERS_MAX = 320
 KIND_CHARACTERS_MAX = 64

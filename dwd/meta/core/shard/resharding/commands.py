@@ -9,7 +9,7 @@ from dwd.meta.core.query import Query
 from dwd.meta.core.shard.rows import PlacedBlock
 
 NAMES_MAX = 1_000
-"""Of one command or question."""
+"""One command or query carries at most so many names."""
 KEY_ELSEWHERE = "meta.key_elsewhere"
 """The code of the Conflict for a command whose second key went to another shard since it was made."""
 

@@ -1,4 +1,4 @@
-"""Where those who follow two shards stand in their child: other regions, webhooks, and the charter.
+"""Carries the positions of other regions, webhooks and the charter from two shards into their child.
 
 Each goes on from the parent in which it was furthest behind. So it may get something twice, and never misses anything.
 The left parent is `main`, the right one `other`; the rows of objects and entries are not joined yet.

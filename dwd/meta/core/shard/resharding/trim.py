@@ -210,4 +210,4 @@ STAGES = (
     _Walk("votes", "era, key", stays=_OWN_IN_ERA),
     _Walk("news", "era, region, key", stays=_OWN_IN_ERA),
 )
-"""In order. A shard keeps its place among them, so a released order never changes."""
+"""A trim takes these in order. A shard keeps its place among them, so a released order never changes."""
