@@ -62,7 +62,8 @@ def page_of(name: str, command: Any) -> Page:
 
 def summary(command: Any) -> str:
     """Returns the first sentence of a command's help."""
-    return re.split(r"(?<=[^.]\.) (?=[A-Z`-])", " ".join((command.help or "").split()), maxsplit=1)[0]
+    paragraph = " ".join((command.help or "").partition("\n\n")[0].split())
+    return re.split(r"(?<=[^.]\.) (?=[A-Z`-])", paragraph, maxsplit=1)[0]
 
 
 def choices(parameter: Any) -> list[str]:

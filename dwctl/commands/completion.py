@@ -48,7 +48,8 @@ complete --command dwctl --no-files --arguments '(__dwctl_complete)'""",
 def completion(shell: Annotated[Shell, typer.Argument(help="Whose script.")]) -> None:
     """Print the script that completes verbs, options, and names from the cluster.
 
-    bash: eval "$(dwctl completion bash)" in ~/.bashrc. zsh: the same in ~/.zshrc, after compinit. fish: write it to
-    ~/.config/fish/completions/dwctl.fish.
+    For bash, put `eval "$(dwctl completion bash)"` into ~/.bashrc.
+    For zsh, put `eval "$(dwctl completion zsh)"` into ~/.zshrc, after compinit.
+    For fish, write the script to ~/.config/fish/completions/dwctl.fish.
     """
     print_exact(SCRIPTS[shell])
