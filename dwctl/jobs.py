@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 DryRunFlag = Annotated[bool, typer.Option("--dry-run", help="Show the plan, and do nothing.")]
 WaitFlag = Annotated[bool, typer.Option("--wait/--no-wait", help="Follow the job to its end, or print its id at once.")]
-ForceFlag = Annotated[bool, typer.Option("--force", help="Override what a safety check lets be overridden.")]
+ForceFlag = Annotated[bool, typer.Option("--force", help="Go on despite a safety check, where it allows that.")]
 PaceOption = Annotated[int, typer.Option(min=0, max=100, help="Seconds of rest for each second of work; 0 for none.")]
 More = Callable[[str], Mapping[str, object]]
 """Returns further fields for the JSON of a job that is done."""

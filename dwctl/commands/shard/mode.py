@@ -89,4 +89,4 @@ def _lines(found: shards_pb2.ExplainShardModeReply) -> Iterator[str]:
     left = f"; {format_duration(found.gap_left_seconds)} of it are left" if found.gap_left_seconds else ""
     yield f"The minimum gap between changes is {format_duration(found.gap_seconds)}{left}."
     yield f"Of {found.budget_keys:,} keys that may move in 24 hours, {found.spent_keys:,} have."
-    yield f"Percentages below are of the settings shards.split_*; `for` counts windows of {found.window_seconds} s."
+    yield f"Percentages are of the settings shards.split_*; `for` counts windows of {found.window_seconds} s."

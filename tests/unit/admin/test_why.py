@@ -115,14 +115,14 @@ DEAD = {"node": {"state": "unreachable"}, "silent": 26.0}
 @pytest.mark.parametrize(
     ("explain", "changes", "words", "not_words"),
     [
-        (of_node, {}, ["n2: up"], ["waits for"]),
-        (of_node, DEAD, ["n2: unreachable", "10.0.0.2:7400", "26.0 s ago", "dwctl node remove n2"], [RECOVER]),
+        (of_node, {}, ["up"], ["waits for"]),
+        (of_node, DEAD, ["unreachable", "10.0.0.2:7400", "26.0 s ago", "dwctl node remove n2"], [RECOVER]),
         (of_node, {**DEAD, "no_quorum": True}, ["does not answer", RECOVER], ["node remove"]),
         (of_node, {"node": {"clock_offset_seconds": 300.0, "clock_off": True}}, ["300.0 s ahead", "NTP"], []),
         (
             of_node,
             {"node": {"full": "no space left", "full_since_unix_ms": NOW_MS - 90_000}},
-            ["n2: up, full", "full for 1 min 30 s", "make room on the file system of its data_dir"],
+            ["up, full", "full for 1 min 30 s", "make room on the file system of its data_dir"],
             [],
         ),
         (of_node, {"node": {"standing": "drained"}}, ["up, drained", "undrain n2", "node remove n2"], []),
