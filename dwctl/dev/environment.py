@@ -41,7 +41,7 @@ def env(
     as_json: JsonFlag = False,
 ) -> None:
     """Print what a shell or an S3 client needs to use the development cluster. It holds the secret key."""
-    path = find_cluster(str(directory) if directory else context).path.resolve()
+    path = find_cluster(str(directory.absolute()) if directory else context).path.resolve()
     facts = {**_s3(folder_of(None, str(path)).cluster, path), "context": str(path)}
     if as_json:
         output(as_json).value(facts, "")

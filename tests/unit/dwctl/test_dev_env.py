@@ -35,3 +35,9 @@ def test_a_region_has_its_own_endpoint_and_the_key_of_its_federation(dwctl: Dwct
 def test_it_is_refused_when_the_cluster_is_no_development_cluster(dwctl: Dwctl, cluster: Path) -> None:
     ran = dwctl("dev", "env", "--context", str(cluster))
     assert (ran.code, ran.out, "dwctl key create" in ran.err) == (2, "", True)
+
+
+def test_a_missing_directory_is_not_taken_for_the_context_of_that_name(dwctl: Dwctl, cluster: Path) -> None:
+    assert dwctl("context", "use", with_key(cluster), "--name", "elsewhere").code == 0
+    ran = dwctl("dev", "env", "--dir", "elsewhere")
+    assert (ran.code, ran.out) == (3, "")
