@@ -136,7 +136,8 @@ def _upload(wish: Wish, nodes: Nodes, tally: Tally) -> Direction:
 
     if not (wish.local.is_dir() if wish.recursive else wish.local.is_file()):
         kind = "directory" if wish.recursive else "file"
-        raise NotFound("dwctl.no_such_file", f"no {kind} {wish.local}", hint="give a directory with -r, a file without")
+        told = f"{wish.local} is no {kind}" if wish.local.exists() else f"there is no {kind} {wish.local}"
+        raise NotFound("dwctl.no_such_file", told, hint="give a directory with -r, a file without")
     root, key, only = wish.local, wish.key, None
     if not wish.recursive:
         file = wish.local.resolve()

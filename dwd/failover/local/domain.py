@@ -195,7 +195,7 @@ class DomainFailover:
 
 def _objection(found: Preflight, details: Details) -> str:
     against = found.blockers or (() if details.forced else found.refusals)
-    return f"without {details.subject}, {'; '.join(against)}" if against else ""
+    return f"if {details.subject} were off, {'; '.join(against)}" if against else ""
 
 
 def _named(rows: Sequence[NodeRow]) -> str:

@@ -65,7 +65,7 @@ async def test_a_node_may_not_be_switched_off_while_another_has_failed_meanwhile
     await asyncio.sleep(8)
     at.cluster.judge(NodeId(6), Liveness.DOWN)
     await asyncio.sleep(60)
-    assert at.cluster.job(job).blocker.startswith("do not switch it off yet: without zone z1, blocks of rs-4-2")
+    assert at.cluster.job(job).blocker.startswith("do not switch it off yet: if zone z1 were off, blocks of rs-4-2")
     at.cluster.judge(NodeId(6), Liveness.UP)
     assert (await at.cluster.over(job)).state is JobState.DONE
 
@@ -190,6 +190,14 @@ async def test_the_second_operator_is_told_who_came_first() -> None:
     at = site()
     first = await at.start("failover.zone", {"zone": "z1"})
     with pytest.raises(Conflict, match=rf"ann has started failover.zone \(zone z1\) first: job j{first}"):
+        await at.start("failover.zone", {"zone": "z2"})
+
+
+@virtual
+async def test_a_refusal_names_the_nodes_that_are_failed_over_already() -> None:
+    at = site()
+    await at.cluster.over(await at.start("failover.zone", {"zone": "z1"}))
+    with pytest.raises(SafetyRefused, match=r"no quorum \(failed over already: n1, n4\)"):
         await at.start("failover.zone", {"zone": "z2"})
 
 

@@ -17,11 +17,12 @@ from dataclasses import dataclass
 
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.policy import Goal, Policy
-from dwd.base.units import counted, format_bytes
+from dwd.base.units import counted, first_few, format_bytes
 from dwd.failover.local.core.heirs import heirs, takers_of
 from dwd.fleet.core.facts import group_name
 from dwd.fleet.core.quorum import listed
 from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.naming import node_name
 from dwd.placement.core.choice import shortfall, stand_ins
 from dwd.placement.core.domains import Domains, keeps
 from dwd.placement.core.profiles import Kind, Profile
@@ -73,7 +74,9 @@ def _blockers(outlook: Outlook, cost: Cost, going: Collection[NodeId]) -> Iterat
         yield "no node would be left to serve clients"
         return
     if cost.stopped:
-        yield f"{_groups(cost.stopped)} would have no quorum"
+        before = set(absences(picture.topology, AbsenceKind.FAILOVER)).difference(going)
+        names = first_few(sorted(node_name(picture.topology, node) for node in before))
+        yield f"{_groups(cost.stopped)} would have no quorum" + (f" (failed over already: {names})" if before else "")
     takers = takers_of(picture.topology).difference(going)
     led = (one for one in picture.groups if one.leader in going and one.group not in cost.stopped)
     if heirless := [one.group for one in led if not heirs(one, takers)]:
