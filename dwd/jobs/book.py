@@ -19,6 +19,8 @@ from dwd.meta.core.fencing import Fence
 
 WATCH_SECONDS = 5.0
 """A watcher looks at the row at least so often, changed or not: it may have been told too early."""
+RESHARDING_SECONDS = 10.0
+"""A plan waits so long for the children of a shard that was split or merged while it was asked."""
 
 
 class JobBook:
@@ -38,7 +40,8 @@ class JobBook:
                 f"there is no kind of job {kind[:64]!r}",
                 hint=f"there are: {', '.join(sorted(self._kinds))}",
             )
-        plan = await found.plan(arguments, force=force)
+        deadline = self._clock.monotonic() + RESHARDING_SECONDS
+        plan = await self._meta.following(lambda: found.plan(arguments, force=force), deadline=deadline)
         return plan, plan_hash(kind, arguments_of(arguments), plan)
 
     async def start(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar
 
 from dwd.base.ids import GroupId, JobId
@@ -45,6 +45,8 @@ class JobMeta(Protocol):
     async def read(self, query: Query[A], *, deadline: float) -> A: ...
 
     async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+
+    async def following(self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A: ...
 
     def leads(self, group: GroupId) -> bool: ...
 

@@ -7,7 +7,7 @@ or stand still at any of these moments. Everything accepted is kept in `log`.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass
@@ -250,6 +250,9 @@ class JobNode:
     async def read_group(self, group: GroupId, query: Any, *, deadline: float) -> Any:
         await self._travel()
         return answer(self.cluster.machines[group].tx, query)
+
+    async def following(self, work: Callable[[], Awaitable[Any]], *, deadline: float) -> Any:
+        return await work()
 
     async def counts(self, group: GroupId, *, deadline: float) -> Any:
         return await self.read_group(group, GetCounts(), deadline=deadline)

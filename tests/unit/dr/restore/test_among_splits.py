@@ -1,4 +1,4 @@
-"""Shards are split and merged under backups and restores."""
+"""Shards are split and merged under backups, restores and the plans of jobs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from dwd.base.ids import GroupId, JobId
 from dwd.dr.backup.copier import Copier
 from dwd.dr.restore.placer import Placer
 from dwd.dr.restore.prover import Prover
+from dwd.healing.verify_job import VerifyKind
+from dwd.jobs.book import JobBook
 from dwd.jobs.runner import JobRunner
+from dwd.meta.client import MetaClient
 from dwd.meta.core.control.resharding_commands import BeginResharding
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
 from dwd.sharding.resharder import Resharder
@@ -51,10 +54,10 @@ def reshard_before(patch: pytest.MonkeyPatch, owner: type[Any], method: str, sit
     """Splits the site's only shard, or merges its two, when the method is first called."""
     original = getattr(owner, method)
 
-    async def late(*arguments: Any) -> Any:
+    async def late(*arguments: Any, **options: Any) -> Any:
         patch.setattr(owner, method, original)
         await reshard(site, *site.meta.shards())
-        return await original(*arguments)
+        return await original(*arguments, **options)
 
     patch.setattr(owner, method, late)
 
@@ -82,3 +85,11 @@ async def test_backup_holds_everything_when_its_shards_change_during_the_scan(
     assert len(site.meta.shards()) != shards
     await fresh.restore()
     assert {key: await fresh.get(key) for key in BODIES} == BODIES
+
+
+async def test_plan_is_made_anew_when_a_shard_closes_under_it(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    unused: Any = None
+    kind = VerifyKind(meta=site.meta, recount=unused, found=unused, clock=CLOCK)
+    reshard_before(monkeypatch, MetaClient, "read_group", site)
+    plan, _ = await JobBook(meta=site.meta, kinds=[kind], clock=CLOCK).plan(kind.name, {}, force=False)
+    assert (len(site.meta.shards()), plan.total) == (2, len(BODIES))
