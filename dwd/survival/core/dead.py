@@ -27,7 +27,7 @@ AUTOPILOT: Setting[bool] = Setting(
     default=False,
     affects="Nodes that stay down for autopilot.grace are removed for good, one at a time. None is removed where that "
     "would break a survival goal or what a profile promises.",
-    danger=lambda values: "a node that autopilot removes can never come back as itself" if values[AUTOPILOT] else "",
+    danger=lambda values: "A node that autopilot removes never comes back as itself." if values[AUTOPILOT] else "",
     portable=False,
 )
 GRACE = Setting(

@@ -18,6 +18,7 @@ from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_commands import AskJob, CreateJob
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow
+from dwd.settings.proposal import Proposal
 from dwd.survival.autopilot import Autopilot
 from dwd.survival.core.dead import AUTOPILOT, GRACE
 from dwd.survival.maintenance import Maintenance
@@ -206,3 +207,8 @@ async def test_no_grace_and_no_maintenance_ends_when_the_clock_of_the_leader_jum
     await watch.passes(30)
     assert watch.removals() == []
     assert watch.in_maintenance(4)
+
+
+def test_warning_about_autopilot_is_a_whole_sentence() -> None:
+    (warning,) = Proposal({AUTOPILOT.name: AUTOPILOT}, {}, {AUTOPILOT.name: "on"}).dangers()
+    assert (warning[0].isupper(), warning[-1]) == (True, ".")
