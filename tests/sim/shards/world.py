@@ -146,6 +146,8 @@ class ShardWorld(World):
 
     def _unfinished(self) -> str | None:
         topology = self.chronicle.topology
+        if any(node.endpoint is not None and node.endpoint.life.paused is not None for node in self.nodes):
+            return "a node stands still"
         if under_way := topology.shard_map.reshardings:
             return f"{under_way} has not ended"
         if live := [job for job in self.chronicle.jobs.values() if job.end is None]:
