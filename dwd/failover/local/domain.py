@@ -133,6 +133,8 @@ class DomainFailover:
         await self._parts.handing.away(job, frozenset(details.nodes))
         if objection := _objection(await self._preflight(details), details):
             raise Unavailable("failover.unsafe", f"do not switch it off yet: {objection}")
+        if self._level == "zone":
+            await self._require_all_away(job.arguments["zone"])
         busy = await self._busy(details)
         cut = f"; clients may still be using {first_few(busy, NAMED_MAX)}" if busy else ""
         job.conclude(f"{details.subject} may be switched off; {await self._parts.history.end(job, DONE)}{cut}")
@@ -153,6 +155,13 @@ class DomainFailover:
             raise Conflict(PLAN_CHANGED, f"things have changed since the plan: {change}", hint="look at it anew")
         manner = "return" if details.returning else self._level
         await self._parts.history.begin(job, row, manner=manner, subject=details.subject)
+
+    async def _require_all_away(self, zone: str) -> None:
+        """The pre-flight has counted on a node that joined the zone since the plan."""
+        topology = await self._parts.fresh_topology()
+        if new := [row for row in zone_named(topology, zone) if row.node not in absences(topology, FAILOVER)]:
+            message = f"do not switch it off yet: {_named(new)} joined zone {zone} meanwhile"
+            raise Conflict(PLAN_CHANGED, message, hint=f"run `dwctl failover zone {zone}` again")
 
     async def _announce(self, job: RunningJob, details: Details, *, closed: bool) -> None:
         notice = Notice(closed=closed, job=job.id, reason=job.arguments.get("reason", ""))

@@ -12,10 +12,11 @@ from dwd.base.admission import Admission
 from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.ids import GroupId, NodeId
 from dwd.meta.core.absences import AbsenceKind, Notice, announcement, not_leading
+from dwd.meta.core.control.commands import UpdateNode
 from dwd.meta.core.control.job_commands import AskJob
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.records.commands import SetRecord
-from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses
 from dwd.survival.core.picture import Stock
 from tests.job_harness.harness import Scenario, survive
 from tests.twins.job_cluster import JobCluster
@@ -68,6 +69,16 @@ async def test_a_node_may_not_be_switched_off_while_another_has_failed_meanwhile
     assert at.cluster.job(job).blocker.startswith("do not switch it off yet: if zone z1 were off, blocks of rs-4-2")
     at.cluster.judge(NodeId(6), Liveness.UP)
     assert (await at.cluster.over(job)).state is JobState.DONE
+
+
+@virtual
+async def test_a_zone_may_not_be_switched_off_when_a_node_has_joined_it_meanwhile() -> None:
+    at = site(stored="replica-3")
+    job = await at.start("failover.zone", {"zone": "z1"})
+    await asyncio.sleep(8)
+    at.apply(UpdateNode(node=NodeId(6), addresses=NodeAddresses(grpc="", s3="", admin=""), domain=Domain(zone="z1")))
+    ended = await at.cluster.over(job)
+    assert (ended.state, "n6 joined zone z1 meanwhile" in str(ended)) == (JobState.FAILED, True)
 
 
 @virtual
