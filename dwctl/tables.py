@@ -105,8 +105,12 @@ def plain(found: Table) -> Iterator[str]:
 
 
 def names(found: Table) -> list[str]:
-    """Returns what each row is about: the first column that always stays and is no quantity."""
+    """Returns what each row is about: the first column that always stays and is no quantity.
+
+    A device or a block comes before the node or the time beside it.
+    """
     staying = [i for i, column in enumerate(found.columns) if not column.rank]
+    staying.sort(key=lambda i: not (found.columns[i].is_id and found.columns[i].name in {"device", "block"}))
     named = (i for i in staying if not found.columns[i].is_number or found.columns[i].name in NUMBERED)
     position = next(named, 0)
     return [row[position] for row in found.rows]

@@ -18,7 +18,9 @@ import yaml
 from dwctl.client import AdminClient
 from dwctl.cmdline import effects, tree
 from dwctl.cmdline.shared import PREFIX
+from dwctl.commands import device
 from dwctl.main import command_tree
+from dwctl.tables import names, table
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from tests.cli.lines import lines
 from tests.cli.samples import SampleNode
@@ -214,3 +216,7 @@ def test_every_command_has_a_man_page_that_groff_takes() -> None:
         some = pages["dwctl.1"] + pages["dwctl-dev-env.1"] + pages["dwd-run.1"]
         done = subprocess.run(["groff", "-man", "-ww", "-z"], input=some, capture_output=True, text=True, check=True)
         assert not done.stderr
+
+
+def test_quiet_lists_devices_and_not_their_nodes() -> None:
+    assert names(table("devices", device.COLUMNS[:2], [("n1", "0a1b"), ("n1", "2c3d")])) == ["0a1b", "2c3d"]
