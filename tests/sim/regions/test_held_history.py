@@ -13,6 +13,7 @@ from dwd.meta.core.apply import ShardCommands
 from dwd.meta.core.shard.history import holds, read, schema
 from dwd.meta.core.shard.history.commands import HistoryPage, ScanVersions, SetHold, TrimHistory
 from dwd.meta.core.tx import At, Reader
+from tests.sim.regions import reshaping
 from tests.sim.regions.world import run
 from tests.sim.strong import run as strong
 
@@ -46,6 +47,7 @@ def changing(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
         return (apply if schema.is_kept(commands.shard.tx) else real)(commands, command, at)
 
     monkeypatch.setattr(ShardCommands, "apply", watched)
+    monkeypatch.setattr(reshaping, "is_reshaped", lambda _seed: False)  # a split ends every hold
     return changing
 
 
