@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from dwd.meta.core.control.job_rows import JobWish
+from dwd.sharding.resharder import Resharder
 from tests.sim.nemesis import Nemesis
 from tests.sim.shards.chronicle import Job, Moment
 from tests.sim.shards.node import JOBS, ShardNode
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 OPERATOR_SECONDS = 0.3
 """Between two wishes of operators, on average."""
 PAST_THE_LEASE_SECONDS = 2 * JOBS.lease
+STRAGGLE_SECONDS = 4.0
 FOUNDING_STEPS = 400
 """About so many changes to its disk take a voter from a closed shard to its children."""
 
@@ -57,8 +59,11 @@ class ShardNemesis(Nemesis):
             self._later(0, self._world.operators.anything)
             await asyncio.sleep(self._rng.uniform(0, 2 * OPERATOR_SECONDS))
 
-    def _ambush(self, _moment: Moment, job: Job) -> None:
-        if not self._healing and self._rng.uniform(0, 1) < self._world.plan.ambushes:
+    def _ambush(self, moment: Moment, job: Job) -> None:
+        plan = self._world.plan
+        if moment is Moment.CLOSED and plan.ambushes and not self._healing and not self._rng.below(3):
+            self._straggle(self._voter(job))
+        if not self._healing and self._rng.uniform(0, 1) < plan.ambushes:
             name = sorted(self.ambushes)[self._rng.below(len(self.ambushes))]
             self._world.counts[f"fault {name}"] += 1
             self._world.counts["faults"] += 1
@@ -67,6 +72,13 @@ class ShardNemesis(Nemesis):
     def _stale_map(self, node: ShardNode) -> None:
         node.hears_control = False
         self._after(self._seconds(1.0, 8.0), lambda: setattr(node, "hears_control", True))
+
+    def _straggle(self, node: ShardNode) -> None:
+        """The closed shard lives on for a voter that founds no children, and that voter's old map still names it."""
+        if node.host is not None:
+            self._stale_map(node)
+            node.workers.pause(Resharder.name)
+            self._after(STRAGGLE_SECONDS, partial(node.workers.resume, Resharder.name))
 
     def _voter(self, job: Job) -> ShardNode:
         voters = job.began.voters if job.began else (job.runner,)
