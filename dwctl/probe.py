@@ -74,8 +74,8 @@ def probe(address: str, papers: Papers, pair: str) -> Finding:
         with connected, _context(pair).wrap_socket(connected, suppress_ragged_eofs=False) as spoken:
             theirs = spoken.getpeercert(binary_form=True)
             wrong = _judge(address, theirs, papers)
-            if wrong is None:
-                spoken.recv(1)
+            if wrong is None and not spoken.recv(1):  # Python 3.11.2 raises nothing at such an end
+                wrong = _refusal(address, ConnectionError(), papers)
     except TimeoutError:
         return _silent(address, "takes connections and says nothing")
     except OSError as error:
