@@ -166,9 +166,16 @@ class TestCluster:
         ]
 
     async def leader(self, group: GroupId = GROUP, *, other_than: TestNode | None = None) -> TestNode:
-        """Once exactly one node (but `other_than`) leads and has told a majority."""
-        await until(lambda: any(n is not other_than for n in self.leaders(group)), "a leader")
-        return next(n for n in self.leaders(group) if n is not other_than)
+        """Returns a node (but `other_than`) once it leads and has committed an entry of its own term.
+
+        Until then a leader refuses changes of membership, and its commit index is that of the term before.
+        """
+
+        def established() -> list[TestNode]:
+            return [n for n in self.leaders(group) if n is not other_than and _has_committed(n.host, group)]
+
+        await until(lambda: bool(established()), "a leader")
+        return established()[0]
 
     async def followers(self, group: GroupId = GROUP) -> list[TestNode]:
         leader = await self.leader(group)
@@ -194,6 +201,11 @@ def stand(host: Host, group: GroupId = GROUP) -> None:
     other = next(voter.replica for voter in status.configuration.voters() if voter.replica != replica.id)
     replica.core.step(TimeoutNow(source=other, target=replica.id, term=status.term))
     host._engine.stir(group)
+
+
+def _has_committed(host: Host, group: GroupId) -> bool:
+    state = host._engine.replicas[group].core._state
+    return state.commit >= state.term_start
 
 
 def soon(seconds: float = 20.0) -> float:
