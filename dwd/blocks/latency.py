@@ -21,6 +21,7 @@ from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.core.breaker import Breaker, BreakerState
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 
 SAMPLES = 64
 SAMPLES_MIN = SAMPLES // 8
@@ -43,11 +44,23 @@ PROBE_SECONDS = 1.0
 TYPICAL_SECONDS = 0.25
 """How long a look at all devices is believed."""
 
-_OPENED = metrics.counter("dwd.blocks.breaker.opened", "Times a device's circuit breaker opened", "{time}")
-_BREAKERS = metrics.gauge(
-    "dwd.blocks.breaker.state", "Circuit breaker of a device, as this node sees it: 0 closed, 1 half-open, 2 open", "1"
+_OPENED = metrics.counter(
+    "dwd.blocks.breaker.opened", "Times a device's circuit breaker opened", "{time}", needed_by=Audience.ON_CALL
 )
-_SLUGGISH = metrics.gauge("dwd.blocks.device.sluggish", "1: this node reads around a device that answers slowly", "1")
+_BREAKERS = metrics.gauge(
+    "dwd.blocks.breaker.state",
+    "Circuit breaker of a device, as this node sees it: 0 closed, 1 half-open, 2 open",
+    "1",
+    labels=("device",),
+    needed_by=Audience.ON_CALL,
+)
+_SLUGGISH = metrics.gauge(
+    "dwd.blocks.device.sluggish",
+    "1: this node reads around a device that answers slowly",
+    "1",
+    labels=("device",),
+    needed_by=Audience.ON_CALL,
+)
 _LEVEL = {BreakerState.CLOSED: 0, BreakerState.HALF_OPEN: 1, BreakerState.OPEN: 2}
 
 

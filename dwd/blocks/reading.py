@@ -27,6 +27,7 @@ from dwd.blocks.under_way import UnderWay
 from dwd.devices.fragments import Fetched, Fragments
 from dwd.devices.volumes.fragment import FragmentHead, FragmentKey
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.placement.core.profiles import Kind, Profile, parse_scheme
 from dwd.placement.topology import DeviceHealth, Topology
 from dwd.runtime.tasks import Tasks
@@ -36,7 +37,12 @@ LAYOUT_SECONDS = 5.0
 LAYOUT_LOOK_SECONDS = 0.02
 PROBE_DEADLINE_SECONDS = 10.0
 
-_DEGRADED = metrics.counter("dwd.blocks.reads.degraded", "Reads that needed other fragments than the first choice", "1")
+_DEGRADED = metrics.counter(
+    "dwd.blocks.reads.degraded",
+    "Reads that needed other fragments than the first choice",
+    "1",
+    needed_by=Audience.ON_CALL,
+)
 
 
 def locations(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:

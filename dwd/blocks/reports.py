@@ -11,11 +11,23 @@ from dataclasses import dataclass
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.ids import BlockId
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 
 REPORTS_MAX = 10_000
 
-_DROPPED = metrics.counter("dwd.blocks.reports.dropped", "Bad fragments noticed but not noted: too many", "{block}")
-_BAD = metrics.counter("dwd.blocks.bad_fragments", "Fragments found missing or wrong while reading", "{fragment}")
+_DROPPED = metrics.counter(
+    "dwd.blocks.reports.dropped",
+    "Bad fragments noticed but not noted: too many",
+    "{block}",
+    needed_by=Audience.DEVELOPERS,
+)
+_BAD = metrics.counter(
+    "dwd.blocks.bad_fragments",
+    "Fragments found missing or wrong while reading",
+    "{fragment}",
+    labels=("cause",),
+    needed_by=Audience.ON_CALL,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

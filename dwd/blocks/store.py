@@ -30,6 +30,7 @@ from dwd.blocks.writing import NO_PLACEMENT, BlockWriter, Encoded, NoPlacement, 
 from dwd.devices.fragments import Fragments, Purpose
 from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.placement.core.choice import TIER_DEFAULT, Choice, choose, in_place_of, shortfall, stand_ins, validate, weaker
 from dwd.placement.core.depots import is_depot
 from dwd.placement.core.domains import Domains, keeps
@@ -47,11 +48,23 @@ BACKGROUND_BYTES_MAX = 64 * MIB
 """Blocks and their fragments in memory of this node while it repairs, moves, stores anew and samples them."""
 _STAMP_BYTES = 8
 _log = structlog.get_logger("dwd.blocks")
-_WRITE_SECONDS = metrics.histogram("dwd.blocks.write.duration", "Time until a block is durable everywhere", "s")
-_STOOD_IN = metrics.counter(
-    "dwd.blocks.writes.fallback", "Blocks written with another profile than wanted, too few devices being up", "{block}"
+_WRITE_SECONDS = metrics.histogram(
+    "dwd.blocks.write.duration",
+    "Time until a block is durable everywhere",
+    "s",
+    labels=("scheme",),
+    needed_by=Audience.ON_CALL,
 )
-_READ_SECONDS = metrics.histogram("dwd.blocks.read.duration", "Time to read from a block", "s")
+_STOOD_IN = metrics.counter(
+    "dwd.blocks.writes.fallback",
+    "Blocks written with another profile than wanted, too few devices being up",
+    "{block}",
+    labels=("wanted", "scheme"),
+    needed_by=Audience.ON_CALL,
+)
+_READ_SECONDS = metrics.histogram(
+    "dwd.blocks.read.duration", "Time to read from a block", "s", labels=("scheme",), needed_by=Audience.ON_CALL
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -34,6 +34,7 @@ from dwd.blocks.under_way import UnderWay
 from dwd.devices.fragments import Fragments, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.placement.core.layout import Layout
 from dwd.placement.core.losses import domains_by_device, outlives
 from dwd.placement.core.profiles import Profile
@@ -51,7 +52,12 @@ SILENT_FACTOR = 4.0
 NO_PLACEMENT = "blocks.no_placement"
 """Code of the refusal of a write that would not keep its promise."""
 
-_HANDOFFS = metrics.counter("dwd.blocks.handoffs", "Fragments written to another device than their own", "{fragment}")
+_HANDOFFS = metrics.counter(
+    "dwd.blocks.handoffs",
+    "Fragments written to another device than their own",
+    "{fragment}",
+    needed_by=Audience.ON_CALL,
+)
 
 
 class NoPlacement(Busy):

@@ -26,9 +26,15 @@ from dwd.objects.encryption import NOT_ENCRYPTED
 from dwd.objects.judging import judged
 from dwd.objects.upload import Target, Upload
 from dwd.objects.values import as_copied
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 
-_RESOLVED = counter("dwd.conflicts.resolved", "Conflicts that were closed, by what was kept", "{conflict}")
+_RESOLVED = counter(
+    "dwd.conflicts.resolved",
+    "Conflicts that were closed, by what was kept",
+    "{conflict}",
+    labels=("kept",),
+    needed_by=Audience.OWNERS,
+)
 _log = structlog.get_logger("dwd.conflicts")
 
 

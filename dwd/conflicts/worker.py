@@ -19,7 +19,7 @@ from dwd.conflicts.hook import Webhooks, merge_by
 from dwd.conflicts.strategies import arbiter_of, plan_for
 from dwd.meta.core.shard.shared.conflict_commands import ConflictsPage, CountConflicts, Keep
 from dwd.objects.context import Context
-from dwd.observability.metrics import gauge
+from dwd.observability.metrics import Audience, gauge
 from dwd.runtime.worker import Progress
 
 LOOK_SECONDS = 1.0
@@ -31,7 +31,9 @@ FAILED_MAX = 10_000
 """The pauses of so many records are remembered."""
 _OUTRUN = frozenset({"geo.conflict_changed", "geo.no_such_conflict"})
 
-OPEN = gauge("dwd.conflicts.open", "Open conflicts in the shards that this node leads", "{conflict}")
+OPEN = gauge(
+    "dwd.conflicts.open", "Open conflicts in the shards that this node leads", "{conflict}", needed_by=Audience.OWNERS
+)
 
 
 class Resolver:

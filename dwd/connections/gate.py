@@ -22,10 +22,22 @@ from dataclasses import dataclass, field
 from dwd.base.clock import Clock
 from dwd.base.errors import InvariantViolation
 from dwd.base.units import KIB, MIB
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 
-_REFUSED = counter("dwd.connections.refused", "Connections turned away at a limit", "{connection}")
-_CUT = counter("dwd.connections.cut", "Waiting connections cut, by reason", "{connection}")
+_REFUSED = counter(
+    "dwd.connections.refused",
+    "Connections turned away at a limit",
+    "{connection}",
+    labels=("listener",),
+    needed_by=Audience.ON_CALL,
+)
+_CUT = counter(
+    "dwd.connections.cut",
+    "Waiting connections cut, by reason",
+    "{connection}",
+    labels=("listener", "reason"),
+    needed_by=Audience.ON_CALL,
+)
 
 TIMED_OUT, CROWDED_OUT, TOO_MANY_BYTES, TOO_LARGE = "head-deadline", "limit", "head-bytes", "head-size"
 

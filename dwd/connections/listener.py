@@ -23,7 +23,7 @@ from dwd.base.clock import Clock
 from dwd.connections.gate import Gate, Place
 from dwd.connections.protocol import GuardedProtocol
 from dwd.connections.sockets import listening_sockets
-from dwd.observability.metrics import counter, gauge
+from dwd.observability.metrics import Audience, counter, gauge
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.system_errors import Meaning, meaning
 from dwd.runtime.tasks import Tasks
@@ -36,9 +36,23 @@ PAUSE_SECONDS = 0.2
 SAY_SECONDS = 10.0
 """A listener at its limit says so once in this time."""
 
-_open = gauge("dwd.connections.open", "Connections of clients", "{connection}")
-_head_bytes = gauge("dwd.connections.head_bytes", "Bytes of heads that no request has taken yet", "By")
-_no_descriptor = counter("dwd.connections.no_descriptor", "Connections turned away for want of one", "{connection}")
+_open = gauge(
+    "dwd.connections.open", "Connections of clients", "{connection}", labels=("listener",), needed_by=Audience.PLANNERS
+)
+_head_bytes = gauge(
+    "dwd.connections.head_bytes",
+    "Bytes of heads that no request has taken yet",
+    "By",
+    labels=("listener",),
+    needed_by=Audience.DEVELOPERS,
+)
+_no_descriptor = counter(
+    "dwd.connections.no_descriptor",
+    "Connections turned away for want of one",
+    "{connection}",
+    labels=("listener",),
+    needed_by=Audience.ON_CALL,
+)
 _log = structlog.get_logger("dwd.connections")
 
 MakeProtocol = Callable[[Place], GuardedProtocol]

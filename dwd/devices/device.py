@@ -35,6 +35,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, NoSpace, StorageFailed, Unavailable
 from dwd.base.ids import BlockId, DeviceId, hex_id
+from dwd.devices import telemetry
 from dwd.devices.device_facts import CLOSE_SECONDS, STATS_SECONDS, DeviceOptions, DeviceState, DeviceStats
 from dwd.devices.fence import Fence
 from dwd.devices.fragments import CopyKey, Fetched, HeldFragment, PutFragment
@@ -46,7 +47,6 @@ from dwd.devices.volumes.fragment import FragmentKey
 from dwd.devices.volumes.index import IndexDamaged
 from dwd.devices.volumes.sizes import live_share_min
 from dwd.devices.volumes.volumes import Volumes
-from dwd.observability import metrics
 from dwd.runtime.files import Files
 
 REPAIRED_MAX = 1_000_000
@@ -54,7 +54,6 @@ REPAIRED_MAX = 1_000_000
 READ_ERRORS_MAX = 3
 """Fragments that may prove unreadable before the device is taken out: one bad sector is no dead disk."""
 
-_ERRORS = metrics.counter("dwd.blocks.device_errors", "I/O errors of devices", "{error}")
 _log = structlog.get_logger("dwd.blocks")
 
 R = TypeVar("R")
@@ -383,7 +382,7 @@ class Device:
 
     def _count_error(self) -> None:
         self.errors += 1
-        _ERRORS.add(1, device=hex_id(self.id))
+        telemetry.ERRORS.add(1, device=hex_id(self.id))
 
     def _fail(self, error: DwError) -> None:
         if not self.serves:

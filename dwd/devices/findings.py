@@ -11,11 +11,23 @@ from dataclasses import dataclass
 from dwd.base.ids import DeviceId
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 
 FINDINGS_MAX = 10_000
 
-_FOUND = metrics.counter("dwd.blocks.bad_on_device", "Fragments found bad on a device before anybody read them", "1")
-_DROPPED = metrics.counter("dwd.blocks.findings.dropped", "Bad fragments found but not noted: too many", "{fragment}")
+_FOUND = metrics.counter(
+    "dwd.blocks.bad_on_device",
+    "Fragments found bad on a device before anybody read them",
+    "1",
+    labels=("cause",),
+    needed_by=Audience.ON_CALL,
+)
+_DROPPED = metrics.counter(
+    "dwd.blocks.findings.dropped",
+    "Bad fragments found but not noted: too many",
+    "{fragment}",
+    needed_by=Audience.DEVELOPERS,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

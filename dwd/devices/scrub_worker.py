@@ -14,12 +14,15 @@ from dwd.devices.findings import Findings
 from dwd.devices.scrubber import PIECE_BYTES, DeviceScrub
 from dwd.devices.service import LocalFragments
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.worker import Progress
 
 CREDIT_SECONDS_MAX = 60.0
 """What was due while the worker was kept from working is read at once for so long, and no more."""
 
-_READ = metrics.counter("dwd.blocks.scrubbed", "Bytes read and verified by scrubbing", "By")
+_READ = metrics.counter(
+    "dwd.blocks.scrubbed", "Bytes read and verified by scrubbing", "By", needed_by=Audience.PLANNERS
+)
 
 
 class ScrubWorker:

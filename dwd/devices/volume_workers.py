@@ -21,13 +21,16 @@ from dwd.devices.volumes.fragment import FragmentKey
 from dwd.devices.volumes.sizes import LIVE_SHARE
 from dwd.devices.volumes.volumes import OVERLAY_FLUSH_ROWS, Volumes
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.worker import Progress
 
 IDLE_SECONDS = 60.0
 SHORT_SECONDS = 2.0
 
 _log = structlog.get_logger("dwd.blocks")
-_COMPACTED = metrics.counter("dwd.blocks.compacted", "Bytes of sparse volumes looked through", "By")
+_COMPACTED = metrics.counter(
+    "dwd.blocks.compacted", "Bytes of sparse volumes looked through", "By", needed_by=Audience.PLANNERS
+)
 
 
 class IndexWorker:

@@ -26,16 +26,34 @@ from dwd.geo.lag_watch import REST_SECONDS_MAX, LagWatch
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import decode_value, encode_value
 from dwd.meta.core.control.shared.commands import GetOutlook, KeepOutlook
-from dwd.observability.metrics import Reading, gauge
+from dwd.observability.metrics import Audience, Reading, gauge
 from dwd.runtime.abreast import abreast
 from dwd.runtime.worker import Progress
 
 PROBE_SECONDS = 2.0
 ANSWER_SECONDS = 3.0
 
-_HEALTH = gauge("dwd.region.health", "1 for the health and state of each region", "{region}")
-_PHI = gauge("dwd.region.phi", "Suspicion that a region is down; from 8 on it counts as not heard", "{phi}")
-_PARTITION = gauge("dwd.region.partition", "1 for the kind of partition that this region sees", "{partition}")
+_HEALTH = gauge(
+    "dwd.region.health",
+    "1 for the health and state of each region",
+    "{region}",
+    labels=("region", "health", "state"),
+    needed_by=Audience.ON_CALL,
+)
+_PHI = gauge(
+    "dwd.region.phi",
+    "Suspicion that a region is down; from 8 on it counts as not heard",
+    "{phi}",
+    labels=("region",),
+    needed_by=Audience.ON_CALL,
+)
+_PARTITION = gauge(
+    "dwd.region.partition",
+    "1 for the kind of partition that this region sees",
+    "{partition}",
+    labels=("kind",),
+    needed_by=Audience.ON_CALL,
+)
 _log = structlog.get_logger("dwd.failover")
 
 

@@ -19,11 +19,16 @@ from dwd.failover.lookout import Lookout
 from dwd.federation.council import Council
 from dwd.geo.anti_entropy import AntiEntropy
 from dwd.meta.client import MetaClient
-from dwd.observability.metrics import histogram
+from dwd.observability.metrics import Audience, histogram
 
 CHANGE_SECONDS = 20.0
 
-_RTO = histogram("dwd.failover.rto", "Recovery times of the failovers that this node finished, by manner")
+_RTO = histogram(
+    "dwd.failover.rto",
+    "Recovery times of the failovers that this node finished, by manner",
+    labels=("manner",),
+    needed_by=Audience.AUDITORS,
+)
 _log = structlog.get_logger("dwd.failover")
 
 

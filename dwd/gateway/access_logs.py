@@ -25,6 +25,7 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.ports import Objects
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.worker import Progress
 
 KEPT_BYTES_MAX = 16 * MIB
@@ -37,7 +38,12 @@ LINES_PER_TURN = 16
 CLUSTER = Caller(user="", access_key="", admin=True)
 """Who looks up whose a bucket is."""
 
-_LOST = metrics.counter("dwd.gateway.log_lines_lost", "Lines of access logs that found no room or no bucket", "{line}")
+_LOST = metrics.counter(
+    "dwd.gateway.log_lines_lost",
+    "Lines of access logs that found no room or no bucket",
+    "{line}",
+    needed_by=Audience.AUDITORS,
+)
 _log = structlog.get_logger("dwd.gateway")
 
 

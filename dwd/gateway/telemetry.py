@@ -10,14 +10,31 @@ from dwd.access.facts import RequestFacts
 from dwd.connections.http import Sender
 from dwd.gateway.core.head import RequestHead
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 
-_REQUESTS = metrics.counter("dwd.gateway.requests", "S3 requests answered", "{request}")
-_SECONDS = metrics.histogram("dwd.gateway.request.duration", "From the head of a request to the end of its answer", "s")
-_BYTES_IN = metrics.counter("dwd.gateway.received", "Body bytes received", "By")
-_BYTES_OUT = metrics.counter("dwd.gateway.sent", "Body bytes sent", "By")
-_SHED = metrics.counter("dwd.gateway.shed", "Requests told to slow down", "{request}")
-_LIMITED = metrics.counter("dwd.gateway.limited", "Requests over the rate of their caller", "{request}")
-_ABORTED = metrics.counter("dwd.gateway.aborted", "Answers broken off after their head", "{request}")
+_REQUESTS = metrics.counter(
+    "dwd.gateway.requests",
+    "S3 requests answered",
+    "{request}",
+    labels=("operation", "status"),
+    needed_by=Audience.ON_CALL,
+)
+_SECONDS = metrics.histogram(
+    "dwd.gateway.request.duration",
+    "From the head of a request to the end of its answer",
+    "s",
+    labels=("operation",),
+    needed_by=Audience.ON_CALL,
+)
+_BYTES_IN = metrics.counter("dwd.gateway.received", "Body bytes received", "By", needed_by=Audience.PLANNERS)
+_BYTES_OUT = metrics.counter("dwd.gateway.sent", "Body bytes sent", "By", needed_by=Audience.PLANNERS)
+_SHED = metrics.counter("dwd.gateway.shed", "Requests told to slow down", "{request}", needed_by=Audience.ON_CALL)
+_LIMITED = metrics.counter(
+    "dwd.gateway.limited", "Requests over the rate of their caller", "{request}", needed_by=Audience.OWNERS
+)
+_ABORTED = metrics.counter(
+    "dwd.gateway.aborted", "Answers broken off after their head", "{request}", needed_by=Audience.ON_CALL
+)
 
 _LOG = structlog.get_logger("dwd.gateway")
 

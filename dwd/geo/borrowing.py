@@ -34,7 +34,7 @@ from dwd.objects.at_rest import Unsealer
 from dwd.objects.borrowed import open_seeding
 from dwd.objects.context import Context
 from dwd.objects.core.ranges import ByteRange
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.runtime.abreast import abreast
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
@@ -47,7 +47,13 @@ PAGES_MAX = 64
 ROOM_BYTES = 16 * BLOCK_BYTES
 """Borrowed bytes that wait on this node for their clients."""
 
-_BORROWED = counter("dwd.geo.borrowed", "Reads that another region has served, by region", "{request}")
+_BORROWED = counter(
+    "dwd.geo.borrowed",
+    "Reads that another region has served, by region",
+    "{request}",
+    labels=("region",),
+    needed_by=Audience.PLANNERS,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

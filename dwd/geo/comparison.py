@@ -25,13 +25,19 @@ from dwd.meta.core.shard.shared.filters import rank_of
 from dwd.meta.core.shard.shared.rows import Slot
 from dwd.meta.core.shard.shared.survey import place_of
 from dwd.meta.core.shard.shared.survey_queries import Delivery, Sighting, TreeNode
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 
 BRANCHES_AT_ONCE = 16
 EXAMPLES_MAX = 25
 """Differences of each cause that are named. All are counted."""
 
-_MENDED = counter("dwd.geo.mended", "Versions that a comparison found missing and had sent again", "{change}")
+_MENDED = counter(
+    "dwd.geo.mended",
+    "Versions that a comparison found missing and had sent again",
+    "{change}",
+    labels=("region",),
+    needed_by=Audience.ON_CALL,
+)
 
 
 class Cause(StrEnum):

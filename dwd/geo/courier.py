@@ -31,7 +31,7 @@ from dwd.meta.core.shard.shared.queries import GetParcel
 from dwd.meta.core.shard.shared.rows import Content, Parcel, Slot
 from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_more
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.runtime.abreast import abreast
 from dwd.runtime.budget import ByteBudget
 
@@ -43,7 +43,9 @@ BYTES_PER_SECOND_MIN = 60_000
 """The slowest link that is waited for: half a megabit."""
 OFFERS_AT_ONCE = 4
 
-_SENT = counter("dwd.geo.sent", "Bytes of objects that were sent, by region", "By")
+_SENT = counter(
+    "dwd.geo.sent", "Bytes of objects that were sent, by region", "By", labels=("region",), needed_by=Audience.PLANNERS
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

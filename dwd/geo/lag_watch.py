@@ -17,7 +17,7 @@ from dwd.base.ids import GroupId, LogIndex
 from dwd.geo.lag import Lag, lag_of, shard_backlogs, summed
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.shared.rows import Backlog
-from dwd.observability.metrics import Gauge, Reading, gauge
+from dwd.observability.metrics import Audience, Gauge, Reading, gauge
 from dwd.runtime.worker import Progress
 
 LOOK_SECONDS = 1.0
@@ -28,12 +28,32 @@ DOUBT_SECONDS = 30.0
 SCAN_SECONDS = 20.0
 
 _GAUGES: dict[Gauge, Callable[[Lag], float]] = {
-    gauge("dwd.geo.lag.age", "Age of the oldest change that a region lacks", "s"): lambda lag: lag.seconds,
-    gauge("dwd.geo.lag.operations", "Changes that a region lacks", "{change}"): lambda lag: lag.operations,
-    gauge("dwd.geo.lag.size", "Bytes of objects that a region lacks", "By"): lambda lag: lag.bytes,
-    gauge("dwd.geo.lag.dead_letters", "Changes that a region has refused", "{change}"): lambda lag: lag.parked,
+    gauge(
+        "dwd.geo.lag.age",
+        "Age of the oldest change that a region lacks",
+        "s",
+        labels=("region",),
+        needed_by=Audience.ON_CALL,
+    ): lambda lag: lag.seconds,
+    gauge(
+        "dwd.geo.lag.operations",
+        "Changes that a region lacks",
+        "{change}",
+        labels=("region",),
+        needed_by=Audience.ON_CALL,
+    ): lambda lag: lag.operations,
+    gauge(
+        "dwd.geo.lag.size", "Bytes of objects that a region lacks", "By", labels=("region",), needed_by=Audience.ON_CALL
+    ): lambda lag: lag.bytes,
+    gauge(
+        "dwd.geo.lag.dead_letters",
+        "Changes that a region has refused",
+        "{change}",
+        labels=("region",),
+        needed_by=Audience.ON_CALL,
+    ): lambda lag: lag.parked,
 }
-_STALENESS = gauge("dwd.geo.lag.staleness", "Time since this node last knew the lag", "s")
+_STALENESS = gauge("dwd.geo.lag.staleness", "Time since this node last knew the lag", "s", needed_by=Audience.ON_CALL)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,12 +19,18 @@ from dwd.geo.sender import Sender
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.shared.queries import KeyStateAnswer
 from dwd.objects.context import Context
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 
 PAUSE_SECONDS_MAX = 1.0
 """How long a write is held up once the lag has reached the RPO."""
 
-_GUARDED = counter("dwd.geo.rpo.guarded", "Writes that the RPO guard slowed or refused, by outcome", "{request}")
+_GUARDED = counter(
+    "dwd.geo.rpo.guarded",
+    "Writes that the RPO guard slowed or refused, by outcome",
+    "{request}",
+    labels=("outcome",),
+    needed_by=Audience.ON_CALL,
+)
 
 
 class Levels:

@@ -38,7 +38,7 @@ from dwd.meta.core.shard.shared.rows import SharedEntry, Slot
 from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_more
 from dwd.objects.upload import Target, may_have_happened
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.runtime.abreast import abreast
 
 SERVE_SECONDS = 20.0
@@ -47,8 +47,16 @@ MERGES_AT_ONCE = 50
 _PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.version_needed"})
 """Conflicts that are over once this node has heard the news."""
 
-_MERGED = counter("dwd.geo.merged", "Changes of other regions that were merged, by region", "{change}")
-_CONFLICTS = counter("dwd.geo.conflicts", "Writes that lost against one that had not seen them", "{conflict}")
+_MERGED = counter(
+    "dwd.geo.merged",
+    "Changes of other regions that were merged, by region",
+    "{change}",
+    labels=("region",),
+    needed_by=Audience.PLANNERS,
+)
+_CONFLICTS = counter(
+    "dwd.geo.conflicts", "Writes that lost against one that had not seen them", "{conflict}", needed_by=Audience.OWNERS
+)
 
 
 class Receiver:

@@ -15,13 +15,15 @@ from dwd.base.ids import RegionId
 from dwd.geo.lag_watch import LagWatch
 from dwd.geo.schedule import BANDWIDTH, parse_schedule, rate_at
 from dwd.meta.client import MetaClient
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.runtime.pacing import TokenBucket
 
 LOOK_SECONDS = 0.25
 """How soon those who wait notice another limit."""
 
-_WAITED = counter("dwd.geo.throttled", "Time that sending waited for a limit of bandwidth", "s")
+_WAITED = counter(
+    "dwd.geo.throttled", "Time that sending waited for a limit of bandwidth", "s", needed_by=Audience.PLANNERS
+)
 
 
 class Throttle:

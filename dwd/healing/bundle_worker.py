@@ -23,6 +23,7 @@ from dwd.meta.core.shard.bundles.commands import BundleRow, MoveMembers, NextDue
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.settled import Settled
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.placement.core.profiles import parse_scheme
 from dwd.placement.goals import policy_of
 from dwd.runtime.worker import Progress
@@ -31,7 +32,12 @@ STEP_SECONDS = 30.0
 YOUNG_MS = 30_000
 """A younger bundle is left alone: it may only look empty because its puts have yet to commit."""
 
-_MOVED = metrics.counter("dwd.blocks.members.moved", "Small objects that were moved out of their bundles", "{object}")
+_MOVED = metrics.counter(
+    "dwd.blocks.members.moved",
+    "Small objects that were moved out of their bundles",
+    "{object}",
+    needed_by=Audience.DEVELOPERS,
+)
 
 
 class BundleWorker:

@@ -23,6 +23,7 @@ from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.settled import Settled
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.placement.core.depots import is_depot
 from dwd.placement.core.profiles import parse_scheme
 from dwd.placement.topology import DeviceHealth, Topology
@@ -36,7 +37,9 @@ IDLE_SECONDS_MAX = 60.0
 DELAY_MARGIN_SECONDS = 2.0
 """For clocks of leaders that differ."""
 
-_COLLECTED = metrics.counter("dwd.blocks.collected", "Blocks whose fragments were deleted", "{block}")
+_COLLECTED = metrics.counter(
+    "dwd.blocks.collected", "Blocks whose fragments were deleted", "{block}", needed_by=Audience.PLANNERS
+)
 _log = structlog.get_logger("dwd.blocks")
 
 

@@ -29,13 +29,19 @@ from dwd.blocks.reading import locations
 from dwd.devices.fragments import CopyKey
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.placement.topology import Topology
 from dwd.runtime.worker import Progress
 
 NOTED_MAX = 100_000
 OWNER_SECONDS = 30.0
 
-_REMOVED = metrics.counter("dwd.blocks.orphans", "Fragments removed because no block row names them", "{fragment}")
+_REMOVED = metrics.counter(
+    "dwd.blocks.orphans",
+    "Fragments removed because no block row names them",
+    "{fragment}",
+    needed_by=Audience.DEVELOPERS,
+)
 _log = structlog.get_logger("dwd.blocks")
 
 

@@ -26,13 +26,20 @@ from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.control.queries import Topology as ClusterTopology
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.placement.core.profiles import Profile, parse_scheme
 from dwd.placement.policies import class_depot, class_policy
 
 Commit = Callable[[StoredBlock, StoredBlock], Awaitable[None]]
 """Has metadata put the second block in the first one's place, as `BlockCatalogue.replace_block`."""
 
-_REENCODED = metrics.counter("dwd.blocks.reencoded", "Blocks stored anew under another profile", "{block}")
+_REENCODED = metrics.counter(
+    "dwd.blocks.reencoded",
+    "Blocks stored anew under another profile",
+    "{block}",
+    labels=("scheme",),
+    needed_by=Audience.PLANNERS,
+)
 
 
 def aim(store: ErasureBlockStore, owned: OwnedBlock, bucket: Policy, topology: ClusterTopology) -> tuple[Profile, str]:

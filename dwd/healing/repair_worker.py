@@ -26,6 +26,7 @@ from dwd.healing.walker import Walker
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
@@ -41,10 +42,18 @@ RATE_SECONDS = 10.0
 RECENT_MAX = 4_096
 AWAY = "devices are away or full"
 
-_REPAIRS = metrics.counter("dwd.blocks.repairs", "Blocks healed, by cause and outcome", "{block}")
-_READ = metrics.counter("dwd.blocks.repair.read", "Bytes read by repair", "By")
-_WRITTEN = metrics.counter("dwd.blocks.repair.written", "Bytes of fragments written by repair", "By")
-_SECONDS = metrics.histogram("dwd.blocks.repair.duration", "Time to heal a block", "s")
+_REPAIRS = metrics.counter(
+    "dwd.blocks.repairs",
+    "Blocks healed, by cause and outcome",
+    "{block}",
+    labels=("cause", "outcome"),
+    needed_by=Audience.ON_CALL,
+)
+_READ = metrics.counter("dwd.blocks.repair.read", "Bytes read by repair", "By", needed_by=Audience.PLANNERS)
+_WRITTEN = metrics.counter(
+    "dwd.blocks.repair.written", "Bytes of fragments written by repair", "By", needed_by=Audience.ON_CALL
+)
+_SECONDS = metrics.histogram("dwd.blocks.repair.duration", "Time to heal a block", "s", needed_by=Audience.ON_CALL)
 _log = structlog.get_logger("dwd.blocks")
 
 

@@ -27,6 +27,7 @@ from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.placement.core.depots import is_depot
 from dwd.placement.core.profiles import Kind, Profile, parse_scheme
 from dwd.placement.topology import Topology
@@ -42,7 +43,13 @@ BLOCK_SECONDS = 60.0
 SAMPLE_FACTOR = 2
 """Memory a proof takes, in blocks with their fragments: those fetched, and those encoded to compare."""
 
-_PROVED = metrics.counter("dwd.blocks.sampled", "Blocks decoded end to end by the sample, by outcome", "{block}")
+_PROVED = metrics.counter(
+    "dwd.blocks.sampled",
+    "Blocks decoded end to end by the sample, by outcome",
+    "{block}",
+    labels=("outcome",),
+    needed_by=Audience.AUDITORS,
+)
 _log = structlog.get_logger("dwd.blocks")
 
 

@@ -26,6 +26,7 @@ from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.fencing import FENCED
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
@@ -34,10 +35,26 @@ HOLD_SECONDS = 5.0
 """How long a new runner waits for shards to shut out its predecessor."""
 DOUBLINGS_MAX = 8
 
-_ENDED = metrics.counter("dwd.jobs.ended", "Jobs that a runner of this node ended, by kind and state", "{job}")
-_LEASES = metrics.counter("dwd.jobs.leases", "Leases of jobs taken by this node, by kind", "{lease}")
+_ENDED = metrics.counter(
+    "dwd.jobs.ended",
+    "Jobs that a runner of this node ended, by kind and state",
+    "{job}",
+    labels=("kind", "state"),
+    needed_by=Audience.ON_CALL,
+)
+_LEASES = metrics.counter(
+    "dwd.jobs.leases",
+    "Leases of jobs taken by this node, by kind",
+    "{lease}",
+    labels=("kind",),
+    needed_by=Audience.DEVELOPERS,
+)
 _LOST = metrics.counter(
-    "dwd.jobs.leases_lost", "Leases that this node lost or gave back before the job's end", "{lease}"
+    "dwd.jobs.leases_lost",
+    "Leases that this node lost or gave back before the job's end",
+    "{lease}",
+    labels=("kind",),
+    needed_by=Audience.ON_CALL,
 )
 _log = structlog.get_logger("dwd.jobs")
 

@@ -22,12 +22,19 @@ from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_judge import Kind
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 
 CALL_SECONDS = 10.0
 MOVED_BYTES_MAX = 512 * 1024
 """Headers that one command carries."""
 
-_DONE = metrics.counter("dwd.lifecycle.actions", "Versions and uploads that lifecycle rules dealt with", "{version}")
+_DONE = metrics.counter(
+    "dwd.lifecycle.actions",
+    "Versions and uploads that lifecycle rules dealt with",
+    "{version}",
+    labels=("action",),
+    needed_by=Audience.OWNERS,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

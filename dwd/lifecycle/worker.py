@@ -26,6 +26,7 @@ from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
 from dwd.objects.core.lifecycle_judge import REAL_DAYS, Calendar
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
 
@@ -37,7 +38,9 @@ PAGES = 16
 """Looked at in one piece of work, each of another bucket or shard."""
 BUCKETS_A_PIECE = 50
 
-_SCANNED = metrics.counter("dwd.lifecycle.scanned", "Rows that lifecycle rules were held against", "{row}")
+_SCANNED = metrics.counter(
+    "dwd.lifecycle.scanned", "Rows that lifecycle rules were held against", "{row}", needed_by=Audience.DEVELOPERS
+)
 _log = structlog.get_logger("dwd.lifecycle")
 
 

@@ -13,10 +13,16 @@ import structlog
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, hex_id
 from dwd.meta.core.agreement import Evidence
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.raft.host.host import Host
 
-ROT = counter("dwd.meta.rot", "Scans that found other rows than were written", "{scan}")
+ROT = counter(
+    "dwd.meta.rot",
+    "Scans that found other rows than were written",
+    "{scan}",
+    labels=("group",),
+    needed_by=Audience.ON_CALL,
+)
 REASON_CHARACTERS_MAX = 500
 
 _log = structlog.get_logger("dwd.meta")

@@ -14,7 +14,7 @@ from typing import Protocol
 
 from dwd.admin.context import CertificateStanding
 from dwd.base.clock import Clock
-from dwd.observability.metrics import gauge
+from dwd.observability.metrics import Audience, gauge
 from dwd.rpc.channels import CLOSE_GRACE_SECONDS
 from dwd.security import identity as identities
 from dwd.security.credentials import Credential
@@ -26,8 +26,14 @@ LEAVE_SECONDS_MAX = 3_600.0
 LEAVE_EARLY_SECONDS = 2.0
 """It ends so long before that certificate does, by itself and not by being refused."""
 
-SECONDS_LEFT = gauge("dwd.node.certificate.left", "Until this node's certificate ends", "s")
-AUTHORITY_LEFT = gauge("dwd.node.authority.left", "Until an authority that this node trusts ends", "s")
+SECONDS_LEFT = gauge("dwd.node.certificate.left", "Until this node's certificate ends", "s", needed_by=Audience.ON_CALL)
+AUTHORITY_LEFT = gauge(
+    "dwd.node.authority.left",
+    "Until an authority that this node trusts ends",
+    "s",
+    labels=("authority",),
+    needed_by=Audience.ON_CALL,
+)
 
 
 class Shown(Protocol):

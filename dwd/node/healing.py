@@ -31,6 +31,7 @@ from dwd.node.essentials import Essentials
 from dwd.node.network import Network
 from dwd.node.storage import Storage
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.placement.topology import Topology
 
 
@@ -102,9 +103,28 @@ def _measure(walker: Walker, queue: HealQueue, clock: Clock) -> None:
     def todo() -> list[tuple[float, dict[str, str | int]]]:
         return [(float(a.bytes), {"urgency": u.name.lower()}) for u, a in walker.counting().todo.items()]
 
-    metrics.gauge("dwd.blocks.exposed.age", "Age of the oldest block that is one loss from unreadable", "s", age)
-    metrics.gauge("dwd.blocks.heal.todo", "Bytes of fragments to be written, by urgency", "By", todo)
-    metrics.gauge("dwd.blocks.heal.parked", "Blocks that could not be healed", "{block}", lambda: len(queue.parked))
+    metrics.gauge(
+        "dwd.blocks.exposed.age",
+        "Age of the oldest block that is one loss from unreadable",
+        "s",
+        age,
+        needed_by=Audience.ON_CALL,
+    )
+    metrics.gauge(
+        "dwd.blocks.heal.todo",
+        "Bytes of fragments to be written, by urgency",
+        "By",
+        todo,
+        labels=("urgency",),
+        needed_by=Audience.ON_CALL,
+    )
+    metrics.gauge(
+        "dwd.blocks.heal.parked",
+        "Blocks that could not be healed",
+        "{block}",
+        lambda: len(queue.parked),
+        needed_by=Audience.ON_CALL,
+    )
 
 
 def follow_pace(view: ControlView, storage: Storage, node: NodeId) -> None:

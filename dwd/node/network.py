@@ -17,7 +17,7 @@ from dwd.meta.view import ControlView
 from dwd.node.certificate import NodeCertificate
 from dwd.node.directory import Membership, load_peers, save_peers
 from dwd.node.essentials import Essentials
-from dwd.observability.metrics import gauge
+from dwd.observability.metrics import Audience, gauge
 from dwd.rpc.admission import Limits
 from dwd.rpc.bulk.dialer import BulkDialer
 from dwd.rpc.bulk.listener import BulkListener
@@ -25,7 +25,13 @@ from dwd.rpc.bulk.tickets import BulkMode
 from dwd.rpc.channels import Channels, Directory
 from dwd.rpc.server import RpcServer
 
-OPERATORS_LEFT = gauge("dwd.operators.certificate.left", "Until the certificate of an operator in force ends", "s")
+OPERATORS_LEFT = gauge(
+    "dwd.operators.certificate.left",
+    "Until the certificate of an operator in force ends",
+    "s",
+    labels=("operator",),
+    needed_by=Audience.ON_CALL,
+)
 _log = structlog.get_logger("dwd.node")
 
 

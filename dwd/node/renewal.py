@@ -25,7 +25,7 @@ from dwd.node.essentials import Essentials
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.recoveries import recovered_since
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.raft.host.clock_guard import ClockStatus
 from dwd.runtime.worker import Progress
 from dwd.security import identity as identities
@@ -40,7 +40,13 @@ LOOKS_PER_LIFE = 12
 RECOVERED_SECONDS_MIN = 6 * 3_600.0
 """So long before its end a recovered certificate is renewed although the cluster has not been met."""
 
-RENEWALS = counter("dwd.node.certificate.renewals", "Certificates this node made for itself, by outcome", "{renewal}")
+RENEWALS = counter(
+    "dwd.node.certificate.renewals",
+    "Certificates this node made for itself, by outcome",
+    "{renewal}",
+    labels=("outcome",),
+    needed_by=Audience.ON_CALL,
+)
 _log = structlog.get_logger("dwd.node")
 
 

@@ -26,7 +26,7 @@ from dwd.notifying.core.records import Happening, message
 from dwd.notifying.core.rules import Event, Rule
 from dwd.notifying.webhook import Poster, Webhook
 from dwd.objects.core.version_names import version_name
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.s3protocol.dates import iso_date
 
 CALL_SECONDS = 10.0
@@ -39,7 +39,7 @@ KEPT_SECONDS = 60.0
 that shards remember.
 """
 
-_TOLD = counter("dwd.notifying.told", "Events that webhooks took", "{event}")
+_TOLD = counter("dwd.notifying.told", "Events that webhooks took", "{event}", needed_by=Audience.OWNERS)
 _log = structlog.get_logger("dwd.notifying")
 
 

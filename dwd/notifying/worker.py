@@ -19,7 +19,7 @@ from dwd.meta.client import MetaClient
 from dwd.notifying.core.rules import KIND, Rule, decode_rules
 from dwd.notifying.messenger import TURN_SECONDS, Messenger
 from dwd.notifying.webhook import Poster, Webhook
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
@@ -31,7 +31,7 @@ LOOK_SECONDS, REST_SECONDS = 1.0, 60.0
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 300.0
 """Before a webhook that failed is told again; doubles from one to the other."""
 
-_FAILED = counter("dwd.notifying.failed", "Messages that webhooks did not take", "{message}")
+_FAILED = counter("dwd.notifying.failed", "Messages that webhooks did not take", "{message}", needed_by=Audience.OWNERS)
 _log = structlog.get_logger("dwd.notifying")
 
 RulesOf = Mapping[str, Mapping[str, Sequence[Rule]]]

@@ -25,14 +25,19 @@ from dwd.base.policy import Policy
 from dwd.blocks.ports import BlockStore
 from dwd.meta.core.shard.bundles.commands import MEMBERS_MAX
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
 WAIT_SECONDS_MAX = 0.05
 """Puts wait no longer for the write before them, which may hang on a device."""
 
-_BUNDLES = metrics.counter("dwd.objects.bundles", "Blocks written for several small objects at once", "{block}")
-_BUNDLED = metrics.counter("dwd.objects.bundled", "Objects written into such blocks", "{object}")
+_BUNDLES = metrics.counter(
+    "dwd.objects.bundles", "Blocks written for several small objects at once", "{block}", needed_by=Audience.DEVELOPERS
+)
+_BUNDLED = metrics.counter(
+    "dwd.objects.bundled", "Objects written into such blocks", "{object}", needed_by=Audience.DEVELOPERS
+)
 
 
 class Cohort(NamedTuple):

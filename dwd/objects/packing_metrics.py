@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 
-_PLAIN = metrics.counter("dwd.objects.packed.plain", "Bytes of objects that were compressed or encrypted", "By")
-_STORED = metrics.counter("dwd.objects.packed.stored", "What became of them, before erasure coding", "By")
+_PLAIN = metrics.counter(
+    "dwd.objects.packed.plain", "Bytes of objects that were compressed or encrypted", "By", needed_by=Audience.PLANNERS
+)
+_STORED = metrics.counter(
+    "dwd.objects.packed.stored", "What became of them, before erasure coding", "By", needed_by=Audience.PLANNERS
+)
 
 
 def count_packed(plain: int, stored: int) -> None:

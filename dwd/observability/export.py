@@ -21,6 +21,7 @@ from opentelemetry.sdk.util.instrumentation import InstrumentationScope
 from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, GCCollector, ProcessCollector, generate_latest
 
 from dwd.observability import metrics
+from dwd.observability.naming import family_name
 
 CONTENT_TYPE = CONTENT_TYPE_LATEST
 """Of what `render_metrics` returns."""
@@ -80,7 +81,9 @@ def _collected(instrument: metrics.Instrument) -> otel.Metric | None:
     if not data.data_points:
         return None
     unit = "" if instrument.unit == "1" else instrument.unit
-    return otel.Metric(name=instrument.name, description=instrument.description, unit=unit, data=data)
+    return otel.Metric(
+        name=family_name(instrument.name, instrument.unit), description=instrument.description, unit=unit, data=data
+    )
 
 
 def _number(value: float, labels: metrics.Key) -> otel.NumberDataPoint:

@@ -12,10 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from dwd.observability import metrics
-from dwd.observability.metrics import Distribution, Key, Label
-
-Definition = tuple[str, str, str]
-"""Name, description and unit: the exporting process may never have declared the metric."""
+from dwd.observability.metrics import Counter, Declaration, Distribution, Gauge, Histogram, Key, Label
 
 _gatherers: list[Callable[[], Awaitable[None]]] = []
 
@@ -24,9 +21,9 @@ _gatherers: list[Callable[[], Awaitable[None]]] = []
 class Increments:
     """What counters and histograms have gained, and where gauges stand."""
 
-    counters: list[tuple[Definition, Key, float]] = field(default_factory=list)
-    histograms: list[tuple[Definition, tuple[float, ...], Key, Distribution]] = field(default_factory=list)
-    gauges: list[tuple[Definition, list[tuple[float, Key]]]] = field(default_factory=list)
+    counters: list[tuple[Declaration, Key, float]] = field(default_factory=list)
+    histograms: list[tuple[Declaration, tuple[float, ...], Key, Distribution]] = field(default_factory=list)
+    gauges: list[tuple[Declaration, list[tuple[float, Key]]]] = field(default_factory=list)
 
 
 class Tally:
@@ -40,7 +37,7 @@ class Tally:
         """Returns what was recorded since the last call."""
         found = Increments()
         for one in metrics.instruments():
-            definition = (one.name, one.description, one.unit)
+            definition = one.declared
             if isinstance(one, metrics.Counter):
                 for key, value in one.values().items():
                     if gained := value - self._sums.get((one.name, key), 0):
@@ -65,11 +62,13 @@ class Absorber:
 
     def absorb(self, told: Increments) -> None:
         for definition, key, gained in told.counters:
-            metrics.counter(*definition).add(gained, **dict(key))
+            metrics.declare(Counter(definition)).add(gained, **dict(key))
         for definition, bounds, key, shape in told.histograms:
-            metrics.histogram(*definition, bounds).merge(key, shape)
+            metrics.declare(Histogram(definition, bounds)).merge(key, shape)
         self.close()
-        self._unwatch = [metrics.gauge(*which).watch(partial(self._labelled, found)) for which, found in told.gauges]
+        self._unwatch = [
+            metrics.declare(Gauge(which)).watch(partial(self._labelled, found)) for which, found in told.gauges
+        ]
 
     def close(self) -> None:
         """Takes the gauges of the process away."""

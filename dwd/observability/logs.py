@@ -26,12 +26,15 @@ from structlog.typing import EventDict, Processor, WrappedLogger
 
 from dwd.base.redaction import REDACTED, SECRET_NAME
 from dwd.observability import metrics, recent_lines
+from dwd.observability.metrics import Audience
 
 REDACT_DEPTH_MAX = 6
 """Nested deeper than this a value is replaced as a whole."""
 
 _SECRET = re.compile(rf"(^|[_\-.]){SECRET_NAME}$", re.IGNORECASE)
-_DROPPED = metrics.counter("dwd.logs.dropped", "Log lines that could not be written", "{line}")
+_DROPPED = metrics.counter(
+    "dwd.logs.dropped", "Log lines that could not be written", "{line}", needed_by=Audience.ON_CALL
+)
 
 
 class Level(Enum):

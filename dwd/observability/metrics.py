@@ -18,6 +18,7 @@ import re
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from enum import Enum
 from itertools import pairwise
 from threading import Lock
 from typing import TypeVar
@@ -60,6 +61,32 @@ _log = structlog.get_logger("dwd.observability")
 _NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
 
 
+class Audience(Enum):
+    """Who needs a metric."""
+
+    ON_CALL = "on call"
+    """Whoever is woken up: is something wrong, and where?"""
+    PLANNERS = "planners"
+    """Whoever buys disks, nodes and links."""
+    OWNERS = "owners"
+    """Whoever owns an application and its buckets."""
+    AUDITORS = "auditors"
+    """Whoever answers for security and compliance."""
+    DEVELOPERS = "developers"
+    """Whoever changes or tunes dwd."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Declaration:
+    """What a metric means. `unit` is in UCUM: "s", "By", "1" or "{thing}"."""
+
+    name: str
+    description: str
+    unit: str
+    labels: tuple[str, ...]
+    needed_by: Audience | None
+
+
 @dataclass(slots=True)
 class Distribution:
     """What a histogram knows of one label set. `counts` has one more element than the bounds."""
@@ -78,20 +105,22 @@ class _Sum:
 
 
 class Instrument:
-    """Name, description and unit (UCUM: "s", "By", "1" or "{thing}") of a metric."""
+    """A declared metric."""
 
-    def __init__(self, name: str, description: str, unit: str) -> None:
-        self.name = name
-        self.description = description
-        self.unit = unit
+    def __init__(self, declared: Declaration) -> None:
+        self.declared = declared
+        self.name = declared.name
+        self.description = declared.description
+        self.unit = declared.unit
+        self.labels = declared.labels
         self._lock = Lock()
 
 
 class Counter(Instrument):
     """A sum that only grows."""
 
-    def __init__(self, name: str, description: str, unit: str) -> None:
-        super().__init__(name, description, unit)
+    def __init__(self, declared: Declaration) -> None:
+        super().__init__(declared)
         self._values: dict[Key, _Sum] = {}
 
     def add(self, amount: float = 1, /, **labels: Label) -> None:
@@ -117,10 +146,10 @@ class Counter(Instrument):
 class Histogram(Instrument):
     """How a measured value is distributed over fixed buckets (upper bounds inclusive)."""
 
-    def __init__(self, name: str, description: str, unit: str, bounds: Sequence[float]) -> None:
-        super().__init__(name, description, unit)
+    def __init__(self, declared: Declaration, bounds: Sequence[float]) -> None:
+        super().__init__(declared)
         if not bounds or any(low >= high for low, high in pairwise(bounds)):
-            raise InvariantViolation(f"{name}: histogram bounds must grow")
+            raise InvariantViolation(f"{self.name}: histogram bounds must grow")
         self.bounds = tuple(bounds)
         self._values: dict[Key, Distribution] = {}
 
@@ -160,8 +189,8 @@ class Gauge(Instrument):
     Several owners in one process (nodes of a test) may each add a callback; each removes its own when it stops.
     """
 
-    def __init__(self, name: str, description: str, unit: str) -> None:
-        super().__init__(name, description, unit)
+    def __init__(self, declared: Declaration) -> None:
+        super().__init__(declared)
         self._callbacks: list[Callable[[], Reading]] = []
 
     def watch(self, callback: Callable[[], Reading]) -> Callable[[], None]:
@@ -200,20 +229,47 @@ _instruments: dict[str, Instrument] = {}
 _registering = Lock()
 
 
-def counter(name: str, description: str, unit: str = "1") -> Counter:
-    """Declare a counter: `counter("dwd.gateway.requests", "S3 requests answered", "{request}")`."""
-    return _declare(Counter(name, description, unit))
+def counter(
+    name: str, description: str, unit: str = "1", *, labels: tuple[str, ...] = (), needed_by: Audience | None = None
+) -> Counter:
+    """Declares a counter. `labels` are the names that `add` is given."""
+    return declare(
+        Counter(Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by))
+    )
 
 
-def histogram(name: str, description: str, unit: str = "s", bounds: Sequence[float] | None = None) -> Histogram:
+def histogram(
+    name: str,
+    description: str,
+    unit: str = "s",
+    bounds: Sequence[float] | None = None,
+    *,
+    labels: tuple[str, ...] = (),
+    needed_by: Audience | None = None,
+) -> Histogram:
     """Declare a histogram; its buckets fit the unit unless `bounds` are given."""
     fitting = {"s": SECONDS_BOUNDS, "By": BYTES_BOUNDS}.get(unit, COUNT_BOUNDS)
-    return _declare(Histogram(name, description, unit, bounds or fitting))
+    return declare(
+        Histogram(
+            Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by),
+            bounds or fitting,
+        )
+    )
 
 
-def gauge(name: str, description: str, unit: str = "1", callback: Callable[[], Reading] | None = None) -> Gauge:
+def gauge(
+    name: str,
+    description: str,
+    unit: str = "1",
+    callback: Callable[[], Reading] | None = None,
+    *,
+    labels: tuple[str, ...] = (),
+    needed_by: Audience | None = None,
+) -> Gauge:
     """Declare a gauge, and add `callback` to it if there is one already."""
-    declared = _declare(Gauge(name, description, unit))
+    declared = declare(
+        Gauge(Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by))
+    )
     if callback is not None:
         declared.watch(callback)
     return declared
@@ -233,12 +289,12 @@ def canonical(key: Key) -> Key:
 Declared = TypeVar("Declared", bound=Instrument)
 
 
-def _declare(new: Declared) -> Declared:
+def declare(new: Declared) -> Declared:
     """`new`, or what the same definition made before. Raises InvariantViolation when two definitions disagree."""
     if _NAME.fullmatch(new.name) is None:
         raise InvariantViolation(f"not a metric name: {new.name!r}")
     with _registering:
         known = _instruments.setdefault(new.name, new)
-    if type(known) is not type(new) or (known.unit, known.description) != (new.unit, new.description):
+    if type(known) is not type(new) or known.declared != new.declared:
         raise InvariantViolation(f"metric {new.name} is declared twice, differently")
     return known

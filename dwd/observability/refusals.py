@@ -11,11 +11,18 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 
 LINES_MAX = 60
 SECONDS = 60.0
 
-_REFUSED = metrics.counter("dwd.validation.refused", "Input that a rule refused, by rule and door", "{value}")
+_REFUSED = metrics.counter(
+    "dwd.validation.refused",
+    "Input that a rule refused, by rule and door",
+    "{value}",
+    labels=("door", "rule"),
+    needed_by=Audience.AUDITORS,
+)
 _LOG = structlog.get_logger("dwd.validation")
 
 

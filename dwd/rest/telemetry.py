@@ -6,10 +6,29 @@ import structlog
 
 from dwd.gateway.telemetry import AccessRecord
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 
-_REQUESTS = metrics.counter("dwd.rest.requests", "REST requests answered", "{request}")
-_SECONDS = metrics.histogram("dwd.rest.request.duration", "From the head of a request to the end of its answer", "s")
-_LIMITED = metrics.counter("dwd.rest.limited", "REST requests told to come again later, by limit", "{request}")
+_REQUESTS = metrics.counter(
+    "dwd.rest.requests",
+    "REST requests answered",
+    "{request}",
+    labels=("operation", "status"),
+    needed_by=Audience.ON_CALL,
+)
+_SECONDS = metrics.histogram(
+    "dwd.rest.request.duration",
+    "From the head of a request to the end of its answer",
+    "s",
+    labels=("operation",),
+    needed_by=Audience.ON_CALL,
+)
+_LIMITED = metrics.counter(
+    "dwd.rest.limited",
+    "REST requests told to come again later, by limit",
+    "{request}",
+    labels=("limit",),
+    needed_by=Audience.OWNERS,
+)
 _LOG = structlog.get_logger("dwd.rest")
 
 

@@ -20,7 +20,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation, Unauthenticated
 from dwd.base.ids import ClusterId
-from dwd.observability.metrics import counter, histogram
+from dwd.observability.metrics import Audience, counter, histogram
 from dwd.observability.refusals import Refusals
 from dwd.rpc.admission import Admission, Bearers
 from dwd.rpc.errors import Unexpected, abort, status_of
@@ -37,8 +37,20 @@ Behaviour = Callable[[Any, "Context"], Any]
 
 _caller: ContextVar[Peer] = ContextVar("dwd_rpc_caller")
 _log = structlog.get_logger("dwd.rpc")
-_calls = counter("dwd.rpc.server.calls", "Calls answered, by method and gRPC status", "{call}")
-_seconds = histogram("dwd.rpc.server.seconds", "Time to answer a call that is not a stream", "s")
+_calls = counter(
+    "dwd.rpc.server.calls",
+    "Calls answered, by method and gRPC status",
+    "{call}",
+    labels=("method", "status"),
+    needed_by=Audience.ON_CALL,
+)
+_seconds = histogram(
+    "dwd.rpc.server.seconds",
+    "Time to answer a call that is not a stream",
+    "s",
+    labels=("method",),
+    needed_by=Audience.DEVELOPERS,
+)
 
 
 class Guard(grpc.aio.ServerInterceptor):

@@ -19,7 +19,7 @@ import grpc
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable
 from dwd.base.ids import NodeId
-from dwd.observability.metrics import gauge
+from dwd.observability.metrics import Audience, gauge
 from dwd.rpc.admission import Admission, Bearers, Limits
 from dwd.rpc.guard import Guard, PeerCache, own_expired
 from dwd.rpc.live import LiveCall, LiveCalls
@@ -31,7 +31,7 @@ SWEEP_SECONDS = 1.0
 """How long a stream may outlive what it was admitted by, where nobody says that it ended."""
 STOP_GRACE_SECONDS = 5.0
 
-_open = gauge("dwd.rpc.server.open_calls", "Calls being served", "{call}")
+_open = gauge("dwd.rpc.server.open_calls", "Calls being served", "{call}", needed_by=Audience.DEVELOPERS)
 
 
 class RpcServer:

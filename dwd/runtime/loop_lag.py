@@ -13,6 +13,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 
 PROBE_SECONDS = 0.25
 RECENT_PROBES = 20
@@ -20,7 +21,9 @@ RECENT_PROBES = 20
 BLOCKED_SECONDS = 1.0
 """A delay worth a log line: the order of an election timeout."""
 
-_LAG = metrics.histogram("dwd.runtime.loop.lag", "Delay of the event loop in running a due callback", "s")
+_LAG = metrics.histogram(
+    "dwd.runtime.loop.lag", "Delay of the event loop in running a due callback", "s", needed_by=Audience.ON_CALL
+)
 _log = structlog.get_logger("dwd.runtime")
 
 

@@ -24,6 +24,7 @@ from dwd.base.errors import (
     Unavailable,
 )
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.pacing import PACE_DEFAULT, Pacer
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress, Worker
@@ -40,8 +41,20 @@ QUIET_FAILURES = 4
 back-off, in which a restart or an election ends.
 """
 
-_RUNS = metrics.counter("dwd.runtime.worker.runs", "Pieces of background work, by outcome", "{run}")
-_SECONDS = metrics.histogram("dwd.runtime.worker.duration", "Time of one piece of background work", "s")
+_RUNS = metrics.counter(
+    "dwd.runtime.worker.runs",
+    "Pieces of background work, by outcome",
+    "{run}",
+    labels=("worker", "outcome"),
+    needed_by=Audience.ON_CALL,
+)
+_SECONDS = metrics.histogram(
+    "dwd.runtime.worker.duration",
+    "Time of one piece of background work",
+    "s",
+    labels=("worker",),
+    needed_by=Audience.DEVELOPERS,
+)
 _log = structlog.get_logger("dwd.runtime")
 
 

@@ -17,6 +17,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.numbers import parse_number
 from dwd.base.units import MIB
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.files import Buffer
 from dwd.s3client.core.answers import malformed
 from dwd.s3client.core.patience import TRIES_MAX, is_worth_another_try, pause_seconds
@@ -32,7 +33,13 @@ DETOURS_MAX = 2
 """How often one request may learn of another region, or of newer keys."""
 
 A = TypeVar("A")
-_REQUESTS = metrics.counter("dwd.s3client.requests", "Requests to other S3 servers, by method and outcome", "{request}")
+_REQUESTS = metrics.counter(
+    "dwd.s3client.requests",
+    "Requests to other S3 servers, by method and outcome",
+    "{request}",
+    labels=("method", "status"),
+    needed_by=Audience.ON_CALL,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,7 +20,7 @@ from dwd.crdt.register import NO_DOT
 from dwd.meta.core.shard.strong.commands import CastVote, EnactDecree, Footing, GetFooting, GetVote
 from dwd.meta.core.shard.strong.rows import Decree
 from dwd.objects.context import Context
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.strong.assembly import Assembly
 from dwd.strong.core import decrees
 from dwd.strong.core.decrees import Motion
@@ -30,7 +30,13 @@ RIVAL_PAUSE_SECONDS_MAX = 2.0
 TELLING_MAX = 256
 """Decrees that other regions are being told of. They find out about further ones by themselves."""
 
-_ROUNDS = counter("dwd.geo.strong.rounds", "Ballots about keys of strong buckets, by outcome", "{ballot}")
+_ROUNDS = counter(
+    "dwd.geo.strong.rounds",
+    "Ballots about keys of strong buckets, by outcome",
+    "{ballot}",
+    labels=("outcome",),
+    needed_by=Audience.DEVELOPERS,
+)
 
 
 class Proposer:

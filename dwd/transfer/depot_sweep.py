@@ -19,6 +19,7 @@ from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, FindBlocks
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.placement.core.depots import is_depot
 from dwd.runtime.worker import Progress
 from dwd.transfer.depots import RemoteDepots
@@ -30,7 +31,12 @@ CALL_SECONDS = 10.0
 NOTED_MAX = 100_000
 """Blocks that belonged to nothing once; the others wait for the next pass."""
 _NAME = re.compile(r"[0-9a-f]{32}")
-_REMOVED = metrics.counter("dwd.depots.orphans", "Blocks in depots that no row named, and that were deleted", "{block}")
+_REMOVED = metrics.counter(
+    "dwd.depots.orphans",
+    "Blocks in depots that no row named, and that were deleted",
+    "{block}",
+    needed_by=Audience.DEVELOPERS,
+)
 _log = structlog.get_logger("dwd.transfer")
 
 

@@ -18,6 +18,7 @@ from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.s3client.ports import RemoteBucket
 from dwd.s3protocol.dates import iso_date
 from dwd.transfer.core.following import Following, decode_following, encode_following
@@ -73,6 +74,8 @@ class MirrorKind:
             "How old the newest thing may be that a mirror lacks, by job, on the node that runs it",
             "s",
             self._lags,
+            labels=("job_id",),
+            needed_by=Audience.ON_CALL,
         )
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
@@ -182,7 +185,7 @@ class MirrorKind:
     def _lags(self) -> list[tuple[float, dict[str, str | int]]]:
         now = self._now()
         found = [(following.lag_seconds(now), job_name(job)) for job, following in list(self._running.items())]
-        return [(lag, {"job": name}) for lag, name in found if lag is not None]
+        return [(lag, {"job_id": name}) for lag, name in found if lag is not None]
 
     def _now(self) -> int:
         return self._places.clock.unix_ms()

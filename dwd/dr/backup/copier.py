@@ -26,7 +26,7 @@ from dwd.geo.messages import Piece
 from dwd.meta.core.shard.history.commands import VersionImage
 from dwd.meta.core.shard.queries import FindBlocks, GetBlocks
 from dwd.meta.core.shard.rows import PlacedBlock
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.runtime.abreast import abreast
 
 _log = structlog.get_logger("dwd.dr")
@@ -40,7 +40,9 @@ ABSENCE_SECONDS = 300.0
 AGAIN_SECONDS = 1.0
 _EXTENT = struct.Struct(">III")
 
-_COPIED = counter("dwd.backup.copied", "Bytes of blocks that were read for repositories", "By")
+_COPIED = counter(
+    "dwd.backup.copied", "Bytes of blocks that were read for repositories", "By", needed_by=Audience.PLANNERS
+)
 
 
 class Copier:

@@ -16,7 +16,7 @@ from dwd.dr.catalogue.entries import POLICY_KIND, Policy, policies
 from dwd.dr.parts import DrParts
 from dwd.dr.schedules import Schedule, schedules
 from dwd.meta.core.control.job_rows import JobRow, JobState
-from dwd.observability.metrics import gauge
+from dwd.observability.metrics import Audience, gauge
 from dwd.runtime.worker import Progress
 
 CONTINUOUS_RPO_SECONDS = 60
@@ -131,10 +131,14 @@ RPO = gauge(
     "Age of the oldest change that a policy's repository lacks",
     "s",
     lambda: [(one.rpo_seconds, labels) for one, labels in _watched() if one.rpo_seconds is not None],
+    labels=("policy",),
+    needed_by=Audience.ON_CALL,
 )
 ALARMS = gauge(
     "dwd.backup.policy_alarms",
     "Alarms of a policy, without those of its repository",
     "{alarm}",
     lambda: [(len(one.alarms), labels) for one, labels in _watched()],
+    labels=("policy",),
+    needed_by=Audience.ON_CALL,
 )

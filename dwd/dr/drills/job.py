@@ -32,6 +32,7 @@ from dwd.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.meta.core.control.job_rows import arguments_of
 from dwd.meta.core.control.naming import node_name
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.abreast import first_of
 from dwd.runtime.clock import SystemRng
 from dwd.s3client.server import Server
@@ -43,7 +44,13 @@ BAD_LOOKS_MAX = 3
 UNDO_SECONDS = 120.0
 _OUTCOMES = {Result.PASSED: Outcome.SUCCESSFUL, Result.FAILED: Outcome.FAILED, Result.TIMED_OUT: Outcome.TIMED_OUT}
 
-_ENDED = metrics.counter("dwd.drills.ended", "Drills that this node reported on, by scenario and result", "{drill}")
+_ENDED = metrics.counter(
+    "dwd.drills.ended",
+    "Drills that this node reported on, by scenario and result",
+    "{drill}",
+    labels=("scenario", "result"),
+    needed_by=Audience.AUDITORS,
+)
 _log = structlog.get_logger("dwd.dr")
 
 

@@ -9,12 +9,29 @@ from dwd.dr.catalogue.entries import REPO_KIND, repos
 from dwd.dr.parts import DrParts
 from dwd.dr.upkeep.standing import Standing, standings
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.worker import Progress
 
 _log = structlog.get_logger("dwd.dr")
-_FAILED = metrics.gauge("dwd.backup.verification.failed", "1 if the last verification failed or timed out")
-_OVERDUE = metrics.gauge("dwd.backup.verification.overdue", "1 if a scheduled verification is overdue")
-_AGE = metrics.gauge("dwd.backup.verification.age", "Time since the last verification ended", "s")
+_FAILED = metrics.gauge(
+    "dwd.backup.verification.failed",
+    "1 if the last verification failed or timed out",
+    labels=("repo", "depth"),
+    needed_by=Audience.ON_CALL,
+)
+_OVERDUE = metrics.gauge(
+    "dwd.backup.verification.overdue",
+    "1 if a scheduled verification is overdue",
+    labels=("repo", "depth"),
+    needed_by=Audience.ON_CALL,
+)
+_AGE = metrics.gauge(
+    "dwd.backup.verification.age",
+    "Time since the last verification ended",
+    "s",
+    labels=("repo", "depth"),
+    needed_by=Audience.AUDITORS,
+)
 
 
 class VerdictWatch:

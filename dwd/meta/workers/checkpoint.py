@@ -19,7 +19,7 @@ from dwd.base.ids import GroupId, LogIndex, NodeId, hex_id
 from dwd.meta.audit import Audit, Audits
 from dwd.meta.client import MetaClient
 from dwd.meta.core.agreement import Evidence, Verdict, Witnessed, Wrong, judge
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.raft.core.types import Member, MemberRole, Role
 from dwd.raft.host.host import Host
 from dwd.raft.status import GroupStatus
@@ -36,8 +36,16 @@ DISPUTE_SECONDS = 60.0
 PATIENCE_SECONDS = 120.0
 """How long members are asked that have not come to the checkpoint, or do not answer."""
 
-CHECKPOINTS = counter("dwd.meta.checkpoints", "Checkpoints proposed", "{checkpoint}")
-DISPUTES = counter("dwd.meta.disputes", "Checkpoints at which states differed and no majority could tell", "{dispute}")
+CHECKPOINTS = counter(
+    "dwd.meta.checkpoints", "Checkpoints proposed", "{checkpoint}", labels=("group",), needed_by=Audience.DEVELOPERS
+)
+DISPUTES = counter(
+    "dwd.meta.disputes",
+    "Checkpoints at which states differed and no majority could tell",
+    "{dispute}",
+    labels=("group",),
+    needed_by=Audience.ON_CALL,
+)
 
 _log = structlog.get_logger("dwd.meta")
 

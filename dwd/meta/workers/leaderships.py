@@ -21,6 +21,7 @@ from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.core.leaderships import Leading, Move, plan_moves
 from dwd.meta.leaderships import Leaderships
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.worker import Progress
 
 SETTLE_SECONDS = 10.0
@@ -34,7 +35,9 @@ HAND_OVER_SECONDS = 5.0
 IDLE_SECONDS = 5.0
 IDLE_SECONDS_PER_NODE = 0.05
 
-_MOVED = metrics.counter("dwd.meta.leaderships_moved", "Leaderships handed over to spread them", "{group}")
+_MOVED = metrics.counter(
+    "dwd.meta.leaderships_moved", "Leaderships handed over to spread them", "{group}", needed_by=Audience.DEVELOPERS
+)
 _log = structlog.get_logger("dwd.meta")
 
 

@@ -12,7 +12,7 @@ from collections import deque
 from dwd.base.errors import Corrupt, NotFound, Unavailable
 from dwd.base.ids import GroupId
 from dwd.meta.audit import Audit
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.raft.host.host import Host
 from dwd.raft.ports import Scan, StateMachine
 from dwd.runtime.worker import Progress
@@ -24,7 +24,7 @@ REST_SECONDS = 6 * 3600.0
 SCAN_PACE = 8.0
 """A ninth of the time: some 10,000 rows a second, of 864 million a day."""
 
-SCANNED = counter("dwd.meta.rows_scanned", "Rows read to find rot", "{row}")
+SCANNED = counter("dwd.meta.rows_scanned", "Rows read to find rot", "{row}", needed_by=Audience.DEVELOPERS)
 
 
 class ScanWorker:

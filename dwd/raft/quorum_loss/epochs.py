@@ -25,7 +25,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, SafetyRefused, VersionRefused
 from dwd.base.ids import NodeId, hex_id
-from dwd.observability.metrics import counter
+from dwd.observability.metrics import Audience, counter
 from dwd.raft.quorum_loss.plan import EPOCH_CHANCE_BITS, Order, decode_order, encode_order
 from dwd.runtime.files import Files
 
@@ -33,7 +33,13 @@ FORMAT = 1
 TELL_SECONDS = 60.0
 """Between log lines about the same peer."""
 PEERS_MAX = 10_000
-REFUSED = counter("dwd.raft.epoch_refused", "Frames and calls of another recovery epoch, refused", "{frame}")
+REFUSED = counter(
+    "dwd.raft.epoch_refused",
+    "Frames and calls of another recovery epoch, refused",
+    "{frame}",
+    labels=("peer",),
+    needed_by=Audience.ON_CALL,
+)
 _log = structlog.get_logger("dwd.raft")
 
 

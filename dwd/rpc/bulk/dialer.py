@@ -14,6 +14,7 @@ import structlog
 from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
 from dwd.base.ids import NodeId, hex_id
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.rpc.bulk.checksummed import Checksummed
 from dwd.rpc.bulk.tickets import LANES_MAX, OFFER, BulkMode
 from dwd.rpc.channels import Channels, Lane
@@ -34,7 +35,13 @@ Detour = Callable[[NodeId, int], tuple[str, int]]
 Retire = Callable[[], None]
 """Tells the owner of a stream on gRPC that a new stream would get a lane."""
 
-_OPENED = metrics.counter("dwd.rpc.bulk.streams", "Streams opened for fragments, by way: clear, grpc", "{stream}")
+_OPENED = metrics.counter(
+    "dwd.rpc.bulk.streams",
+    "Streams opened for fragments, by way: clear, grpc",
+    "{stream}",
+    labels=("way",),
+    needed_by=Audience.DEVELOPERS,
+)
 _log = structlog.get_logger("dwd.rpc")
 
 

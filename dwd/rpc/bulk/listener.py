@@ -18,6 +18,7 @@ import structlog
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.rpc.bulk.checksummed import Checksummed
 from dwd.rpc.bulk.tickets import LANES_MAX, OFFER, TICKET_BYTES, TICKET_SECONDS, Tickets
 from dwd.rpc.exchange.carrier import Carrier
@@ -33,7 +34,12 @@ HANDSHAKES_MAX = 32
 PAUSE_SECONDS = 0.2
 """How long nothing is accepted after the system had no descriptor."""
 
-_REFUSED = metrics.counter("dwd.rpc.bulk.refused", "Connections to the bulk port without a good ticket", "{connection}")
+_REFUSED = metrics.counter(
+    "dwd.rpc.bulk.refused",
+    "Connections to the bulk port without a good ticket",
+    "{connection}",
+    needed_by=Audience.AUDITORS,
+)
 _log = structlog.get_logger("dwd.rpc")
 
 

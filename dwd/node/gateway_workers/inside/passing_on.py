@@ -18,10 +18,17 @@ from dwd.gateway.telemetry import AccessRecord
 from dwd.node.gateway_workers.calls import Line, Verb
 from dwd.node.gateway_workers.messages import Passed, Step, decode_head
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
-_PASSED = metrics.counter("dwd.gateway.passed_on", "Requests that gateway workers left to the daemon", "{request}")
+_PASSED = metrics.counter(
+    "dwd.gateway.passed_on",
+    "Requests that gateway workers left to the daemon",
+    "{request}",
+    labels=("operation",),
+    needed_by=Audience.PLANNERS,
+)
 
 
 class PassingOn:

@@ -18,6 +18,7 @@ from dwd.base.units import format_bytes
 from dwd.config.api_sections import Gateway
 from dwd.node.gateway_workers.outside.child import Child
 from dwd.observability import metrics
+from dwd.observability.metrics import Audience
 from dwd.runtime.processes import resident_bytes
 from dwd.runtime.tasks import Tasks
 
@@ -31,7 +32,9 @@ BACKOFF_SECONDS_MIN = 0.25
 BACKOFF_SECONDS_MAX = 60.0
 """A worker that served for so long is replaced after the shortest pause again."""
 
-_REPLACED = metrics.counter("dwd.gateway.workers.replaced", "Gateway workers that ended or were ended", "{process}")
+_REPLACED = metrics.counter(
+    "dwd.gateway.workers.replaced", "Gateway workers that ended or were ended", "{process}", needed_by=Audience.ON_CALL
+)
 _log = structlog.get_logger("dwd.node")
 
 
