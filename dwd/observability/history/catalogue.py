@@ -1,0 +1,41 @@
+"""Holds queries against what is declared: which metrics there are, and how each can be read."""
+
+from __future__ import annotations
+
+from difflib import get_close_matches
+
+from dwd.base.errors import NotFound
+from dwd.observability import metrics
+from dwd.observability.history.query import Read
+
+PREFIX = "dwd."
+
+
+def declared(name: str) -> metrics.Instrument:
+    """Finds a metric by its name, with or without `dwd.` in front. Raises NotFound."""
+    by_name = {one.name: one for one in metrics.instruments()}
+    if found := by_name.get(name) or by_name.get(PREFIX + name):
+        return found
+    close = get_close_matches(PREFIX + name.removeprefix(PREFIX), by_name, n=1, cutoff=0.8)
+    hint = f"did you mean {close[0]}? " if close else ""
+    raise NotFound("metrics.unknown", f"there is no metric {name}", hint=f"{hint}`dwctl metrics list` shows them all")
+
+
+def kind(instrument: metrics.Instrument) -> str:
+    """Returns "counter", "gauge" or "histogram"."""
+    return type(instrument).__name__.lower()
+
+
+def reads(instrument: metrics.Instrument) -> tuple[Read, ...]:
+    """Returns how the metric can be read, the usual way first."""
+    if isinstance(instrument, metrics.Histogram):
+        return Read.QUANTILE, Read.MEAN, Read.RATE, Read.INCREASE
+    if isinstance(instrument, metrics.Counter):
+        return Read.RATE, Read.INCREASE
+    return Read.VALUE, Read.MIN, Read.MEAN, Read.MAX
+
+
+def unit_of(instrument: metrics.Instrument, read: Read) -> str:
+    """Returns the unit of what is read, such as "By/s"."""
+    counted = isinstance(instrument, metrics.Histogram) and read in {Read.RATE, Read.INCREASE}
+    return ("1" if counted else instrument.unit) + ("/s" if read is Read.RATE else "")
