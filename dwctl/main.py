@@ -31,6 +31,7 @@ GROUPS = {
     "layout": ("dwctl.commands.layout", "Which devices hold what: show, plan, apply, revert, auto."),
     "heal": ("dwctl.commands.heal", "Repair and rebalance: status, list, retry, pace."),
     "scrub": ("dwctl.commands.scrub", "Verifying what is stored: start, status, period."),
+    "alert": ("dwctl.commands.alert.verbs", "What is wrong, and who is told: list, ack, silence, channels."),
     "job": ("dwctl.commands.job", "Long work: list, start, show, watch, cancel, pause, resume."),
     "raft": ("dwctl.commands.raft", "The consensus groups: status, member, transfer, compact."),
     "shard": ("dwctl.commands.shard.verbs", "Ranges of keys: load, hot keys, forecast, split, merge, move."),

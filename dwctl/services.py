@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import (
         access_pb2_grpc,
         admin_pb2_grpc,
+        alerts_pb2_grpc,
         backups_pb2_grpc,
         bucket_regions_pb2_grpc,
         bulk_pb2_grpc,
@@ -62,6 +63,8 @@ class Services:
 
     pb = _messages("admin")
     stub: cached_property[admin_pb2_grpc.AdminStub] = _stub("admin", "AdminStub")
+    alerts_pb = _messages("alerts")
+    alerts: cached_property[alerts_pb2_grpc.AlertsStub] = _stub("alerts", "AlertsStub")
     raft_pb = _messages("consensus")
     raft: cached_property[consensus_pb2_grpc.ConsensusStub] = _stub("consensus", "ConsensusStub")
     geo_pb = _messages("geo")

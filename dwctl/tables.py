@@ -21,11 +21,14 @@ FOLDED_CHARS_MIN = 24
 NUMBERED = frozenset({"group", "shard", "epoch"})
 """Columns whose numbers are names."""
 COLOURS = {
+    "acknowledged": "yellow",
     "active": "green",
     "at risk": "yellow",
     "backing_off": "yellow",
     "busy": "green",
+    "critical": "bold red",
     "current": "green",
+    "dead": "red",
     "different": "red",
     "degraded": "yellow",
     "disabled": "yellow",
@@ -35,6 +38,7 @@ COLOURS = {
     "equal": "green",
     "failed": "red",
     "fenced": "red",
+    "firing": "red",
     "healthy": "green",
     "idle": "green",
     "kept": "green",
@@ -42,6 +46,7 @@ COLOURS = {
     "lost": "red",
     "maintenance": "yellow",
     "missing": "red",
+    "muted": "dim",
     "none": "red",
     "ok": "green",
     "not kept": "red",
@@ -61,7 +66,9 @@ COLOURS = {
     "unreachable": "red",
     "unreadable": "red",
     "unhealthy": "red",
+    "unjudged": "yellow",
     "up": "green",
+    "warning": "yellow",
 }
 """What a state looks like; the word itself always stands there too."""
 

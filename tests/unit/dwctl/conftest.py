@@ -18,6 +18,7 @@ from dwctl.main import main
 from dwd.pb.admin.v1 import (
     access_pb2,
     admin_pb2,
+    alerts_pb2,
     backups_pb2,
     bucket_regions_pb2,
     bulk_pb2,
@@ -58,6 +59,7 @@ class Node:
     """The methods that were called to change something."""
 
     pb = admin_pb2
+    alerts_pb = alerts_pb2
     raft_pb = consensus_pb2
     conflicts_pb = conflicts_pb2
     bulk_pb = bulk_pb2
@@ -91,6 +93,10 @@ class Node:
 
     @property
     def stub(self) -> Node:
+        return self
+
+    @property
+    def alerts(self) -> Node:
         return self
 
     @property

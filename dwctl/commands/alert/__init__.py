@@ -1,0 +1,1 @@
+"""dwctl alert: what is wrong, who is told of it, and what keeps quiet."""

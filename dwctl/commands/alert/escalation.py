@@ -1,0 +1,89 @@
+"""dwctl alert escalation: who is told of which alerts, and when."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.tables import Column, Table, table
+from dwd.base.units import format_duration, parse_duration
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import alerts_pb2
+
+app = typer.Typer(no_args_is_help=True)
+PolicyArgument = Annotated[str, typer.Argument(help="The policy. They are tried by name, and `default` last.")]
+
+
+@app.command("list", epilog="Example: dwctl alert escalation list")
+def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the policies. An alert takes the first one that fits it."""
+    with admin(context) as client:
+        found = client.ask(client.alerts.ListEscalations, client.alerts_pb.ListEscalationsRequest())
+    output(as_json).table(_table(found.escalations), as_document(found))
+
+
+@app.command(
+    "set", epilog="Example: dwctl alert escalation set urgent --match severity=critical --step chat --step 15m:pager"
+)
+def set_(
+    policy: PolicyArgument,
+    step: Annotated[
+        list[str], typer.Option(help="[AFTER:]CHANNEL[,CHANNEL]: whom to tell unless acknowledged; repeatable.")
+    ],
+    match: Annotated[list[str] | None, typer.Option(help="For alerts that fit, like node=n3; repeatable.")] = None,
+    remind: Annotated[str, typer.Option(help="Remind so often until acknowledged; 0s: never.")] = "4h",
+    group_by: Annotated[
+        list[str] | None, typer.Option(help="An incident for each value of this label; repeatable.")
+    ] = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Add or replace a policy. The channel '*' stands for all channels."""
+    steps, seconds = [_step(text) for text in step], _seconds(remind)
+    with admin(context) as client:
+        request = client.alerts_pb.EscalationInfo(
+            name=policy, matchers=match, steps=steps, remind_seconds=seconds, group_by=group_by
+        )
+        made = client.change(client.alerts.SetEscalation, request)
+    output(as_json).table(_table([made]), as_document(made))
+
+
+@app.command(epilog="Example: dwctl alert escalation remove urgent")
+def remove(policy: PolicyArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Remove a policy. Removing `default` brings back the built-in one."""
+    with admin(context) as client:
+        client.change(client.alerts.RemoveEscalation, client.alerts_pb.RemoveEscalationRequest(name=policy))
+    output(as_json).value({"removed": policy}, f"removed the policy {policy}")
+
+
+def _step(text: str) -> dict[str, Any]:
+    after, _, channels = text.rpartition(":")
+    return {"after_seconds": _seconds(after) if after else 0, "channels": channels.split(",")}
+
+
+def _seconds(text: str) -> int:
+    return min(parse_duration(text), 1 << 31)
+
+
+def _table(policies: Iterable[alerts_pb2.EscalationInfo]) -> Table:
+    columns = ("policy", "matchers", Column(name="reminds", rank=1), Column(name="groups by", rank=2), "steps")
+    rows = (
+        (
+            one.name,
+            " ".join(one.matchers) or "all",
+            format_duration(one.remind_seconds) if one.remind_seconds else "never",
+            ", ".join(one.group_by) or "-",
+            "; ".join(map(_step_text, one.steps)),
+        )
+        for one in policies
+    )
+    return table("policies", columns, rows)
+
+
+def _step_text(step: alerts_pb2.EscalationStep) -> str:
+    channels = ", ".join("all channels" if name == "*" else name for name in step.channels)
+    return f"after {format_duration(step.after_seconds)}: {channels}" if step.after_seconds else f"at once: {channels}"

@@ -1,0 +1,89 @@
+"""dwctl alert outbox: the messages that wait for their channels, and the dead letters."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.output import confirm
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.tables import Column, Table, table
+from dwctl.text import when
+from dwd.base.units import counted, first_few
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import alerts_pb2
+
+app = typer.Typer(no_args_is_help=True)
+STALE = "control has no leader that answers: this is one node's copy, and no rule is evaluated"
+DeliveriesArgument = Annotated[list[str] | None, typer.Argument(help="Deliveries like d42; default: all.")]
+ChannelOption = Annotated[str, typer.Option(help="Only those of this channel.")]
+
+
+@app.command("list", epilog="Example: dwctl alert outbox list")
+def list_(channel: ChannelOption = "", context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the messages that wait, and those that were given up."""
+    sink = output(as_json)
+    with admin(context) as client:
+        found = client.ask(client.alerts.ListDeliveries, client.alerts_pb.ListDeliveriesRequest(channel=channel))
+    sink.table(deliveries_table(found.deliveries), as_document(found))
+    if found.more:
+        sink.note("there are more: see --channel")
+    if any(one.dead for one in found.deliveries):
+        sink.note("mend the channel, then send dead letters again with `dwctl alert outbox retry`")
+    if found.stale:
+        sink.note(STALE)
+
+
+@app.command(epilog="Example: dwctl alert outbox retry --channel pager")
+def retry(
+    deliveries: DeliveriesArgument = None,
+    channel: ChannelOption = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Try messages again at once, dead letters too."""
+    with admin(context) as client:
+        request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
+        found = client.change(client.alerts.RetryDeliveries, request)
+    output(as_json).value(as_document(found), f"trying {first_few(found.ids)} again" if found.ids else "nothing waits")
+
+
+@app.command(epilog="Example: dwctl alert outbox drop d42")
+def drop(
+    deliveries: DeliveriesArgument = None,
+    channel: ChannelOption = "",
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Forget dead letters. They are never sent."""
+    which = first_few(deliveries) if deliveries else f"all dead letters{f' of {channel}' if channel else ''}"
+    confirm(f"Forget {which}? What they say is never sent.", yes=yes)
+    with admin(context) as client:
+        request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
+        found = client.change(client.alerts.DropDeliveries, request)
+    output(as_json).value(as_document(found), f"forgot {counted(len(found.ids), 'dead letter')}")
+
+
+def deliveries_table(deliveries: Iterable[alerts_pb2.DeliveryInfo]) -> Table:
+    columns = (
+        "delivery",
+        "channel",
+        Column(name="action", rank=1),
+        Column(name="state", is_state=True),
+        Column(name="tries", rank=2, is_number=True),
+        Column(name="next", rank=4),
+        Column(name="title", rank=3),
+        "error",
+    )
+    rows = (
+        (
+            *(one.id, one.channel, one.action, "dead" if one.dead else "waiting", str(one.attempts)),
+            *(when(one.due_unix_ms), one.title, one.error or "-"),
+        )
+        for one in deliveries
+    )
+    return table("deliveries", columns, rows)
