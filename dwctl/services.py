@@ -31,6 +31,7 @@ if TYPE_CHECKING:
         layout_pb2_grpc,
         lifecycle_pb2_grpc,
         operators_pb2_grpc,
+        placement_pb2_grpc,
         profiles_pb2_grpc,
         regions_pb2_grpc,
         remotes_pb2_grpc,
@@ -79,6 +80,8 @@ class Services:
     layouts: cached_property[layout_pb2_grpc.LayoutsStub] = _stub("layout", "LayoutsStub")
     keys_pb = _messages("keys")
     keys: cached_property[keys_pb2_grpc.KeysStub] = _stub("keys", "KeysStub")
+    placement_pb = _messages("placement")
+    placement: cached_property[placement_pb2_grpc.PlacementStub] = _stub("placement", "PlacementStub")
     profiles_pb = _messages("profiles")
     profiles: cached_property[profiles_pb2_grpc.ProfilesStub] = _stub("profiles", "ProfilesStub")
     validation_pb = _messages("validation")

@@ -25,6 +25,7 @@ READING = frozenset(
         "geo lag",
         "geo verify",
         "job watch",
+        "object locate",
         "object neighbours",
         "region accounts",
         "region health",

@@ -1,4 +1,4 @@
-"""dwctl object: put, get, list, stat, delete, cp, without an S3 client."""
+"""dwctl object: put, get, list, stat, locate, delete, cp, without an S3 client."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from dwd.base.limits import CHUNK_BYTES
 from dwd.base.units import format_bytes
 
 if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2
+    from dwd.pb.admin.v1 import admin_pb2, placement_pb2
 
 app = typer.Typer(no_args_is_help=True)
 BucketArgument = Annotated[str, typer.Argument(help="The bucket.")]
@@ -179,6 +179,43 @@ def stat(bucket: BucketArgument, key: KeyArgument, context: ContextOption = None
         *((f"meta {name}", value) for name, value in sorted(found.metadata.items())),
     ]
     output(as_json).table(table("object", ("fact", "value"), rows), as_document(found))
+
+
+@app.command(epilog="Example: dwctl object locate photos cat.jpg")
+def locate(
+    bucket: BucketArgument,
+    key: KeyArgument,
+    version_id: Annotated[str, typer.Option(help="A version, instead of the latest.")] = "",
+    offset: Annotated[int, typer.Option(min=0, max=2**62, help="Begin with the block that holds this byte.")] = 0,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show on which nodes the fragments of an object lie, block by block."""
+    with admin(context) as client:
+        request = client.placement_pb.LocateObjectRequest(bucket=bucket, key=key, version=version_id, offset=offset)
+        found = client.ask(client.placement.LocateObject, request)
+    sink = output(as_json)
+    if found.inline:
+        sink.value(as_document(found), f"{bucket}/{key} has no blocks: its bytes lie in shard {found.shard}")
+        return
+    columns = (
+        Column(name="offset", is_number=True),
+        Column(name="block", is_id=True, rank=2),
+        Column(name="profile", rank=1),
+        Column(name="state", is_state=True),
+        "fragments",
+    )
+    rows = [
+        (str(one.offset), one.block, one.profile, one.state, " ".join(map(_fragment, one.fragments)))
+        for one in found.blocks
+    ]
+    sink.table(table("blocks", columns, rows), as_document(found))
+    if found.next_offset:
+        sink.note(f"more blocks follow: --offset {found.next_offset}")
+
+
+def _fragment(found: placement_pb2.FragmentPlacement) -> str:
+    return (found.node or "-") + ("" if found.state == "up" else f"({found.state})")
 
 
 @app.command(epilog="Example: dwctl object neighbours photos cat.jpg")

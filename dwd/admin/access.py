@@ -223,6 +223,7 @@ METHODS: Mapping[str, Access] = {
         "Repositories/RemoveRepository": _ADMIN,
         "Repositories/ScheduleUpkeep": _ADMIN,
         "Repositories/ShowRepository": _READ,
+        "Placement/LocateObject": _READ,
         "Profiles/ListProfiles": _LOOK,
         "Profiles/ExplainProfile": _LOOK,
         "Profiles/SetTier": _RUN,

@@ -29,6 +29,7 @@ from dwd.admin.rpc.keys import KeysServicer
 from dwd.admin.rpc.layouts import LayoutsServicer
 from dwd.admin.rpc.lifecycle import LifecycleServicer
 from dwd.admin.rpc.operators import OperatorsServicer
+from dwd.admin.rpc.placement import PlacementServicer
 from dwd.admin.rpc.profiles import ProfilesServicer
 from dwd.admin.rpc.regions import RegionsServicer
 from dwd.admin.rpc.remotes import RemotesServicer
@@ -64,6 +65,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         LayoutsServicer(context),
         LifecycleServicer(context),
         OperatorsServicer(context),
+        PlacementServicer(context),
         ProfilesServicer(context),
         BucketRegionsServicer(context),
         FailoversServicer(context),

@@ -67,6 +67,7 @@ INSTEAD = (
     Line("object cp file dwd://photos/2026/file"),
     Line("object cp -r dwd://photos dwd://archive"),
     Line("object get photos cat.jpg copy.jpg", EMPTY),
+    Line("object locate photos cat.jpg", {"ObjectPlacement.inline": False}),
     Line("object put photos cat.jpg file"),
     Line("raft member add 1 n4 --dry-run"),
     Line("raft member auto 1 --no-wait"),

@@ -35,6 +35,7 @@ from dwd.pb.admin.v1 import (
     layout_pb2,
     lifecycle_pb2,
     operators_pb2,
+    placement_pb2,
     profiles_pb2,
     regions_pb2,
     remotes_pb2,
@@ -64,6 +65,7 @@ class Node:
     conflicts_pb = conflicts_pb2
     bulk_pb = bulk_pb2
     layout_pb = layout_pb2
+    placement_pb = placement_pb2
     profiles_pb = profiles_pb2
     backups_pb = backups_pb2
     jobs_pb = jobs_pb2
@@ -121,6 +123,10 @@ class Node:
 
     @property
     def layouts(self) -> Node:
+        return self
+
+    @property
+    def placement(self) -> Node:
         return self
 
     @property

@@ -45,7 +45,7 @@ READ = """
     backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
     cluster tier show; settings explain; settings get; settings history; settings list;
-    bucket mirrors; object neighbours
+    bucket mirrors; object neighbours; object locate
 """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
 ADD_OR_TUNE = """

@@ -47,15 +47,18 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
         self._readers = asyncio.Semaphore(READERS_MAX)
+        self._shipped: list[pb.RunbookInfo] = []
+        """They never change, and reading all of them takes longer than a page of the console may."""
 
     def register(self, server: grpc.aio.Server) -> None:
         """Serves this from `server`, which has not started yet."""
         runbooks_pb2_grpc.add_RunbooksServicer_to_server(self, server)
 
     async def ListRunbooks(self, request: pb.ListRunbooksRequest, context: Context) -> pb.ListRunbooksReply:
-        async with self._readers:
-            books = [await load(self._context.dr, one) for one in shipped().values()]
-        return pb.ListRunbooksReply(runbooks=map(info_of, books))
+        if not self._shipped:
+            async with self._readers:
+                self._shipped = [info_of(await load(self._context.dr, one)) for one in shipped().values()]
+        return pb.ListRunbooksReply(runbooks=self._shipped)
 
     async def LintRunbook(self, request: pb.RunbookChoice, context: Context) -> pb.RunbookInfo:
         async with self._readers:
@@ -224,4 +227,5 @@ def _step(entry: Entry, job: str) -> pb.RunbookStep:
         job=job_name(entry.job) if entry.job else "",
         wants=move and replies.wanted(entry),
         next=move,
+        choices=replies.choices(entry) if move else (),
     )

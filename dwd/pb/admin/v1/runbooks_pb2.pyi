@@ -305,6 +305,7 @@ class RunbookStep(_message.Message):
     JOB_FIELD_NUMBER: _builtins.int
     WANTS_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    CHOICES_FIELD_NUMBER: _builtins.int
     step: _builtins.str
     """its id, and the index in each loop"""
     action: _builtins.str
@@ -333,6 +334,10 @@ class RunbookStep(_message.Message):
 
     @_builtins.property
     def replies(self) -> _containers.RepeatedCompositeFieldContainer[Global___RunbookReply]: ...
+    @_builtins.property
+    def choices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the answers that it takes; none: any text"""
+
     def __init__(
         self,
         *,
@@ -352,10 +357,11 @@ class RunbookStep(_message.Message):
         job: _builtins.str = ...,
         wants: _builtins.str = ...,
         next: _builtins.str = ...,
+        choices: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "began_unix_ms", b"began_unix_ms", "earlier", b"earlier", "ended_unix_ms", b"ended_unix_ms", "error", b"error", "input_json", b"input_json", "job", b"job", "next", b"next", "output_json", b"output_json", "replies", b"replies", "state", b"state", "step", b"step", "text", b"text", "title", b"title", "verb", b"verb", "wants", b"wants"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "began_unix_ms", b"began_unix_ms", "choices", b"choices", "earlier", b"earlier", "ended_unix_ms", b"ended_unix_ms", "error", b"error", "input_json", b"input_json", "job", b"job", "next", b"next", "output_json", b"output_json", "replies", b"replies", "state", b"state", "step", b"step", "text", b"text", "title", b"title", "verb", b"verb", "wants", b"wants"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
