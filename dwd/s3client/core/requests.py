@@ -2,7 +2,7 @@
 
 Invariants: what is signed is what is sent: the path encoded once, never normalised; a body that is known is signed with
 its digest, one that streams is not (UNSIGNED-PAYLOAD), for then its digest is known too late.
-Source: AWS "Authenticating Requests: Using the Authorization Header".
+Source: AWS "Authenticating Requests: Using the Authorization Header" and "... Using Query Parameters".
 """
 
 from __future__ import annotations
@@ -91,3 +91,21 @@ class Signer:
         )
         url = f"{base}{path}?{query}" if query else base + path
         return SignedRequest(method=request.method, url=url, headers=headers, document=request.document)
+
+    def presign(self, request: Request, place: Place, keys: Keys, *, unix_seconds: int, lasts_seconds: int) -> str:
+        """Returns an address with which anybody can make the request for so long. Its headers are not signed."""
+        base, start = place.base(self._bucket)
+        path, stamp = start + encode(request.key, keep="/"), basic(unix_seconds)
+        scope = scope_of(stamp[:8], place.region)
+        claim = {
+            "X-Amz-Algorithm": ALGORITHM,
+            "X-Amz-Credential": f"{keys.access_key}/{scope}",
+            "X-Amz-Date": stamp,
+            "X-Amz-Expires": str(lasts_seconds),
+            "X-Amz-SignedHeaders": "host",
+        }
+        query = canonical_query((*request.query, *claim.items()))
+        canonical = f"{request.method}\n{path}\n{query}\nhost:{base.partition('://')[2]}\n\nhost\n{UNSIGNED_PAYLOAD}"
+        text = string_to_sign(canonical, stamp=stamp, scope=scope)
+        made = signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
+        return f"{base}{path}?{query}&X-Amz-Signature={made}"
