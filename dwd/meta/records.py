@@ -35,6 +35,12 @@ class RecordKeeper(Protocol):
     async def read(self, query: Query[A], *, deadline: float) -> A: ...
 
 
+class RecordCopy(Protocol):
+    """This node's copy of the records. `ControlView` is one."""
+
+    def records(self, prefix: str) -> tuple[RecordRow, ...]: ...
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kept(Generic[V]):
     """A value as control has it."""
@@ -75,6 +81,13 @@ class Records(Generic[V]):
             for row in answer.records:
                 after = row.path
                 yield self._kept(row)
+
+    def known(self, copy: RecordCopy) -> tuple[Kept[V], ...]:
+        """Returns what this node's copy holds, which may be behind. It needs no quorum, and wakes nobody.
+
+        It serves kinds that fit one page: 1,000 records and 512 KiB.
+        """
+        return tuple(map(self._kept, copy.records(self._folder)))
 
     async def put(
         self,

@@ -21,7 +21,7 @@ from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import AccessKeyAnswer, BucketDocument, ListBuckets, OperatorsAnswer, Topology
 from dwd.meta.core.control.quota_commands import Holder, Quota
 from dwd.meta.core.control.records import table as records
-from dwd.meta.core.control.records.commands import ListRecords
+from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.remote_rows import RemoteRow
 from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, ShardRange, UserRow, shard_key
 from dwd.meta.core.control.shared import accounts, charter
@@ -56,6 +56,7 @@ class ControlView:
         self._named_keys: tuple[int, dict[str, NamedKeyRow]] | None = None
         self._federation: tuple[int, Federation | None] | None = None
         self._record_kinds = _Cache[bool]()
+        self._records = _Cache[tuple[RecordRow, ...]]()
         self._identities = _Cache[int]()
         self._buckets = _Cache[BucketRow | None]()
         self._holders = _Cache[tuple[str, ...]]()
@@ -199,6 +200,14 @@ class ControlView:
             return bool(records.page(reader, ListRecords(prefix=f"{kind}/", limit=1)).records)
 
         return self._record_kinds.get(kind, self._versions[Part.RECORDS], lambda: self._read(look))
+
+    def records(self, prefix: str) -> tuple[RecordRow, ...]:
+        """Returns the first page of the records whose paths begin so; the same object until any record changes."""
+
+        def look(reader: Reader) -> tuple[RecordRow, ...]:
+            return records.page(reader, ListRecords(prefix=prefix)).records
+
+        return self._records.get(prefix, self._versions[Part.RECORDS], lambda: self._read(look))
 
     def user(self, name: str) -> UserRow | None:
         return self._users.get(
