@@ -1,0 +1,1 @@
+"""Alerts: rules that are judged, their states, and the channels that tell people."""

@@ -1,0 +1,1 @@
+"""Values and decisions of alerting. Nothing here does I/O."""

@@ -1,0 +1,52 @@
+"""Conditions on the labels of alerts. Channels and silences choose their alerts with them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+
+from dwd.base.errors import InvalidArgument
+
+MATCHERS_MAX = 16
+_FORM = re.compile(r"([a-zA-Z_][a-zA-Z0-9_]{0,63})(=~|!~|!=|=)([^\x00-\x1f\x7f]{0,256})")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Matcher:
+    """Compares one label. With "=~" and "!~" a * in `value` stands for any text. A missing label is empty."""
+
+    label: str
+    operator: str
+    value: str
+
+    def holds(self, labels: Mapping[str, str]) -> bool:
+        found = labels.get(self.label, "")
+        if self.operator.endswith("~"):
+            same = fnmatchcase(found, re.sub(r"[?\[]", r"[\g<0>]", self.value))
+        else:
+            same = found == self.value
+        return same != self.operator.startswith("!")
+
+    def __str__(self) -> str:
+        return f"{self.label}{self.operator}{self.value}"
+
+
+def parse_matchers(texts: Iterable[str]) -> tuple[Matcher, ...]:
+    """Reads matchers such as "node=n1" and "bucket=~logs-*". Raises InvalidArgument alert.matcher."""
+    matchers = tuple(map(_parse, texts))
+    if len(matchers) > MATCHERS_MAX:
+        raise InvalidArgument("alert.matcher", "there are too many matchers", hint=f"give at most {MATCHERS_MAX}")
+    return matchers
+
+
+def all_match(matchers: Iterable[Matcher], labels: Mapping[str, str]) -> bool:
+    return all(matcher.holds(labels) for matcher in matchers)
+
+
+def _parse(text: str) -> Matcher:
+    if (found := _FORM.fullmatch(text)) is None:
+        hint = "write it like node=n1, rule!=NodeDown or 'bucket=~logs-*'"
+        raise InvalidArgument("alert.matcher", f"{text[:64]!r} is not a matcher", hint=hint)
+    return Matcher(label=found[1], operator=found[2], value=found[3])
