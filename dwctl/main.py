@@ -65,6 +65,7 @@ GROUPS = {
 VERBS = {
     "status": "dwctl.commands.cluster",
     "top": "dwctl.commands.diagnosis.top",
+    "console": "dwctl.commands.console",
     "doctor": "dwctl.commands.diagnosis.doctor",
     "events": "dwctl.commands.events",
     "why": "dwctl.commands.why",

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
         bulk_pb2_grpc,
         conflicts_pb2_grpc,
         consensus_pb2_grpc,
+        console_pb2_grpc,
         devices_pb2_grpc,
         diagnosis_pb2_grpc,
         drills_pb2_grpc,
@@ -68,6 +69,8 @@ class Services:
     alerts: cached_property[alerts_pb2_grpc.AlertsStub] = _stub("alerts", "AlertsStub")
     raft_pb = _messages("consensus")
     raft: cached_property[consensus_pb2_grpc.ConsensusStub] = _stub("consensus", "ConsensusStub")
+    console_pb = _messages("console")
+    console: cached_property[console_pb2_grpc.ConsoleStub] = _stub("console", "ConsoleStub")
     geo_pb = _messages("geo")
     geo: cached_property[geo_pb2_grpc.GeoStub] = _stub("geo", "GeoStub")
     bulk_pb = _messages("bulk")

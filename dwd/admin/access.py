@@ -134,6 +134,7 @@ METHODS: Mapping[str, Access] = {
         "Consensus/Inspect": _LOOK_TOO,
         "Consensus/PrepareRecovery": _NODES,
         "Consensus/CommitRecovery": _NODES,
+        "Console/CreateLink": _LOOK,
         "Devices/ListDevices": _LOOK_TOO,
         "Devices/SetScrubPeriod": _RUN,
         "Devices/OrderScrub": _NODES,

@@ -1,4 +1,4 @@
-"""The sections of dwd.toml for the two APIs that applications call."""
+"""The sections of dwd.toml for the two APIs that applications call, and for the console."""
 
 from __future__ import annotations
 
@@ -120,3 +120,20 @@ class Rest(Section):
         default=500.0, gt=0.0, le=1_000_000.0, description="Of one token in the long run; past it 429."
     )
     burst: int = Field(default=1_000, ge=1, le=1_000_000, description="Of one token at once, after a pause.")
+
+
+class Console(Section):
+    """The web console, /ui of the admin listener. `dwctl console` prints a link that signs you in."""
+
+    enabled: bool = Field(default=True, description="Whether this node serves it.")
+    url: str = Field(
+        default="",
+        pattern=r"^(https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?)?$",
+        description="Where browsers reach this node, like https://n1.example.org, when that is not [listen] admin.",
+    )
+    idle_minutes: int = Field(
+        default=30,
+        ge=1,
+        le=1_440,
+        description="A session ends when no page was opened and no button pressed for so long, and after a day anyway.",
+    )

@@ -8,7 +8,7 @@ from pathlib import Path
 from pydantic import Field
 
 from dwd.base.units import MIB, format_bytes
-from dwd.config.api_sections import S3, Gateway, Rest
+from dwd.config.api_sections import S3, Console, Gateway, Rest
 from dwd.config.faults import Fault
 from dwd.config.rpc_section import Rpc
 from dwd.config.sections import (
@@ -44,6 +44,7 @@ class Settings(Section):
     s3: S3 = Field(default_factory=S3)
     gateway: Gateway = Field(default_factory=Gateway)
     rest: Rest = Field(default_factory=Rest)
+    console: Console = Field(default_factory=Console)
     raft: Raft = Field(default_factory=Raft)
     blocks: Blocks = Field(default_factory=Blocks)
     repair: Repair = Field(default_factory=Repair)

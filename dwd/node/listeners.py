@@ -21,6 +21,7 @@ from dwd.failover.local.door import Door
 from dwd.gateway.server import S3Server, s3_sockets
 from dwd.meta.core.control.rows import NodeAddresses, Role
 from dwd.node.background import Background
+from dwd.node.console import mount_console
 from dwd.node.essentials import Essentials
 from dwd.node.gateway_options import gateway_options
 from dwd.node.gateway_workers.outside.crew import Crew
@@ -77,6 +78,7 @@ class Listeners:
                 if tls is not None:
                     background.workers.add(tls)
             rest = rest_server(essentials, metadata, objects, services, health, admin_tls)
+            mount_console(rest, settings, admin_context, services)
             credentials = ControlCredentials(metadata.client.view, metadata.client.freshness, essentials.keyring)
             options = gateway_options(settings, essentials.descriptors.s3, s3_tls)
             s3 = S3Server(objects, credentials, essentials.clock, options)

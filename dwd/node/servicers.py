@@ -38,6 +38,7 @@ from dwd.admin.rpc.shards import ShardsServicer
 from dwd.admin.rpc.tokens import TokensServicer
 from dwd.admin.rpc.topology import TopologyServicer
 from dwd.admin.rpc.validation import ValidationServicer
+from dwd.console.rpc.servicer import ConsoleServicer
 
 
 class Servicer(Protocol):
@@ -54,6 +55,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         ClusterSettingsServicer(context),
         ConflictsServicer(context),
         ConsensusServicer(context),
+        ConsoleServicer(context),
         DevicesServicer(context),
         DiagnosisServicer(context),
         DrillsServicer(context),

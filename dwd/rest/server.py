@@ -22,7 +22,7 @@ from dwd.connections.gate import Gate
 from dwd.connections.http import HttpLimits, HttpServer, Sender, can_be_kept, joined_headers, sender_of
 from dwd.connections.listener import Listener
 from dwd.gateway import telemetry as gateway_telemetry
-from dwd.gateway.core.head import RequestHead, check_headers, parse_query, split_target
+from dwd.gateway.core.head import RequestHead, check_headers, parse_head, parse_query, split_target
 from dwd.gateway.exchange import Reply
 from dwd.gateway.sending import send
 from dwd.gateway.socket_body import SocketBody
@@ -37,6 +37,7 @@ from dwd.rest.core.operations import Operation
 from dwd.rest.core.problems import encode, problem_of
 from dwd.rest.core.routing import Route, Router
 from dwd.rest.exchange import Endpoint, Exchange, Means
+from dwd.rest.mounts import Mount, Visit
 from dwd.rest.options import RestOptions
 from dwd.rest.principal import Principal
 from dwd.runtime.budget import ByteBudget
@@ -82,6 +83,9 @@ class RestServer:
         """Says whether the node is failed over. Operators are served all the same."""
         self.clients: set[str] = set()
         """The ids of the requests for blobs that are in progress."""
+        self.mounts: dict[str, Mount] = {}
+        """Who answers below each first segment of a path, like "/ui"."""
+        self.port = self._options.port
         self._gate = Gate("admin", self._options.gate, clock)
         self._refusals = Refusals("rest", clock)
         self._http: HttpServer | None = None
@@ -95,7 +99,7 @@ class RestServer:
             self._gate, self._http.protocol, host=options.host, port=options.port, clock=self._clock, tls=options.tls
         )
         try:
-            port = await listener.start()
+            self.port = await listener.start()
         except OSError as error:
             raise Unavailable(
                 "rest.cannot_listen",
@@ -103,13 +107,15 @@ class RestServer:
                 hint="is another daemon running? see [listen] admin",
             ) from error
         self._listener = listener
-        return port
+        return self.port
 
     async def stop(self, grace_seconds: float = STOP_SECONDS) -> None:
         """Take no more connections and requests, let those in progress end within `grace_seconds`, then cut them."""
         self._stopping = True
         if self._listener is not None:
             await self._listener.close()
+        for mount in self.mounts.values():
+            await mount.close()
         if self._http is not None:
             self._http.pre_shutdown()
             await self._http.shutdown(grace_seconds)
@@ -145,6 +151,8 @@ class RestServer:
         principal: Principal | None = None
         try:
             path, query = split_target(request.raw_path)
+            if mount := self.mounts.get("/" + path[1:].partition("/")[0]):
+                return await mount.answer(self._visit(request, headers, body, record))
             endpoint, variables = self._router.find(request.method, path)
             record.operation = endpoint.operation.name
             self._admit(endpoint, record)
@@ -185,6 +193,17 @@ class RestServer:
         except Exception as error:  # noqa: BLE001 - whatever it is, this client gets an answer and others go on
             return self._failed(error, record)
 
+    def _visit(
+        self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
+    ) -> Visit:
+        record.operation = "console"
+        self._require_room()
+        sender = sender_of(request)
+        secure = bool(sender.tls_version) or self._options.tls_proxy
+        head = parse_head(request.method, request.raw_path, headers)
+        private = secure or _is_here(sender.address)
+        return Visit(head=head, body=body, record=record, address=sender.address, secure=secure, private=private)
+
     def _admit(self, endpoint: Endpoint, record: AccessRecord) -> None:
         """Probes and metrics are always answered: who looks why a node is busy must not be turned away."""
         if not endpoint.operation.roles:
@@ -195,6 +214,9 @@ class RestServer:
             if self.admission() is Admission.CLOSED:
                 raise Unavailable("rest.failed_over", "this node is out of service", hint="ask another node")
             self.clients.add(record.request_id)
+        self._require_room()
+
+    def _require_room(self) -> None:
         if self._active > self._options.requests_max:
             telemetry.limited("requests")
             raise Busy("rest.busy", f"{self._options.requests_max} requests are in progress on this node")

@@ -21,8 +21,8 @@ from dwd.dr.runbooks.library import source_of
 from dwd.pb.admin import v1
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
-WITHHELD = ("Runbooks/", "Jobs/StartJob", "Operators/RenewOperator")
-"""A run neither starts nor approves runs, starts jobs only so that it finds them again, and holds nobody's key."""
+WITHHELD = ("Runbooks/", "Console/", "Jobs/StartJob", "Operators/RenewOperator")
+"""A run neither starts nor approves runs, starts jobs only so that it finds them again, and holds nobody's secret."""
 READING = frozenset(
     {
         "ClusterSettings/PlanSettings",

@@ -1,0 +1,24 @@
+"""What a node gives its console."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.console.options import ConsoleOptions
+from dwd.console.sessions import Links, RoleOf
+from dwd.rest.authentication import Tokens
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Means:
+    """`ensure_fresh` raises Unavailable while this node's copy of control is too old to go by."""
+
+    options: ConsoleOptions
+    clock: Clock
+    servicers: Sequence[object]
+    links: Links
+    tokens: Tokens
+    role_of: RoleOf
+    ensure_fresh: Callable[[], Awaitable[None]]

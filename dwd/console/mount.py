@@ -1,0 +1,44 @@
+"""What the admin listener knows of the console. The rest is loaded when the first browser comes, so it costs a node
+neither time at its start nor memory while nobody looks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from importlib import import_module
+from typing import Protocol
+
+from dwd.console.means import Means
+from dwd.gateway.exchange import Reply
+from dwd.rest.mounts import Visit
+
+
+class _Site(Protocol):
+    async def answer(self, visit: Visit) -> Reply: ...
+
+    async def close(self) -> None: ...
+
+
+class Console:
+    """Implements `dwd.rest.mounts.Mount`."""
+
+    def __init__(self, means: Means) -> None:
+        self._means = means
+        self._loading = asyncio.Lock()
+        self._site: _Site | None = None
+
+    async def answer(self, visit: Visit) -> Reply:
+        async with self._loading:
+            site = self._site = self._site or await asyncio.to_thread(self._load)
+        return await site.answer(visit)
+
+    async def close(self) -> None:
+        """Ends the live streams, which would else hold up the listener's stop."""
+        if self._site is not None:
+            await self._site.close()
+
+    def _load(self) -> _Site:
+        site: _Site = import_module("dwd.console.site").Site(
+            self._means, import_module("dwd.console.pages.table").PAGES
+        )
+        return site

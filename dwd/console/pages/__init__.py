@@ -1,0 +1,1 @@
+"""The pages of the console. Each module declares its own, and `table` lists them."""

@@ -1,0 +1,107 @@
+"""Calls this node's admin API for a viewer, by the name of the method. `dwd.admin.access` decides, as it does for gRPC.
+
+Requests are given as fields, and answers are the protobuf messages themselves, which templates read directly.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from contextlib import aclosing
+from functools import cache
+from typing import Any
+
+from google.protobuf import descriptor_pool, message_factory
+
+from dwd.admin.access import METHODS, PREFIX, require_method
+from dwd.base.clock import Clock
+from dwd.base.errors import InvalidArgument
+from dwd.meta.core.control.rows import Role
+from dwd.rpc.guard import calling
+from dwd.security.peers import Peer
+
+SHARED_SECONDS = 1.0
+"""An answer serves everybody of the same role who asks the same within this time."""
+SHARED_MAX = 64
+
+Fields = Mapping[str, object]
+
+
+class Api:
+    """The servicers of one node. `ensure_fresh` raises Unavailable while the copy of control is too old to go by."""
+
+    def __init__(self, servicers: Iterable[object], ensure_fresh: Callable[[], Awaitable[None]], clock: Clock) -> None:
+        self._servicers = {type(one).__name__.removesuffix("Servicer"): one for one in servicers}
+        self._ensure_fresh = ensure_fresh
+        self._clock = clock
+        self._shared: dict[tuple[Role, str, bytes], _Shared] = {}
+
+    async def call(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
+        """Calls a method such as "Jobs/SetJob". Raises PermissionDenied, InvalidArgument and what the method does."""
+        behaviour = await self._admitted(role, method)
+        with calling(peer):
+            return await behaviour(_request(method, fields), None)
+
+    async def look(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
+        """Does what `call` does, for a method that changes nothing and answers all of one role alike."""
+        key = role, method, _request(method, fields).SerializeToString(deterministic=True)
+        if (shared := self._shared.get(key)) is None:
+            if len(self._shared) >= SHARED_MAX:
+                del self._shared[next(iter(self._shared))]
+            shared = self._shared[key] = _Shared()
+        async with shared.asking:
+            if self._clock.monotonic() >= shared.until:
+                shared.answer = await self.call(peer, role, method, fields)
+                shared.until = self._clock.monotonic() + SHARED_SECONDS
+            return shared.answer
+
+    def forget(self) -> None:
+        """Drops the shared answers, after a change that they may not show."""
+        self._shared.clear()
+
+    async def stream(self, peer: Peer, role: Role, method: str, fields: Fields) -> AsyncGenerator[Any, None]:
+        """Yields the answers of a method that streams them."""
+        behaviour = await self._admitted(role, method)
+        async with aclosing(behaviour(_request(method, fields), None)) as answers:
+            while True:
+                with calling(peer):
+                    answer = await anext(answers, None)
+                if answer is None:
+                    return
+                yield answer
+
+    async def send(self, peer: Peer, role: Role, method: str, requests: AsyncIterator[Fields]) -> Any:
+        """Calls a method that takes a stream of requests."""
+        behaviour = await self._admitted(role, method)
+        with calling(peer):
+            return await behaviour((_request(method, fields) async for fields in requests), None)
+
+    async def _admitted(self, role: Role, method: str) -> Any:
+        require_method(role, PREFIX + method)
+        if not METHODS[PREFIX + method].without_control:
+            await self._ensure_fresh()
+        service, _, name = method.partition("/")
+        return getattr(self._servicers[service], name)
+
+
+class _Shared:
+    """One answer. Whoever holds `asking` fetches it, and the others wait."""
+
+    def __init__(self) -> None:
+        self.asking = asyncio.Lock()
+        self.answer: Any = None
+        self.until = float("-inf")
+
+
+def _request(method: str, fields: Fields) -> Any:
+    try:
+        return _request_type(method)(**fields)
+    except ValueError:  # a number out of range, or text that is not UTF-8; the error would quote it
+        raise InvalidArgument("console.value", f"{method} takes no such value", hint="check the address") from None
+
+
+@cache
+def _request_type(method: str) -> Any:
+    service, _, name = method.partition("/")
+    described = descriptor_pool.Default().FindServiceByName(PREFIX[1:] + service)
+    return message_factory.GetMessageClass(described.methods_by_name[name].input_type)

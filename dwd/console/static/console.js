@@ -1,0 +1,80 @@
+// What every page does: forms, messages, relative times, the menu and the theme.
+"use strict";
+{
+  const THEMES = ["system", "light", "dark"];
+  const STEPS = [[86_400, "d"], [3_600, "h"], [60, "min"], [1, "s"]];
+
+  // Shows a message. That of a failure stays until it is dismissed.
+  function toast(text, failed = false) {
+    const one = document.createElement("button");
+    one.className = `notice ${failed ? "bad" : "good"}`;
+    one.textContent = text.replaceAll("`", "");
+    one.title = "Dismiss";
+    one.onclick = () => one.remove();
+    document.getElementById("toasts").replaceChildren(one);
+    if (!failed) setTimeout(() => one.remove(), 6_000);
+  }
+
+  const csrfToken = document.querySelector("meta[name=csrf-token]").content;
+  window.dwd = { toast, csrfToken };
+
+  document.addEventListener("htmx:configRequest", ({ detail }) => (detail.headers["X-CSRF-Token"] = csrfToken));
+  document.addEventListener("htmx:beforeSwap", ({ detail }) => {
+    if (detail.xhr) Object.assign(detail, { shouldSwap: false, isError: false }); // an action's answer is a message
+  });
+  document.addEventListener("htmx:afterRequest", ({ detail: { xhr, elt } }) => {
+    if (xhr.status === 204) return;
+    if (xhr.getResponseHeader("Content-Type") !== "application/json") {
+      return toast("This node did not answer. Check whether it took effect before you try again.", true);
+    }
+    const answer = JSON.parse(xhr.responseText);
+    if (!answer.go_to) toast(answer.message, xhr.status >= 400);
+    if (xhr.status >= 400) return;
+    elt.reset();
+    delete elt.dataset.edited;
+    if (answer.go_to) {
+      sessionStorage.setItem("dwd-message", answer.message);
+      location.assign(answer.go_to);
+    }
+  });
+  document.addEventListener("input", ({ target: { form } }) => {
+    const edited = [...(form?.elements ?? [])].some((one) => "defaultValue" in one && one.value !== one.defaultValue);
+    form?.toggleAttribute("data-edited", edited);
+  });
+  if (sessionStorage.getItem("dwd-message")) toast(sessionStorage.getItem("dwd-message"));
+  sessionStorage.removeItem("dwd-message");
+
+  document.addEventListener("click", async ({ target }) => {
+    const text = target.closest("[data-copy]")?.dataset.copy;
+    if (text === undefined) return;
+    await navigator.clipboard.writeText(text).then(() => toast("Copied."), () => toast("The browser refused to copy.", true));
+  });
+
+  function showTimes() {
+    for (const one of document.querySelectorAll("time[data-relative]")) {
+      const seconds = (Date.now() - Date.parse(one.dateTime)) / 1_000;
+      const [size, unit] = STEPS.find(([step]) => Math.abs(seconds) >= (step > 60 ? 2 : 1) * step) ?? [1, "s"];
+      const span = `${Math.round(Math.abs(seconds) / size)} ${unit}`;
+      one.textContent = Math.abs(seconds) < 5 ? "just now" : seconds > 0 ? `${span} ago` : `in ${span}`;
+    }
+  }
+  document.addEventListener("dwd:swapped", showTimes);
+  setInterval(showTimes, 5_000);
+  showTimes();
+
+  const menu = document.getElementById("menu-button");
+  menu.onclick = () => (menu.ariaExpanded = String(menu.ariaExpanded !== "true"));
+
+  const themeButton = document.getElementById("theme-button");
+  function useTheme(theme) {
+    document.documentElement.dataset.theme = theme;
+    themeButton.textContent = `Theme: ${theme}`;
+    document.dispatchEvent(new Event("dwd:theme"));
+  }
+  themeButton.onclick = () => {
+    const theme = THEMES[(THEMES.indexOf(document.documentElement.dataset.theme) + 1) % THEMES.length];
+    localStorage.setItem("dwd-theme", theme);
+    useTheme(theme);
+  };
+  themeButton.textContent = `Theme: ${document.documentElement.dataset.theme}`;
+}

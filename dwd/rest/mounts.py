@@ -1,0 +1,35 @@
+"""Lets another package answer all requests below a path of the admin listener, with an authentication of its own."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Protocol
+
+from dwd.gateway.body import BodySource
+from dwd.gateway.core.head import RequestHead
+from dwd.gateway.exchange import Reply
+from dwd.gateway.telemetry import AccessRecord
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Visit:
+    """One request. The mount writes the caller and the error into `record`."""
+
+    head: RequestHead
+    body: BodySource
+    record: AccessRecord
+    address: str
+    secure: bool
+    """It came over TLS, to this listener or to a proxy in front of it."""
+    private: bool
+    """Nobody on the way could read it."""
+
+
+class Mount(Protocol):
+    """What answers below one path."""
+
+    async def answer(self, visit: Visit) -> Reply: ...
+
+    async def close(self) -> None:
+        """Ends the answers that would never end by themselves."""
+        ...
