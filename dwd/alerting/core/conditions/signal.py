@@ -1,0 +1,110 @@
+"""A signal: the numbers that a condition looks at, who reports them, and how people read them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from enum import Enum
+from typing import assert_never
+
+from dwd.alerting.core.conditions.condition import Doubt, Findings, Instance, Need, Readings
+from dwd.base.units import DAY_SECONDS, DAYS_FROM, first_few, format_bytes, format_duration
+from dwd.observability.history.query import NODE, NOW, Labels, Query, Read, Series, Span
+
+MEMBER = "member"
+"""The label of a gauge that is about another node. Alerts call it `node`."""
+LIVE_SECONDS = 4
+"""Gauges are read as they stand, so they are worth judging often."""
+SAMPLED_SECONDS = 20
+
+
+class Unit(Enum):
+    FLAG = "flag"
+    """1 for yes, 0 for no."""
+    COUNT = "count"
+    SECONDS = "seconds"
+    BYTES = "bytes"
+    SHARE = "share"
+    PER_SECOND = "per second"
+
+    def show(self, value: float) -> str:
+        match self:
+            case Unit.FLAG | Unit.COUNT:
+                return f"{value:,.1f}".removesuffix(".0")
+            case Unit.SECONDS:
+                if value <= 0:
+                    return "0 s"
+                return f"{value / DAY_SECONDS:.0f} days" if value >= DAYS_FROM else format_duration(value)
+            case Unit.BYTES:
+                return format_bytes(round(value))
+            case Unit.SHARE:
+                return f"{value * 100:.1f}".removesuffix(".0") + " %"
+            case Unit.PER_SECOND:
+                return f"{Unit.COUNT.show(value)}/s"
+            case _:
+                assert_never(self)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Signal:
+    """`of_leader` says that only the leader of control reports the metric."""
+
+    query: Query
+    unit: Unit = Unit.COUNT
+    of_leader: bool = False
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        return tuple(NODE if name == MEMBER else name for name in self.query.by)
+
+    @property
+    def every_seconds(self) -> int:
+        return LIVE_SECONDS if self.query.read is Read.VALUE else SAMPLED_SECONDS
+
+    def need(self, span: Span = NOW) -> Need:
+        return Need(self.query, span)
+
+    def series(self, readings: Readings, span: Span = NOW) -> dict[Labels, Series]:
+        return {_labels(one): one for one in readings.series[self.need(span)]}
+
+    def values(self, readings: Readings) -> dict[Labels, float]:
+        """Returns where each series stands now."""
+        return {labels: one.last for labels, one in self.series(readings).items() if one.last is not None}
+
+    def findings(
+        self, readings: Readings, instances: Iterable[Instance], clear: Iterable[Labels], doubts: Iterable[Doubt] = ()
+    ) -> Findings:
+        """Adds the doubts that follow from missing nodes. A total that lacks a working node clears nothing."""
+        partial = not self.of_leader and NODE not in self.query.by and readings.silent - readings.down
+        return Findings(
+            instances=tuple(instances),
+            clear=frozenset(() if partial else clear),
+            doubts=(*self._doubts(readings), *doubts),
+        )
+
+    def _doubts(self, readings: Readings) -> Iterator[Doubt]:
+        if self.of_leader:
+            if readings.new_leader:
+                yield Doubt(reason="the leader of control is new")
+            return
+        by_node = NODE in self.query.by
+        silent = readings.silent if by_node else readings.silent - readings.down
+        for nodes, what in ((silent, "no answer came from"), (readings.starting, "the daemon has just started on")):
+            reason = f"{what} {first_few(sorted(nodes))}"
+            if by_node:
+                yield from (Doubt(reason=reason, labels=((NODE, node),)) for node in sorted(nodes))
+            elif nodes:
+                yield Doubt(reason=reason)
+
+    def __str__(self) -> str:
+        query = self.query
+        matchers = ", ".join(f'{one.label}{one.match}"{one.value}"' for one in query.where)
+        text = f"{query.metric}{{{matchers}}}" if matchers else query.metric
+        if query.read is Read.VALUE:
+            return text
+        read = f"p{query.quantile * 100:g}" if query.read is Read.QUANTILE else query.read
+        return f"the {read} of {text} over {Unit.SECONDS.show(query.window_seconds)}"
+
+
+def _labels(series: Series) -> Labels:
+    return tuple(sorted((NODE if name == MEMBER else name, value) for name, value in series.labels.items()))

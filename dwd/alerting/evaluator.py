@@ -1,0 +1,110 @@
+"""Judges rules by the history of all nodes. It keeps no alert: that is the engine's work.
+
+Rules that look at the present share one call to each node. Forecasts and anomalies read days, and are judged seldom.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Protocol
+
+from dwd.alerting.core.conditions.condition import Doubt, Findings, Need, Readings
+from dwd.alerting.core.judgement import Judgement
+from dwd.alerting.core.rule import Rule
+from dwd.alerting.rules.signals import MEMBER_DOWN, UPTIME
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.observability.history.query import NODE, NOW, MetricHistory, Span
+
+ASK_SECONDS = 3.0
+SETTLE_SECONDS = 45.0
+"""By then every worker of a new daemon, or of a new leader of control, has fed its gauges."""
+PAUSE_SECONDS = 20.0
+"""Whoever has not evaluated for so long has not led control meanwhile."""
+JUDGEMENTS_IN_WAIT = 10
+"""A rule that waits long before it fires or resolves is judged only so often in that time."""
+
+
+class Judge(Protocol):
+    """What the engine asks."""
+
+    async def evaluate(self, rules: Sequence[Rule]) -> list[Judgement]:
+        """Judges those of the rules that are due, within `ASK_SECONDS`. What fails is reported as not judged."""
+        ...
+
+
+class Evaluator:
+    """Implements `Judge`. The leader of control calls it every few seconds."""
+
+    def __init__(self, history: MetricHistory, clock: Clock) -> None:
+        self._history = history
+        self._clock = clock
+        self._judged: dict[str, float] = {}
+        self._called = self._since = -math.inf
+
+    async def evaluate(self, rules: Sequence[Rule]) -> list[Judgement]:
+        now = self._clock.monotonic()
+        if now - self._called > PAUSE_SECONDS:
+            self._since, self._judged = now, {}
+        self._called = now
+        due = [rule for rule in rules if _is_due(rule, self._judged.get(rule.name), now)]
+        if not due:
+            return []
+        readings, failures = await self._read(due, now)
+        self._judged.update((rule.name, now) for rule in due)
+        return [Judgement(rule=rule, findings=await _judge(rule, readings, failures)) for rule in due]
+
+    async def _read(self, rules: Sequence[Rule], now: float) -> tuple[Readings, dict[Span, str]]:
+        """Returns what was read, and why a span could not be."""
+        needs: dict[Span, list[Need]] = defaultdict(list)
+        wanted = (need for rule in rules for need in rule.condition.needs())
+        for need in dict.fromkeys((UPTIME.need(), MEMBER_DOWN.need(), *wanted)):
+            needs[need.span].append(need)
+        series, silent, failures = {}, set[str](), {}
+
+        async def ask(span: Span) -> None:
+            try:
+                answer = await self._history.ask(tuple(need.query for need in needs[span]), span, now + ASK_SECONDS)
+            except DwError as error:
+                failures[span] = error.message
+            else:
+                series.update(zip(needs[span], answer.results, strict=True))
+                silent.update(answer.unreachable)
+
+        await asyncio.gather(*map(ask, needs))
+        readings = Readings(series=series, now_unix_ms=self._clock.unix_ms(), silent=frozenset(silent))
+        if NOW in failures:
+            return readings, dict.fromkeys(needs, failures[NOW])
+        return _with_nodes(readings, new_leader=now - self._since < SETTLE_SECONDS), failures
+
+
+def _is_due(rule: Rule, judged: float | None, now: float) -> bool:
+    """Periods begin at multiples of their length, so that rules fall due together and share a call."""
+    least = rule.condition.every_seconds
+    every = least * max(1, min(rule.for_seconds, rule.clear_seconds) // (JUDGEMENTS_IN_WAIT * least))
+    return judged is None or now // every != judged // every
+
+
+def _with_nodes(readings: Readings, *, new_leader: bool) -> Readings:
+    down = (labels for labels, value in MEMBER_DOWN.values(readings).items() if value)
+    starting = (labels for labels, value in UPTIME.values(readings).items() if value < SETTLE_SECONDS)
+    return replace(
+        readings,
+        down=frozenset(dict(labels)[NODE] for labels in down),
+        starting=frozenset(dict(labels)[NODE] for labels in starting),
+        new_leader=new_leader,
+    )
+
+
+async def _judge(rule: Rule, readings: Readings, failures: dict[Span, str]) -> Findings:
+    spans = {need.span for need in rule.condition.needs()}
+    if failed := spans & failures.keys():
+        return Findings(doubts=tuple(Doubt(reason=failures[span]) for span in failed))
+    if spans == {NOW}:
+        await asyncio.sleep(0)
+        return rule.condition.judge(readings)
+    return await asyncio.to_thread(rule.condition.judge, readings)  # days of thousands of devices take long

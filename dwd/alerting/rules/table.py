@@ -1,0 +1,19 @@
+"""All rules, by what they are about."""
+
+from __future__ import annotations
+
+from dwd.alerting.core.rule import Rule
+from dwd.alerting.rules import blocks, consensus, devices, nodes, objectives, recovery, regions, requests, security
+
+SECTIONS: dict[str, tuple[Rule, ...]] = {
+    "Nodes": nodes.RULES,
+    "Consensus": consensus.RULES,
+    "Devices": devices.RULES,
+    "Blocks": blocks.RULES,
+    "Requests": requests.RULES,
+    "Security": security.RULES,
+    "Regions and webhooks": regions.RULES,
+    "Jobs, backups and drills": recovery.RULES,
+    "Objectives and alerts": objectives.RULES,
+}
+RULES = tuple(rule for section in SECTIONS.values() for rule in section)
