@@ -20,7 +20,7 @@ from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.operator_commands import OperatorCommand
 from dwd.meta.core.control.quota_commands import SetQuota
 from dwd.meta.core.control.records import table as records
-from dwd.meta.core.control.records.commands import SetRecord
+from dwd.meta.core.control.records.commands import SetRecord, SetRecords
 from dwd.meta.core.control.remote_commands import RemoteCommand
 from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.settings import table as settings
@@ -64,6 +64,7 @@ SINCE: Mapping[type[object], int] = {
     **dict.fromkeys(typing.get_args(HistoryCommand), history.VERSION),
     **dict.fromkeys(typing.get_args(PlacingCommand), vigils.VERSION),
     SetRecord: records.VERSION,
+    SetRecords: records.TOGETHER_VERSION,
     RecordEvent: events.VERSION,
     ChangeSettings: settings.VERSION,
     **dict.fromkeys(typing.get_args(ReshardingCommand | MapCommand), resharding.VERSION),

@@ -31,7 +31,7 @@ from dwd.meta.core.tx import Tx
 
 OLDEST = 1
 """What new groups begin at. It rises only in a release that no longer opens older groups."""
-NEWEST = 15
+NEWEST = 16
 """No release has versions above 1 yet: what they do may still change, and then clusters that run them, of development
 trees, are made anew.
 """
@@ -83,6 +83,10 @@ def _operations(tx: Tx) -> None:
     resharding.upgrade(tx)
 
 
+def _seeing(_tx: Tx) -> None:
+    """Version 16 changes no table. It lets one command change several records, as alerts need."""
+
+
 UPGRADES: Mapping[int, Upgrade] = {
     2: authorities.add_table,
     3: holdings.upgrade,
@@ -98,6 +102,7 @@ UPGRADES: Mapping[int, Upgrade] = {
     records.VERSION: _recovery,
     bundles.VERSION: bundles.upgrade,
     events.VERSION: _operations,
+    records.TOGETHER_VERSION: _seeing,
 }
 
 

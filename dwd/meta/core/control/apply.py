@@ -32,7 +32,7 @@ from dwd.meta.core.control.key_commands import KeyCommand
 from dwd.meta.core.control.operator_commands import OperatorCommand
 from dwd.meta.core.control.quota_commands import QuotaCommand
 from dwd.meta.core.control.records import table as records
-from dwd.meta.core.control.records.commands import SetRecord
+from dwd.meta.core.control.records.commands import SetRecord, SetRecords
 from dwd.meta.core.control.remote_commands import RemoteCommand
 from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.settings import table as settings
@@ -119,6 +119,8 @@ def _apply_here(  # noqa: C901, PLR0911, PLR0912 - a table
             return cluster.set_setting(control, command, at)
         case SetRecord():
             return records.set_record(control, command, at)
+        case SetRecords():
+            return records.set_records(control, command, at)
         case commands.SetShardMap():
             return cluster.set_shard_map(control, command, at)
         case _:

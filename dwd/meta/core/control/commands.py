@@ -17,7 +17,7 @@ from dwd.meta.core.control.job_commands import JobCommand
 from dwd.meta.core.control.key_commands import KeyCommand
 from dwd.meta.core.control.operator_commands import OperatorCommand
 from dwd.meta.core.control.quota_commands import QuotaCommand
-from dwd.meta.core.control.records.commands import SetRecord
+from dwd.meta.core.control.records.commands import SetRecord, SetRecords
 from dwd.meta.core.control.remote_commands import RemoteCommand
 from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.rows import (
@@ -365,6 +365,7 @@ ClusterCommand = (
     | OperatorCommand
     | ApiTokenCommand
     | SetRecord
+    | SetRecords
     | RemoteCommand
     | SetSetting
     | ChangeSettings

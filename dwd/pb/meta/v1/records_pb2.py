@@ -22,21 +22,24 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.meta.v1 import events_pb2 as dwd_dot_meta_dot_v1_dot_events__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/meta/v1/records.proto\x12\x0b\x64wd.meta.v1\"I\n\tRecordRow\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x04\x12\x0c\n\x04\x62ody\x18\x03 \x01(\x0c\x12\x0e\n\x06sealed\x18\x04 \x01(\x0c\"k\n\tSetRecord\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0c\n\x04\x62ody\x18\x02 \x01(\x0c\x12\x15\n\x08\x65xpected\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x13\n\x06sealed\x18\x04 \x01(\x0cH\x01\x88\x01\x01\x42\x0b\n\t_expectedB\t\n\x07_sealed\"F\n\rRecordsAnswer\x12\'\n\x07records\x18\x01 \x03(\x0b\x32\x16.dwd.meta.v1.RecordRow\x12\x0c\n\x04more\x18\x02 \x01(\x08\";\n\x0bListRecords\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/meta/v1/records.proto\x12\x0b\x64wd.meta.v1\x1a\x18\x64wd/meta/v1/events.proto\"I\n\tRecordRow\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x04\x12\x0c\n\x04\x62ody\x18\x03 \x01(\x0c\x12\x0e\n\x06sealed\x18\x04 \x01(\x0c\"k\n\tSetRecord\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0c\n\x04\x62ody\x18\x02 \x01(\x0c\x12\x15\n\x08\x65xpected\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\x13\n\x06sealed\x18\x04 \x01(\x0cH\x01\x88\x01\x01\x42\x0b\n\t_expectedB\t\n\x07_sealed\"_\n\nSetRecords\x12\'\n\x07records\x18\x01 \x03(\x0b\x32\x16.dwd.meta.v1.SetRecord\x12(\n\x06\x65vents\x18\x02 \x03(\x0b\x32\x18.dwd.meta.v1.RecordEvent\"F\n\rRecordsAnswer\x12\'\n\x07records\x18\x01 \x03(\x0b\x32\x16.dwd.meta.v1.RecordRow\x12\x0c\n\x04more\x18\x02 \x01(\x08\";\n\x0bListRecords\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.meta.v1.records_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_RECORDROW']._serialized_start=42
-  _globals['_RECORDROW']._serialized_end=115
-  _globals['_SETRECORD']._serialized_start=117
-  _globals['_SETRECORD']._serialized_end=224
-  _globals['_RECORDSANSWER']._serialized_start=226
-  _globals['_RECORDSANSWER']._serialized_end=296
-  _globals['_LISTRECORDS']._serialized_start=298
-  _globals['_LISTRECORDS']._serialized_end=357
+  _globals['_RECORDROW']._serialized_start=68
+  _globals['_RECORDROW']._serialized_end=141
+  _globals['_SETRECORD']._serialized_start=143
+  _globals['_SETRECORD']._serialized_end=250
+  _globals['_SETRECORDS']._serialized_start=252
+  _globals['_SETRECORDS']._serialized_end=347
+  _globals['_RECORDSANSWER']._serialized_start=349
+  _globals['_RECORDSANSWER']._serialized_end=419
+  _globals['_LISTRECORDS']._serialized_start=421
+  _globals['_LISTRECORDS']._serialized_end=480
 # @@protoc_insertion_point(module_scope)

@@ -4,6 +4,7 @@ isort:skip_file
 Small named values that control keeps for others: dwd.meta.core.control.records."""
 
 from collections import abc as _abc
+from dwd.pb.meta.v1 import events_pb2 as _events_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -80,6 +81,30 @@ class SetRecord(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__sealed) -> _WhichOneofReturnType__sealed | None: ...
 
 Global___SetRecord: _TypeAlias = SetRecord  # noqa: Y015
+
+@_typing.final
+class SetRecords(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RECORDS_FIELD_NUMBER: _builtins.int
+    EVENTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___SetRecord]: ...
+    @_builtins.property
+    def events(self) -> _containers.RepeatedCompositeFieldContainer[_events_pb2.RecordEvent]: ...
+    def __init__(
+        self,
+        *,
+        records: _abc.Iterable[Global___SetRecord] | None = ...,
+        events: _abc.Iterable[_events_pb2.RecordEvent] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["events", b"events", "records", b"records"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetRecords: _TypeAlias = SetRecords  # noqa: Y015
 
 @_typing.final
 class RecordsAnswer(_message.Message):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.query import Query
 
 ABSENT = 0
@@ -30,6 +31,16 @@ class SetRecord:
     body: bytes
     expected: int | None = None
     sealed: bytes | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetRecords:
+    """Changes several records and adds events to the history, all or nothing. Refused: as any of its parts would be;
+    InvalidArgument meta.record_twice.
+    """
+
+    records: tuple[SetRecord, ...]
+    events: tuple[RecordEvent, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

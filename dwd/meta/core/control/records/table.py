@@ -7,14 +7,20 @@ Other packages keep settings and histories here through `dwd.meta.records`. Each
 
 from __future__ import annotations
 
-from dwd.base.errors import Busy, Conflict
-from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, RecordsAnswer, SetRecord
+from collections.abc import Sequence
+
+from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.meta.core.control.events import table as events
+from dwd.meta.core.control.events.recording import record_event
+from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, RecordsAnswer, SetRecord, SetRecords
 from dwd.meta.core.control.sealed import require_present
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 
 VERSION = 13
+TOGETHER_VERSION = 16
+"""From this version on, one command changes several records."""
 RECORDS_MAX = 200_000
 PAGE_MAX = 1_000
 PAGE_BYTES = 512 * 1024
@@ -41,22 +47,20 @@ def are_kept(reader: Reader) -> bool:
 
 def set_record(control: Control, command: SetRecord, at: At) -> Receipt:
     """Raises the DwError the command earned, before its first write."""
-    path, tx = command.path, control.tx
-    check_name(path, "the name of a record")
-    check_blob(command.body, command.sealed or b"")
-    require_present(control, command.sealed or b"")
-    revision, sealed = tx.row("SELECT revision, sealed FROM records WHERE path = ?", (path,)) or (ABSENT, b"")
-    if command.expected not in {None, revision}:
-        raise Conflict("meta.record_changed", f"{path} was changed meanwhile", hint="look at it anew, then try again")
-    if not command.body:
-        tx.run("DELETE FROM records WHERE path = ?", (path,))
-    elif revision == ABSENT and (tx.row("SELECT count(*) FROM records") or (0,))[0] >= RECORDS_MAX:
-        raise Busy("meta.records", f"control keeps {RECORDS_MAX} records", hint="prune old backups")
-    else:
-        row = (path, at.index, command.body, sealed if command.sealed is None else command.sealed)
-        tx.run("INSERT OR REPLACE INTO records VALUES (?, ?, ?, ?)", row)
-    control.touched.add(Part.RECORDS)
-    return Receipt(index=at.index, stamp=at.stamp, existed=revision != ABSENT)
+    (existed,) = _set_all(control, (command,), at)
+    return Receipt(index=at.index, stamp=at.stamp, existed=existed)
+
+
+def set_records(control: Control, command: SetRecords, at: At) -> Receipt:
+    """Raises the DwError the command earned, before its first write."""
+    if len({one.path for one in command.records}) < len(command.records):
+        raise InvalidArgument("meta.record_twice", "one command changes a record once")
+    for event in command.events:
+        events.check(event)
+    _ = _set_all(control, command.records, at)
+    for event in command.events:
+        _ = record_event(control, event, at, None)
+    return Receipt(index=at.index, stamp=at.stamp)
 
 
 def page(reader: Reader, query: ListRecords) -> RecordsAnswer:
@@ -73,3 +77,31 @@ def page(reader: Reader, query: ListRecords) -> RecordsAnswer:
         found.append(RecordRow(path=path, revision=revision, body=body, sealed=sealed))
         size += len(body) + len(sealed)
     return RecordsAnswer(records=tuple(found), more=False)
+
+
+def _set_all(control: Control, changes: Sequence[SetRecord], at: At) -> list[bool]:
+    """Judges all changes, then makes them. Returns for each whether its record existed."""
+    tx, before = control.tx, [_judge(control, change) for change in changes]
+    added = sum(bool(change.body) - (sealed is not None) for change, sealed in zip(changes, before, strict=True))
+    if added > 0 and (tx.row("SELECT count(*) FROM records") or (0,))[0] + added > RECORDS_MAX:
+        raise Busy("meta.records", f"control keeps {RECORDS_MAX} records", hint="prune old backups")
+    for change, sealed in zip(changes, before, strict=True):
+        if change.body:
+            row = (change.path, at.index, change.body, (sealed or b"") if change.sealed is None else change.sealed)
+            tx.run("INSERT OR REPLACE INTO records VALUES (?, ?, ?, ?)", row)
+        else:
+            tx.run("DELETE FROM records WHERE path = ?", (change.path,))
+    control.touched.add(Part.RECORDS)
+    return [sealed is not None for sealed in before]
+
+
+def _judge(control: Control, change: SetRecord) -> bytes | None:
+    """Returns the secret that the record has, or None where there is no such record."""
+    path = change.path
+    check_name(path, "the name of a record")
+    check_blob(change.body, change.sealed or b"")
+    require_present(control, change.sealed or b"")
+    row = control.tx.row("SELECT revision, sealed FROM records WHERE path = ?", (path,))
+    if change.expected not in {None, row[0] if row else ABSENT}:
+        raise Conflict("meta.record_changed", f"{path} was changed meanwhile", hint="look at it anew, then try again")
+    return bytes(row[1]) if row else None
