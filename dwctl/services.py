@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import (
         access_pb2_grpc,
         admin_pb2_grpc,
+        alert_channels_pb2_grpc,
         alerts_pb2_grpc,
         backups_pb2_grpc,
         bucket_regions_pb2_grpc,
@@ -67,6 +68,10 @@ class Services:
     stub: cached_property[admin_pb2_grpc.AdminStub] = _stub("admin", "AdminStub")
     alerts_pb = _messages("alerts")
     alerts: cached_property[alerts_pb2_grpc.AlertsStub] = _stub("alerts", "AlertsStub")
+    alert_channels_pb = _messages("alert_channels")
+    alert_channels: cached_property[alert_channels_pb2_grpc.AlertChannelsStub] = _stub(
+        "alert_channels", "AlertChannelsStub"
+    )
     raft_pb = _messages("consensus")
     raft: cached_property[consensus_pb2_grpc.ConsensusStub] = _stub("consensus", "ConsensusStub")
     console_pb = _messages("console")

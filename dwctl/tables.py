@@ -29,6 +29,7 @@ COLOURS = {
     "critical": "bold red",
     "current": "green",
     "dead": "red",
+    "delivered": "green",
     "different": "red",
     "degraded": "yellow",
     "disabled": "yellow",

@@ -76,8 +76,14 @@ def _settings(client: AdminClient) -> Values:
     return ((one.name, one.value) for one in found.settings if not one.scope)
 
 
+def _channels(client: AdminClient) -> Values:
+    found = client.ask(client.alert_channels.ListAlertChannels, client.alert_channels_pb.ListAlertChannelsRequest())
+    return ((one.name, one.kind) for one in found.channels)
+
+
 ASKING: dict[str, Callable[[AdminClient], Values]] = {
     "bucket": _buckets,
+    "channel": _channels,
     "device": _devices,
     "group": _groups,
     "job": _jobs,
@@ -91,6 +97,9 @@ ASKING: dict[str, Callable[[AdminClient], Values]] = {
 """How each kind of value is asked for. A parameter that is named like a kind takes that kind."""
 _OTHER_NAMES = {"groups": "group", "owner": "user", "all-of": "node", "remove-node": "node", "remove-device": "device"}
 _BY_VERB = {
+    ("alert channels remove", "name"): ("channel",),
+    ("alert channels show", "name"): ("channel",),
+    ("alert test", "channels"): ("channel",),
     ("context use", "cluster"): ("context",),
     ("failover back", "name"): ("region",),
     ("failover region", "--to"): ("region",),

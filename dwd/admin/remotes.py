@@ -132,8 +132,13 @@ def _check(wish: RemoteWish) -> None:
         raise InvalidArgument("remote.keys", "keys are stored, or come from the nodes: not both")
     if (wish.source is KeySource.PROFILE) != bool(wish.profile):
         raise InvalidArgument("remote.profile", "a profile is named where keys come from one of the nodes' profiles")
-    if wish.authority:
+    check_authority(wish.authority)
+
+
+def check_authority(authority: bytes) -> None:
+    """Raises InvalidArgument unless it is empty or holds certificates in PEM."""
+    if authority:
         try:
-            _ = ssl.create_default_context(cadata=wish.authority.decode("ascii"))
+            _ = ssl.create_default_context(cadata=authority.decode("ascii"))
         except (ssl.SSLError, UnicodeDecodeError, ValueError) as error:
             raise InvalidArgument("remote.authority", "the authority's file has no PEM certificate") from error

@@ -27,6 +27,10 @@ def bucket(name: str) -> str:
     return f"bucket/{name}"
 
 
+def channel(name: str) -> str:
+    return f"channel/{name}"
+
+
 def setting(name: str) -> str:
     return f"setting/{name}"
 

@@ -7,6 +7,7 @@ from typing import Protocol
 import grpc
 
 from dwd.admin.context import AdminContext
+from dwd.admin.rpc.alerts.channels import AlertChannelsServicer
 from dwd.admin.rpc.bucket_access import BucketAccessServicer
 from dwd.admin.rpc.bucket_regions import BucketRegionsServicer
 from dwd.admin.rpc.bulk import BulkServicer
@@ -50,6 +51,7 @@ class Servicer(Protocol):
 def servicers(context: AdminContext) -> tuple[Servicer, ...]:
     return (
         AdminServicer(context),
+        AlertChannelsServicer(context),
         BucketAccessServicer(context),
         BulkServicer(context),
         ClusterSettingsServicer(context),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hmac
-import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -12,10 +11,13 @@ from typing import Protocol
 
 import aiohttp
 
-from dwd.base.errors import Conflict, Unavailable
+from dwd.base.errors import Conflict, DwError, Unavailable
+from dwd.connections.outgoing import PRIVATE, Reach, posted
 
 SECONDS = 10.0
 """For the whole of one request."""
+REACH = Reach(networks=PRIVATE)
+"""A remote is a server that an admin named, and it is usually the site's own."""
 SIGNATURE = "X-Dwd-Signature-256"
 """`sha256=` and the HMAC of the body in hex."""
 
@@ -67,17 +69,15 @@ class HttpPoster:
         headers = {"Content-Type": "application/json"}
         if webhook.secret:
             headers[SIGNATURE] = "sha256=" + hmac.digest(webhook.secret.encode(), body, "sha256").hex()
-        tls: ssl.SSLContext | bool = True
-        if webhook.authority:
-            tls = ssl.create_default_context(cadata=webhook.authority.decode())
         try:
-            async with (
-                aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=SECONDS)) as session,
-                session.post(webhook.url, data=body, headers=headers, ssl=tls, allow_redirects=False) as answer,
-            ):
+            async with posted(
+                webhook.url, body, headers=headers, reach=REACH, authority=webhook.authority, seconds=SECONDS
+            ) as answer:
                 yield answer
-        except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
-            raise _failed(webhook, str(error) or type(error).__name__) from error
+        except DwError as error:
+            if not error.code.startswith("outgoing."):
+                raise
+            raise _failed(webhook, error.message) from error
 
 
 def _failed(webhook: Webhook, why: str) -> Unavailable:

@@ -46,6 +46,11 @@ class Line:
 
 
 INSTEAD = (
+    Line("alert channels add pager pagerduty --secret-file file --severity critical"),
+    Line(
+        "alert test pager",
+        {"AlertChannelTest.outcome": "delivered", "AlertChannelTest.reason": "", "AlertChannelTest.hint": ""},
+    ),
     Line("backup repo attach old /mnt/backups --identity file"),
     Line("bucket rules test photos cats/tom.jpg file"),
     Line("cluster tier show", {"SettingValue.name": TIER_SETTING}),

@@ -18,6 +18,7 @@ from dwctl.main import main
 from dwd.pb.admin.v1 import (
     access_pb2,
     admin_pb2,
+    alert_channels_pb2,
     alerts_pb2,
     backups_pb2,
     bucket_regions_pb2,
@@ -61,6 +62,7 @@ class Node:
 
     pb = admin_pb2
     alerts_pb = alerts_pb2
+    alert_channels_pb = alert_channels_pb2
     raft_pb = consensus_pb2
     conflicts_pb = conflicts_pb2
     bulk_pb = bulk_pb2
@@ -103,6 +105,10 @@ class Node:
 
     @property
     def geo(self) -> Node:
+        return self
+
+    @property
+    def alert_channels(self) -> Node:
         return self
 
     @property

@@ -1,0 +1,1 @@
+"""The services of alerts and of their channels."""

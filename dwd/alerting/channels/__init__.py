@@ -1,0 +1,1 @@
+"""Channels: where alerts and reports are sent to, and how each vendor wants them."""

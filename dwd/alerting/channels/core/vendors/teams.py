@@ -1,0 +1,44 @@
+"""Microsoft Teams, through a workflow that posts Adaptive Cards. Text stands in text runs, which know no Markdown.
+
+Source: Microsoft, "Create incoming webhooks with Workflows" and the schema of Adaptive Cards 1.4.
+"""
+
+from __future__ import annotations
+
+from dwd.alerting.channels.core import wording
+from dwd.alerting.channels.core.channel import Secrets
+from dwd.alerting.channels.core.exchange import Request, encoded
+from dwd.alerting.channels.core.notification import Action, Notification
+from dwd.alerting.channels.core.wording import fitted
+from dwd.alerting.core.rule import Severity
+
+LINE_MAX = 1_000
+DETAILS_MAX = 7_000
+"""Teams takes 28 KB, which it counts in UTF-16. With the other three lines a card stays below half of that."""
+_COLOURS = {Severity.CRITICAL: "Attention", Severity.WARNING: "Warning", Severity.INFO: "Accent"}
+
+
+def request(secrets: Secrets, notification: Notification) -> Request:
+    colour = {Action.TRIGGER: _COLOURS[notification.severity], Action.RESOLVE: "Good"}.get(notification.action)
+    body = [_line(wording.headline(notification), size="Medium", weight="Bolder", color=colour or "Default")]
+    room = DETAILS_MAX
+    for text in filter(str.strip, wording.details_without_files(notification).splitlines()):
+        room -= len(encoded(line := _line(text)))
+        body.append(line if room >= 0 else _line(wording.ELLIPSIS))
+        if room < 0:
+            break
+    if command := wording.command_of(notification):
+        body.append(_line(command, fontType="Monospace"))
+    body.append(_line(wording.origin(notification), size="Small", isSubtle=True))
+    card = {"type": "AdaptiveCard", "version": "1.4", "msteams": {"width": "Full"}, "body": body}
+    attachment = {"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": None, "content": card}
+    return Request(
+        url=secrets.url,
+        body=encoded({"type": "message", "attachments": [attachment]}),
+        # A workflow answers 202. The connectors that came before workflows answer "1".
+        confirms=lambda answer: answer.status == 202 or answer.body.strip() == b"1",
+    )
+
+
+def _line(text: str, **style: object) -> dict[str, object]:
+    return {"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": fitted(text, LINE_MAX), **style}]}

@@ -1,0 +1,87 @@
+"""Sends e-mail by SMTP. The daemon imports this module when it sends its first e-mail.
+
+Invariant: TLS is never optional. A server that does not offer it gets nothing, unless the channel says smtp+plain.
+Source: RFC 5321, 4.2.1 (what reply codes mean); RFC 3207 (STARTTLS); RFC 8314 (implicit TLS).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+from contextlib import closing, suppress
+from functools import lru_cache
+from urllib.parse import urlsplit
+
+import aiosmtplib
+
+from dwd.alerting.channels.core.channel import Channel, Secrets
+from dwd.alerting.channels.core.exchange import NEW_SECRET, quoted
+from dwd.alerting.channels.core.notification import Delivered, Notification, Outcome, Refused, Retry
+from dwd.alerting.channels.core.vendors.letter import letter
+from dwd.connections.outgoing import Reach, connected, failure_of
+
+QUIT_SECONDS = 1.0
+
+
+async def send_mail(
+    channel: Channel, secrets: Secrets, notification: Notification, *, reach: Reach, seconds: float
+) -> Outcome:
+    """Raises as `dwd.connections.outgoing.connected` does."""
+    server, mail = urlsplit(channel.endpoint), channel.mail
+    outcome: Outcome | None = None
+    try:
+        async with asyncio.timeout(seconds):
+            message, tls = await asyncio.to_thread(lambda: (letter(mail, notification), _tls(channel.authority)))
+            with await connected(server.hostname or "", server.port or 0, reach) as connection:
+                client = aiosmtplib.SMTP(
+                    sock=connection,
+                    hostname=server.hostname,
+                    local_hostname=socket.gethostname(),
+                    use_tls=server.scheme == "smtps",
+                    start_tls=server.scheme == "smtp",
+                    tls_context=tls,
+                    username=mail.user or None,
+                    password=secrets.key or None,
+                    timeout=None,
+                )
+                with closing(client):
+                    await client.connect()
+                    refusals, _ = await client.sendmail(mail.sender, mail.recipients, message)
+                    outcome = _of_refusals([(to, one.code, one.message) for to, one in refusals.items()], secrets)
+                    with suppress(aiosmtplib.SMTPException):
+                        await client.quit(timeout=QUIT_SECONDS)
+    except (aiosmtplib.SMTPException, OSError, ValueError) as error:
+        return outcome or _of_error(error, secrets, seconds)
+    return outcome
+
+
+def _of_refusals(refusals: list[tuple[str, int, str]], secrets: Secrets) -> Outcome:
+    """A refused recipient is not passed over in silence, though the others have the message."""
+    if not refusals:
+        return Delivered()
+    recipient, code, said = min(refusals, key=lambda refusal: refusal[1])
+    reason = f"it answered {code} for {recipient}: {quoted(said, secrets)}"
+    return Retry(reason=reason) if code < 500 else Refused(reason=reason, hint="correct the channel's recipients")
+
+
+def _of_error(error: Exception, secrets: Secrets, seconds: float) -> Outcome:
+    if isinstance(error, aiosmtplib.SMTPRecipientsRefused):
+        return _of_refusals([(one.recipient, one.code, one.message) for one in error.recipients], secrets)
+    if isinstance(error, aiosmtplib.SMTPResponseException):
+        if not 400 <= error.code < 600:
+            return Retry(reason="its answer cannot be read")
+        if isinstance(error, aiosmtplib.SMTPAuthenticationError) and error.code >= 500:
+            return Refused(reason=f"it answered {error.code} to the user and password", hint=NEW_SECRET)
+        reason = f"it answered {error.code}: {quoted(error.message, secrets)}"
+        return Retry(reason=reason) if error.code < 500 else Refused(reason=reason, hint="look at the server's log")
+    if isinstance(error, OSError | ValueError):
+        return Retry(reason=failure_of(error.__cause__ if isinstance(error.__cause__, OSError) else error, seconds))
+    hint = "smtp:// needs STARTTLS, smtps:// is for port 465, and a user needs AUTH"
+    return Refused(reason=f"it lacks what the channel needs: {quoted(str(error), secrets)}", hint=hint)
+
+
+@lru_cache(maxsize=4)
+def _tls(authority: bytes) -> ssl.SSLContext:
+    """Reading the system's authorities takes too long for the event loop."""
+    return ssl.create_default_context(cadata=authority.decode() or None)

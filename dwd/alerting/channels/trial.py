@@ -1,0 +1,40 @@
+"""Tries a channel with a test alert, as `dwctl alert test` does."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.alerting.channels.core.channel import Channel, Secrets
+from dwd.alerting.channels.core.notification import Action, Delivered, Notification, Outcome
+from dwd.alerting.channels.sender import deliver
+from dwd.alerting.core.rule import Severity
+from dwd.base.clock import Clock
+
+
+def trial_alert(*, key: str, cluster: str, severity: Severity, by: str, now_unix_ms: int) -> Notification:
+    """Returns the trigger of a test. `key` must be new, so that it merges with no incident."""
+    return Notification(
+        action=Action.TRIGGER,
+        dedup_key=key,
+        delivery_id=key,
+        cluster=cluster,
+        title="Test of an alert channel",
+        severity=severity,
+        at_unix_ms=now_unix_ms,
+        text=f"{by} sent this test. Nothing is wrong.",
+        command="dwctl alert list",
+    )
+
+
+async def try_channel(
+    channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool, clock: Clock
+) -> Outcome:
+    """Sends the trigger and then its resolution, each once. Returns the first outcome that is no delivery."""
+    outcome = await deliver(channel, secrets, trigger, clock=clock)
+    if leave_open or not isinstance(outcome, Delivered):
+        return outcome
+    resolution = replace(trigger, action=Action.RESOLVE, delivery_id=f"{trigger.delivery_id}-resolved")
+    outcome = await deliver(channel, secrets, resolution, clock=clock)
+    if isinstance(outcome, Delivered):
+        return outcome
+    return replace(outcome, reason=f"the test was delivered, but not resolved: {outcome.reason}")
