@@ -39,6 +39,8 @@ class Schedule:
     due_unix_ms: int
     last_job: JobId | None = None
     trouble: str = ""
+    set_unix_ms: int = 0
+    """When the schedule was set. It is 0 where an earlier release did that."""
 
 
 def schedules(parts: DrParts) -> Records[Schedule]:
@@ -50,8 +52,11 @@ async def set_schedule(
     parts: DrParts, name: str, *, kind: str, arguments: Mapping[str, str], timetable: Timetable, asked_by: str
 ) -> Schedule:
     """Keeps a schedule in place of the one of that name. Raises InvalidArgument for a timetable that names no time."""
-    due = timetable.next_after(parts.clock.unix_ms())
-    made = Schedule(kind=kind, arguments=dict(arguments), timetable=timetable, asked_by=asked_by, due_unix_ms=due)
+    now = parts.clock.unix_ms()
+    due = timetable.next_after(now)
+    made = Schedule(
+        kind=kind, arguments=dict(arguments), timetable=timetable, asked_by=asked_by, due_unix_ms=due, set_unix_ms=now
+    )
     await schedules(parts).put(name, made)
     return made
 

@@ -48,6 +48,7 @@ class Counting:
     blocks: int = 0
     degraded: int = 0
     at_risk: int = 0
+    unreadable: int = 0
     waiting: int = 0
     stranded: int = 0
     todo: dict[Urgency, Amount] = field(default_factory=dict)
@@ -69,6 +70,7 @@ class Counting:
         self.blocks += 1
         self.degraded += verdict.degraded
         self.at_risk += verdict.at_risk
+        self.unreadable += verdict.survives < 0
         if verdict.exposed and len(self.exposed) < EXPOSED_MAX:
             self.exposed[row.block] = since_ms
         self.stranded += verdict.stranded
@@ -88,6 +90,7 @@ class Counting:
         self.blocks += other.blocks
         self.degraded += other.degraded
         self.at_risk += other.at_risk
+        self.unreadable += other.unreadable
         self.waiting += other.waiting
         self.stranded += other.stranded
         for mine, others in (

@@ -33,6 +33,7 @@ from dwd.node.network import Network
 from dwd.node.readiness import health_of
 from dwd.node.rest import rest_server
 from dwd.node.servicers import servicers
+from dwd.node.signals import watching_state
 from dwd.node.tls import tls_for
 from dwd.node.token_listener import token_server
 from dwd.objects.credentials import ControlCredentials
@@ -63,6 +64,7 @@ class Listeners:
             background.healing.pacing.lag = lag.seconds
             crew = Crew(essentials, metadata)
             admin_context = _admin_context(essentials, network, metadata, background, crew, lag)
+            stack.enter_context(watching_state(admin_context))
             declare_settings()
             services = servicers(admin_context)
             background.dr.admin.plug(LocalAdmin(admin_context, services))

@@ -9,7 +9,7 @@ from __future__ import annotations
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.errors import DwError, InvalidArgument, Unauthenticated
 from dwd.observability import metrics
 from dwd.observability.metrics import Audience
 
@@ -22,6 +22,13 @@ _REFUSED = metrics.counter(
     "{value}",
     labels=("door", "rule"),
     needed_by=Audience.AUDITORS,
+)
+_STRANGERS = metrics.counter(
+    "dwd.authentication.refused",
+    "Requests whose key, token or signature was not accepted, by door",
+    "{request}",
+    labels=("door",),
+    needed_by=Audience.ON_CALL,
 )
 _LOG = structlog.get_logger("dwd.validation")
 
@@ -37,7 +44,12 @@ class Refusals:
         self._until = clock.monotonic() + SECONDS
 
     def note(self, error: DwError, *, caller: str, request: str = "") -> None:
-        """Does nothing for errors that are not about input. Those without a declared rule count as `protocol`."""
+        """Notes errors about input, and counts callers who failed to authenticate. It ignores all other errors.
+
+        Input that no declared rule refused counts as `protocol`.
+        """
+        if isinstance(error, Unauthenticated):
+            _STRANGERS.add(1, door=self._door)
         rule = error.fields.get("rule", "protocol" if isinstance(error, InvalidArgument) else None)
         if not isinstance(rule, str):
             return

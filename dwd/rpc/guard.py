@@ -88,6 +88,7 @@ class Guard(grpc.aio.ServerInterceptor):
             if handler is not None:
                 self._admission.check(peer, handler_call_details.method)
         except DwError as error:
+            self._refusals.note(error, caller="")
             return _refusing(error)
         return handler
 

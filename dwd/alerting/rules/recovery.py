@@ -7,6 +7,9 @@ from dwd.alerting.core.conditions.signal import Unit
 from dwd.alerting.core.rule import Rule, Severity
 from dwd.alerting.rules.signals import HOUR, MINUTE, flag, gain, level
 
+_DEPTHS = "catalogue|content|restore"
+"""The gauges of verifications tell of prunes too."""
+
 RULES = (
     Rule(
         name="JobStuck",
@@ -20,7 +23,7 @@ RULES = (
         for_seconds=MINUTE,
         clear_seconds=MINUTE,
         summary="Job {job_id} ({kind}) is stuck",
-        meaning="The job is paused, blocked or without a runner, and has not advanced for a long time.",
+        meaning="The job has not advanced for a long time. It is paused, or waits for something.",
         impact="What it began stays half done, and jobs that need the same things wait.",
         diagnosis="Ask what it waits for.",
         command="dwctl why {job_id}",
@@ -60,7 +63,7 @@ RULES = (
     Rule(
         name="BackupDamaged",
         condition=Threshold(
-            flag("dwd.backup.verification.failed", "repo", "depth", of_leader=True),
+            flag("dwd.backup.verification.failed", "repo", "depth", of_leader=True, depth=_DEPTHS),
             says="Its last verification failed or timed out",
         ),
         severity=Severity.CRITICAL,
@@ -78,7 +81,7 @@ RULES = (
     Rule(
         name="BackupUnverified",
         condition=Threshold(
-            flag("dwd.backup.verification.overdue", "repo", "depth", of_leader=True),
+            flag("dwd.backup.verification.overdue", "repo", "depth", of_leader=True, depth=_DEPTHS),
             says="A scheduled verification has not taken place",
         ),
         severity=Severity.WARNING,

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import JobId, job_name, parse_job_name
 from dwd.dr.drills.core.orders import OFFERS
-from dwd.dr.drills.core.report import Report
+from dwd.dr.drills.core.report import Point, Report, Result
 from dwd.dr.parts import DrParts
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.records.commands import ABSENT
@@ -31,6 +31,7 @@ class Archive:
 
     def __init__(self, parts: DrParts) -> None:
         self._reports, self._drafts = parts.records("drill.report", Report), parts.records("drill.draft", Report)
+        self._verdicts, self._view = parts.records("drill.verdict", Point), parts.meta.view
         self._signers = parts.records("drill.signer", Signer)
 
     async def draft(self, job: JobId) -> Report | None:
@@ -48,7 +49,13 @@ class Archive:
         await self._reports.trim(REPORTS_KEPT - 1, prefix=f"{report.scenario}/", fence=job.fence)
         alike = [one.value for one in earlier if (one.value.live, one.value.repo) == (report.live, report.repo)]
         report = replace(report, trend=tuple(one.point() for one in (*alike, report)[-TREND_MAX:]))
+        if report.result is not Result.STOPPED:
+            await self._verdicts.put(report.scenario, report.point(), fence=job.fence)
         await self._reports.put(f"{report.scenario}/{numbered(job.id)}", report, fence=job.fence)
+
+    def verdicts(self) -> dict[str, Point]:
+        """Returns each scenario's last drill that was not stopped, as this node's copy of control has it."""
+        return {kept.name: kept.value for kept in self._verdicts.known(self._view)}
 
     async def find(self, scenario: str, job: JobId) -> Report | None:
         kept = await self._reports.find(f"{scenario}/{numbered(job)}")

@@ -11,6 +11,7 @@ from dwd.dr.drills.scenarios.quorum_loss import QuorumLoss
 from dwd.dr.drills.scenarios.region_failover import CutRegion, PlannedMove
 from dwd.dr.drills.scenarios.restores import Restore
 from dwd.dr.drills.stopping import Janitor
+from dwd.dr.drills.watch import DrillWatch
 from dwd.dr.parts import DrParts
 from dwd.failover.parts import FailoverParts
 from dwd.fleet.ports import Fleet
@@ -30,4 +31,4 @@ def drill_kind(parts: DrParts, fleet: Fleet, failover: FailoverParts) -> DrillKi
 
 
 def drill_workers(parts: DrParts) -> tuple[Worker, ...]:
-    return Canaries(parts), Janitor(parts)
+    return Canaries(parts), Janitor(parts), DrillWatch(parts)

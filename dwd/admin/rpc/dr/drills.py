@@ -20,6 +20,7 @@ from dwd.dr.drills.escrow import lend
 from dwd.dr.drills.injections import injections
 from dwd.dr.drills.papers.signing import signed
 from dwd.dr.drills.stopping import live_drills, stop
+from dwd.dr.drills.watch import SCHEDULES
 from dwd.dr.schedules import schedules, set_schedule
 from dwd.pb.admin.v1 import drills_pb2 as pb
 from dwd.pb.admin.v1 import drills_pb2_grpc
@@ -58,7 +59,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
 
     async def ScheduleDrill(self, request: pb.ScheduleDrillRequest, context: Context) -> pb.DrillScenario:
         parts, arguments = self._context.dr, {**request.arguments, "scenario": request.scenario}
-        name = f"drill/{order_of(arguments).scenario}"
+        name = f"{SCHEDULES}{order_of(arguments).scenario}"
         if not request.cron:
             await schedules(parts).remove(name)
         elif request.scenario == "key-loss":
@@ -87,7 +88,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
         made = pb.DrillScenario(name=name, does=offer_of(name).does)
         reports = await Archive(self._context.dr).history(name)
         made.runs.extend(map(_run, reports if whole else reports[-1:]))
-        if kept := await schedules(self._context.dr).find(f"drill/{name}"):
+        if kept := await schedules(self._context.dr).find(SCHEDULES + name):
             schedule = kept.value
             made.cron, made.due_unix_ms, made.trouble = schedule.timetable.cron, schedule.due_unix_ms, schedule.trouble
         return made
