@@ -56,6 +56,7 @@ GROUPS = {
     "worker": ("dwctl.commands.worker", "Background work (repair, collection, layout): list, set, gateways."),
     "settings": ("dwctl.commands.settings.verbs", "Settings of the cluster: list, set, explain, history, rollback."),
     "config": ("dwctl.commands.config", "What the nodes' own files say: show."),
+    "metrics": ("dwctl.metrics.verbs", "What the nodes have measured: list, query, graph."),
     "debug": ("dwctl.commands.diagnosis.debug", "Finding the cause: bundle, perf."),
     "validate": ("dwctl.commands.validate", "What is accepted from outside: explain, test."),
     "context": ("dwctl.commands.context", "Which cluster dwctl talks to: list, use, login, show, find, forget, trust."),

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
         keys_pb2_grpc,
         layout_pb2_grpc,
         lifecycle_pb2_grpc,
+        metrics_pb2_grpc,
         operators_pb2_grpc,
         placement_pb2_grpc,
         profiles_pb2_grpc,
@@ -100,6 +101,8 @@ class Services:
     devices: cached_property[devices_pb2_grpc.DevicesStub] = _stub("devices", "DevicesStub")
     diagnosis_pb = _messages("diagnosis")
     diagnosis: cached_property[diagnosis_pb2_grpc.DiagnosisStub] = _stub("diagnosis", "DiagnosisStub")
+    metrics_pb = _messages("metrics")
+    metrics: cached_property[metrics_pb2_grpc.MetricsStub] = _stub("metrics", "MetricsStub")
     operators_pb = _messages("operators")
     operators: cached_property[operators_pb2_grpc.OperatorsStub] = _stub("operators", "OperatorsStub")
     runbooks_pb = _messages("runbooks")

@@ -25,6 +25,8 @@ READING = frozenset(
         "geo lag",
         "geo verify",
         "job watch",
+        "metrics graph",
+        "metrics query",
         "object locate",
         "object neighbours",
         "region accounts",

@@ -63,7 +63,12 @@ def page(picture: Picture, view: View, width: int, height: int) -> list[Line]:
 def still(picture: Picture, view: View, width: int) -> list[Line]:
     """Returns the head and every row, for output that scrolls."""
     lines = head(picture.found, picture.rates, width, reasons_max=len(picture.found.status.reasons) + 1)
-    for number, panel in enumerate(picture.panels):
+    return below(lines, picture.panels, view, width)
+
+
+def below(lines: list[Line], panels: Sequence[Panel], view: View, width: int) -> list[Line]:
+    """Returns the lines, and below them every row of the panels."""
+    for number, panel in enumerate(panels):
         rows = view.rows(panel)
         lines += [[], *_panel(number, panel, rows, view, width, len(rows), live=False)]
     return [cut(line, width) for line in lines]

@@ -64,33 +64,54 @@ def as_table(panel: Panel, rows: Iterable[Row]) -> Table:
     return table(panel.name, (panel.columns[i] for i in kept), ([row.cells[i].text for i in kept] for row in rows))
 
 
-def _figure(name: str, rank: int) -> Column:
+def figure_column(name: str, rank: int) -> Column:
     return Column(name=name, rank=rank, is_number=True)
 
 
 NODE_COLUMNS = (
     *(Column(name="node"), Column(name="state"), Column(name="zone", rank=5)),
-    *(_figure("req/s", 0), _figure("5xx/s", 6), _figure("in/s", 3), _figure("out/s", 3)),
-    *(_figure("p50", 7), _figure("p99", 1), _figure("cpu", 2), _figure("mem", 4), _figure("loop", 4)),
-    *(_figure("sync", 6), _figure("behind", 7), _figure("clock", 8), _figure("leads", 6)),
-    *(_figure("stored", 8), _figure("disk", 4), Column(name="version", rank=10), Column(name="requests", rank=9)),
+    *(figure_column("req/s", 0), figure_column("5xx/s", 6), figure_column("in/s", 3), figure_column("out/s", 3)),
+    *(
+        figure_column("p50", 7),
+        figure_column("p99", 1),
+        figure_column("cpu", 2),
+        figure_column("mem", 4),
+        figure_column("loop", 4),
+    ),
+    *(figure_column("sync", 6), figure_column("behind", 7), figure_column("clock", 8), figure_column("leads", 6)),
+    *(
+        figure_column("stored", 8),
+        figure_column("disk", 4),
+        Column(name="version", rank=10),
+        Column(name="requests", rank=9),
+    ),
 )
 SHARD_COLUMNS = (
     *(Column(name="shard"), Column(name="state", rank=1), Column(name="leader", rank=1)),
-    *(_figure("ops/s", 0), _figure("reads", 6), _figure("writes", 6), _figure("cpu", 5)),
-    *(_figure("objects", 2), _figure("size", 4), _figure("limit", 1), Column(name="pressure", rank=3)),
-    *(_figure("behind", 4), _figure("term", 9), _figure("log", 9), Column(name="voters", rank=7)),
+    *(figure_column("ops/s", 0), figure_column("reads", 6), figure_column("writes", 6), figure_column("cpu", 5)),
+    *(
+        figure_column("objects", 2),
+        figure_column("size", 4),
+        figure_column("limit", 1),
+        Column(name="pressure", rank=3),
+    ),
+    *(figure_column("behind", 4), figure_column("term", 9), figure_column("log", 9), Column(name="voters", rank=7)),
     Column(name="keys", rank=8),
 )
 TRAFFIC_COLUMNS = (
-    *(Column(name="operation"), _figure("req/s", 0), _figure("4xx/s", 3), _figure("5xx/s", 2)),
-    *(_figure("p50", 2), _figure("p90", 4), _figure("p99", 1), Column(name="share", rank=5)),
+    *(Column(name="operation"), figure_column("req/s", 0), figure_column("4xx/s", 3), figure_column("5xx/s", 2)),
+    *(figure_column("p50", 2), figure_column("p90", 4), figure_column("p99", 1), Column(name="share", rank=5)),
 )
 JOB_COLUMNS = (
-    *(Column(name="job"), Column(name="kind"), Column(name="progress", rank=2), _figure("done", 1)),
-    *(_figure("age", 3), Column(name="runner", rank=4), Column(name="step")),
+    *(Column(name="job"), Column(name="kind"), Column(name="progress", rank=2), figure_column("done", 1)),
+    *(figure_column("age", 3), Column(name="runner", rank=4), Column(name="step")),
 )
-EVENT_COLUMNS = (_figure("time", 0), Column(name="event", rank=2), Column(name="kind", rank=1), Column(name="what"))
+EVENT_COLUMNS = (
+    figure_column("time", 0),
+    Column(name="event", rank=2),
+    Column(name="kind", rank=1),
+    Column(name="what"),
+)
 
 
 def panels(found: diagnosis_pb2.Overview, rates: Rates) -> tuple[Panel, ...]:
@@ -102,7 +123,9 @@ def panels(found: diagnosis_pb2.Overview, rates: Rates) -> tuple[Panel, ...]:
         Panel(name="shards", columns=SHARD_COLUMNS, rows=shards, order=3),
         Panel(name="traffic", columns=TRAFFIC_COLUMNS, rows=tuple(_operations(rates)), order=1),
         Panel(name="jobs", columns=JOB_COLUMNS, rows=tuple(map(_job, found.jobs)), headed=False),
-        Panel(name="events", columns=EVENT_COLUMNS, rows=tuple(starmap(_event, enumerate(found.events))), headed=False),
+        Panel(
+            name="events", columns=EVENT_COLUMNS, rows=tuple(starmap(event_row, enumerate(found.events))), headed=False
+        ),
     )
 
 
@@ -253,7 +276,7 @@ def _job_details(job: jobs_pb2.JobInfo) -> Facts:
     yield "see", f"dwctl job watch {job.job}"
 
 
-def _event(number: int, event: events_pb2.Event) -> Row:
+def event_row(number: int, event: events_pb2.Event) -> Row:
     style = "yellow" if event.severity == "warning" else ""
     row = (Cell(clock_time(event.unix_ms), "dim", number), Cell(event.id, "dim"), Cell(event.kind, "cyan"))
     facts = {"at": when(event.unix_ms), "about": ", ".join(event.about), "caused by": event.cause, "by": event.by}

@@ -10,6 +10,7 @@ from typing import Protocol
 from dwd.accounts.sender import AccountSender
 from dwd.addresses.finder import Finder
 from dwd.admin.gateway_workers import GatewayWorker
+from dwd.admin.rpc.metrics.cluster import ClusterHistory
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
 from dwd.blocks.latency import Latencies
@@ -187,6 +188,8 @@ class AdminContext:
     shards: ShardParts
     survival: SurvivalParts
     jobs: JobBook
+    history: ClusterHistory
+    """The metrics that all nodes have recorded."""
     channels: Channels
     workers: WorkerRunner
     gateway_workers: Callable[[], Iterable[GatewayWorker]]

@@ -20,6 +20,7 @@ from dwd.config.settings import Settings
 from dwd.node.background import Background
 from dwd.node.bootstrap import found_groups, propose_cluster, raise_versions
 from dwd.node.essentials import Essentials, essentials_of
+from dwd.node.history import NodeHistory
 from dwd.node.initialise import load_bootstrap
 from dwd.node.listeners import Listeners
 from dwd.node.metadata import Metadata
@@ -67,8 +68,11 @@ class Daemon:
         await network.require_alone()
         storage = await stack.enter_async_context(Storage.open(essentials))
         metadata = await stack.enter_async_context(Metadata.open(essentials, network, storage.log))
+        history = await stack.enter_async_context(NodeHistory.open(essentials, network, metadata))
         background = await stack.enter_async_context(Background.open(essentials, network, storage, metadata))
-        listeners = await stack.enter_async_context(Listeners.open(essentials, network, metadata, background, lag))
+        listeners = await stack.enter_async_context(
+            Listeners.open(essentials, network, metadata, background, history, lag)
+        )
         self._listeners = listeners
         stack.callback(metadata.leave)
         bootstrap = load_bootstrap(essentials.paths, essentials.identity)
@@ -84,6 +88,7 @@ class Daemon:
                 paths=essentials.paths,
             )
             await raise_versions(metadata.client, bootstrap, essentials.clock)
+        background.workers.add(history.worker)
         background.start(listeners.addresses)
         _ = tasks.spawn(self._report_ready(essentials, listeners), name="readiness")
         if self._notifier.ping_seconds:

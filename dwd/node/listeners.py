@@ -26,6 +26,7 @@ from dwd.node.essentials import Essentials
 from dwd.node.gateway_options import gateway_options
 from dwd.node.gateway_workers.outside.crew import Crew
 from dwd.node.gateway_workers.outside.desk import Desk
+from dwd.node.history import NodeHistory
 from dwd.node.installation import installation_of
 from dwd.node.keyring import KeyringKeeper
 from dwd.node.metadata import Metadata
@@ -54,7 +55,13 @@ class Listeners:
     @classmethod
     @asynccontextmanager
     async def open(
-        cls, essentials: Essentials, network: Network, metadata: Metadata, background: Background, lag: LoopLag
+        cls,
+        essentials: Essentials,
+        network: Network,
+        metadata: Metadata,
+        background: Background,
+        history: NodeHistory,
+        lag: LoopLag,
     ) -> AsyncIterator[Listeners]:
         """Bind all listeners. Raises Unavailable when a port is taken."""
         settings = essentials.settings
@@ -63,7 +70,7 @@ class Listeners:
             health = health_of(essentials.identity.node_id, network, metadata, background)
             background.healing.pacing.lag = lag.seconds
             crew = Crew(essentials, metadata)
-            admin_context = _admin_context(essentials, network, metadata, background, crew, lag)
+            admin_context = _admin_context(essentials, network, metadata, background, history, crew, lag)
             stack.enter_context(watching_state(admin_context))
             declare_settings()
             services = servicers(admin_context)
@@ -124,6 +131,7 @@ def _admin_context(
     network: Network,
     metadata: Metadata,
     background: Background,
+    history: NodeHistory,
     crew: Crew,
     lag: LoopLag,
 ) -> AdminContext:
@@ -147,6 +155,7 @@ def _admin_context(
         shards=background.shards,
         survival=background.survival,
         jobs=background.jobs.book,
+        history=history.cluster,
         channels=network.channels,
         workers=background.workers,
         gateway_workers=crew.status,

@@ -18,6 +18,7 @@ data_dir/      node.json           whose data this is, written once
                started             the token of the last start
                recovery.json       which recovery epoch the data is of (dwd.raft.quorum_loss.epochs)
                log/ groups/ snapshots/
+               metrics.sqlite      the history of this node's metrics (dwd.observability.history)
                scratch/            what backups and drills need for a while (dwd.dr)
 """
 
@@ -103,6 +104,10 @@ class Paths:
     @property
     def heal_ledger(self) -> Path:
         return self.data / "heal.sqlite"
+
+    @property
+    def metric_history(self) -> Path:
+        return self.data / "metrics.sqlite"
 
     @property
     def log(self) -> Path:

@@ -29,6 +29,7 @@ from dwd.admin.rpc.jobs import JobsServicer
 from dwd.admin.rpc.keys import KeysServicer
 from dwd.admin.rpc.layouts import LayoutsServicer
 from dwd.admin.rpc.lifecycle import LifecycleServicer
+from dwd.admin.rpc.metrics.servicer import MetricsServicer
 from dwd.admin.rpc.operators import OperatorsServicer
 from dwd.admin.rpc.placement import PlacementServicer
 from dwd.admin.rpc.profiles import ProfilesServicer
@@ -68,6 +69,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         KeysServicer(context),
         LayoutsServicer(context),
         LifecycleServicer(context),
+        MetricsServicer(context.history, context.clock),
         OperatorsServicer(context),
         PlacementServicer(context),
         ProfilesServicer(context),

@@ -10,7 +10,7 @@ from typing import Any
 
 from dwctl.cmdline import effects, tree
 from dwctl.commands.settings.tier import TIER_SETTING
-from tests.cli.samples import ID, SampleNode
+from tests.cli.samples import ID, NOW_MS, SampleNode
 from tests.cli.stage import examples, has, root, verbs
 
 LEFT_OUT = frozenset({"--watch", "-w", "--follow", "-f", "--dry-run", "--json", "--yes", "--no-wait", "--check"})
@@ -20,6 +20,14 @@ COUNTS |= {f"blocks_{name}": 0 for name in ("degraded", "unreadable", "unknown")
 IDLE = {"NodeTraffic.uptime_seconds": float}
 BUSY = IDLE | {"NodeInfo.uptime_seconds": float, "OperationTraffic.durations": lambda call: [900 * call]}
 EMPTY = {"Object.size": 0, "Object.etag": "d41d8cd98f00b204e9800998ecf8427e"}
+WAVE = [{"unix_ms": NOW_MS - 60_000 * n, "value": 1e6 * (n % 25)} for n in range(60, -1, -1) if not 30 < n < 40]
+SERIES: dict[str, Any] = {
+    "QueryMetricsReply.start_unix_ms": NOW_MS - 3_600_000,
+    "QueryMetricsReply.end_unix_ms": NOW_MS,
+}
+SERIES |= {"QueryMetricsReply.step_seconds": 60, "QueryMetricsReply.unreachable": ["n3"], "MetricResult.unit": "By/s"}
+SERIES |= {"MetricResult.query": {"metric": "dwd.gateway.sent", "read": "rate", "by": ["node"]}}
+SERIES |= {"MetricSeries.labels": {"node": "n2"}, "MetricSeries.points": WAVE}
 
 
 @dataclass(frozen=True)
@@ -69,6 +77,8 @@ INSTEAD = (
     Line("layout show", {"LayoutView.epochs": range(2)}),
     Line("lifecycle show photos"),
     Line("lifecycle show photos --dry-run"),
+    Line("metrics graph gateway.sent --by node", SERIES),
+    Line("metrics query gateway.sent --by node", SERIES | {"MetricSeries.points": WAVE[-1:]}),
     Line("object cp file dwd://photos/2026/file"),
     Line("object cp -r dwd://photos dwd://archive"),
     Line("object get photos cat.jpg copy.jpg", EMPTY),
@@ -91,6 +101,7 @@ INSTEAD = (
     Line("shard history"),
     Line("shard history 3", piped=True),
     Line("top --once", BUSY),
+    Line("top --since 1h", SERIES | {"QueryMetricsReply.results": range(20)}),
     Line("top", IDLE, piped=True),
     Line("validate explain"),
     Line("validate explain bucket"),

@@ -6,8 +6,9 @@ from bisect import bisect_left
 from collections.abc import Sequence
 
 from dwd.base.clock import Clock
+from dwd.base.work import finish
 from dwd.observability.history.columns import COUNT, MEAN, SUM, Block, bucket_parts
-from dwd.observability.history.evaluation import Evaluation, merge
+from dwd.observability.history.evaluation import Evaluation, Partial, merge
 from dwd.observability.history.query import Answer, Labels, Query, Read, Span
 from dwd.observability.metrics import SECONDS_BOUNDS
 
@@ -52,16 +53,16 @@ class MemoryHistory:
         ago: float = 0,
         **labels: str,
     ) -> None:
-        bucket = list(bucket_parts(bounds))[bisect_left(bounds, value)]
+        bucket = bucket_parts(tuple(bounds))[bisect_left(bounds, value)]
         self._put(metric, on, ago, labels, {COUNT: times, SUM: value * times, bucket: times})
 
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
         self.asked.append((queries, span))
         times_ms = span.times_ms(self._clock.unix_ms())
-        results = tuple(merge(query, (one.partial() for one in self._read(query, span, times_ms))) for query in queries)
+        results = tuple(finish(merge(query, self._read(query, span, times_ms))) for query in queries)
         return Answer(times_ms=times_ms, results=results, unreachable=tuple(sorted(self.unreachable)))
 
-    def _read(self, query: Query, span: Span, times_ms: tuple[int, ...]) -> list[Evaluation]:
+    def _read(self, query: Query, span: Span, times_ms: tuple[int, ...]) -> list[Partial]:
         ends = [(at // 1000 // STEP + 1) * STEP for at in times_ms]
         window = span.step if query.read is Read.VALUE else query.window_seconds or span.step
         found = []
@@ -73,11 +74,11 @@ class MemoryHistory:
                 standing = Block(start=ends[0] - STEP, step=STEP)
                 values = self._standing.get((query.metric, node), {})
                 standing.put(standing.start, {labels: {MEAN: value} for labels, value in values.items()})
-                evaluation.take(standing)
+                finish(evaluation.take(standing))
             else:
                 for start in sorted(blocks):
-                    evaluation.take(blocks[start])
-            found.append(evaluation)
+                    finish(evaluation.take(blocks[start]))
+            found.append(finish(evaluation.partial()))
         return found
 
     def _put(self, metric: str, node: str, ago: float, labels: dict[str, str], parts: dict[str, float]) -> None:

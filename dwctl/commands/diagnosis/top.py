@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from dwctl.top.view import View
     from dwd.pb.admin.v1 import diagnosis_pb2
 
-EXAMPLE = "Example: dwctl top; dwctl top --filter n3; dwctl top --once --interval 10 --json"
+EXAMPLE = "Example: dwctl top; dwctl top --filter n3; dwctl top --since 3h; dwctl top --once --interval 10 --json"
 INTERVAL_SECONDS = 2.0
 OVERVIEW_SECONDS = 6.0
 """A node that takes longer is given up for another."""
@@ -30,6 +30,7 @@ def top(
     ] = INTERVAL_SECONDS,
     wanted: Annotated[str, typer.Option("--filter", help="Show only the rows that hold this text.")] = "",
     once: Annotated[bool, typer.Option("--once", help="Print one picture and end, as in a pipe.")] = False,
+    since: Annotated[str, typer.Option(help="Sum up so long a time from the history, like 3h or 7d, and end.")] = "",
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -38,7 +39,9 @@ def top(
     from dwctl.top.view import View
 
     sink, view = output(as_json), View(wanted=wanted)
-    if once or not sink.on_terminal or not sys.stdin.isatty() or os.environ.get("TERM") == "dumb":
+    if since:
+        _print_past(sink, context, view, since)
+    elif once or not sink.on_terminal or not sys.stdin.isatty() or os.environ.get("TERM") == "dumb":
         _print_once(sink, context, view, interval)
     else:
         live.run(follow(lambda: admin(context), _overview, seconds=interval), view, interval)
@@ -46,6 +49,24 @@ def top(
 
 def _overview(client: AdminClient) -> diagnosis_pb2.Overview:
     return client.ask(client.diagnosis.GetOverview, client.diagnosis_pb.GetOverviewRequest(), seconds=OVERVIEW_SECONDS)
+
+
+def _print_past(sink: Output, context: str | None, view: View, since: str) -> None:
+    from dwctl.metrics.verbs import history_seconds, note_unreachable
+    from dwctl.terminal import width_of
+    from dwctl.top import past
+    from dwctl.top.page import below
+    from dwctl.top.panels import as_table
+
+    seconds, width = max(past.SECONDS_MIN, history_seconds(since)), width_of(sys.stdout)
+    with admin(context) as client:
+        found = past.ask(client, seconds, width)
+    panels = past.panels(found)
+    if sink.on_terminal:
+        sink.lines(below(list(past.head(found, width)), panels, view, width))
+    else:
+        sink.page([past.title(found)], [as_table(panel, view.rows(panel)) for panel in panels], found.document())
+    note_unreachable(sink, found.whole)
 
 
 def _print_once(sink: Output, context: str | None, view: View, interval: float) -> None:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from difflib import get_close_matches
 
-from dwd.base.errors import NotFound
+from dwd.base.errors import InvalidArgument, NotFound
 from dwd.observability import metrics
-from dwd.observability.history.query import Read
+from dwd.observability.history.query import NODE, Query, Read
 
 PREFIX = "dwd."
+ADDED_LABELS = ("gateway_worker", "overflow")
+"""Series may have these labels without their being declared."""
 
 
 def declared(name: str) -> metrics.Instrument:
@@ -33,6 +35,21 @@ def reads(instrument: metrics.Instrument) -> tuple[Read, ...]:
     if isinstance(instrument, metrics.Counter):
         return Read.RATE, Read.INCREASE
     return Read.VALUE, Read.MIN, Read.MEAN, Read.MAX
+
+
+def require_answerable(query: Query, instrument: metrics.Instrument) -> None:
+    """Raises InvalidArgument when the metric cannot be read in that way, or lacks a label that the query names."""
+    if query.read not in reads(instrument):
+        raise InvalidArgument(
+            "metrics.query",
+            f"{instrument.name} is a {kind(instrument)}, and has no {query.read}",
+            hint=f"read one of {', '.join(reads(instrument))}",
+        )
+    labels = (*instrument.labels, NODE)
+    for label in (*query.by, *(matcher.label for matcher in query.where)):
+        if label not in {*labels, *ADDED_LABELS}:
+            hint = f"its labels are {', '.join(labels)}"
+            raise InvalidArgument("metrics.query", f"{instrument.name} has no label {label}", hint=hint)
 
 
 def unit_of(instrument: metrics.Instrument, read: Read) -> str:

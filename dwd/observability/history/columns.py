@@ -13,8 +13,10 @@ from __future__ import annotations
 
 import math
 from array import array
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
+from itertools import pairwise
 from typing import TypeAlias
 
 from dwd.observability.history.query import Labels
@@ -74,10 +76,10 @@ def known(values: Sequence[float]) -> Sequence[float]:
     return [value for value in values if not math.isnan(value)] if math.isnan(sum(values)) else values
 
 
-def bucket_parts(bounds: Sequence[float]) -> Iterator[str]:
+@lru_cache(maxsize=64)
+def bucket_parts(bounds: tuple[float, ...]) -> tuple[str, ...]:
     """Names each bucket by both its bounds, so that histograms with other bounds can still be merged."""
-    for low, high in zip((0.0, *bounds), (*bounds, math.inf), strict=True):
-        yield f"{float(low)!r}{_BUCKET}{float(high)!r}"
+    return tuple(f"{float(low)!r}{_BUCKET}{float(high)!r}" for low, high in pairwise((0, *bounds, math.inf)))
 
 
 def is_bucket(part: str) -> bool:

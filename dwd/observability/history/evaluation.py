@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.work import Work
 from dwd.observability.history.columns import (
     COUNT,
     GAP,
@@ -32,20 +33,22 @@ from dwd.observability.history.columns import (
 from dwd.observability.history.query import NODE, Combine, Labels, Query, Read, Series
 
 VALUES_MAX = 250_000
-"""The most numbers that one answer may hold: 2 MB."""
+"""The most numbers that one node's partial answers may hold: 2 MB."""
+VALUES_A_PIECE = 2_000
+"""So many numbers are worked on before others get a turn."""
 
 Partial = dict[Labels, Parts]
 """For each group, columns with one number for each point of the span."""
 Fold = Callable[[float, float], float]
-_Range = tuple[int, int, int]
-"""A point, and the first and the one after the last of the slots in its window."""
+_Range = tuple[int, int, int, float, float]
+"""A point, the slice of slots that touch its window, and the shares of the first and the last that lie outside it."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Evaluation:
     """Reduces the blocks of one node, which are given one after the other, the oldest first.
 
-    Each window is a pair of seconds since 1970. A slot belongs to a window when its middle lies in it.
+    Each window is a pair of seconds since 1970. A slot that lies partly in a window gives that share of its gains.
     """
 
     query: Query
@@ -53,76 +56,73 @@ class Evaluation:
     windows: Sequence[tuple[float, float]]
     _read: dict[Labels, Parts] = field(default_factory=dict)
     _values: int = 0
+    _effort: int = 0
 
-    def take(self, block: Block, since: float = 0, until: float = math.inf) -> None:
-        """Reads the slots of the block between two times. Raises InvalidArgument when the answer grows too large."""
-        ranges = list(self._ranges(block, since, until))
+    def take(self, block: Block, until: float = math.inf) -> Work[None]:
+        """Reads the block up to a time. Raises InvalidArgument when the answer grows too large."""
+        ranges = list(self._ranges(block, min(until, block.end)))
         if not ranges:
             return
-        for labels, parts in block.series.items():
+        for labels, parts in list(block.series.items()):
             if labels in self._read or self._matches(labels):
-                self._take_series(labels, parts, ranges)
+                self._take_series(labels, parts, ranges, block.step)
+            if self._is_tired(len(ranges) * len(parts)):
+                yield
 
-    def partial(self) -> Partial:
+    def partial(self) -> Work[Partial]:
         """Combines the series that were read into their groups."""
-        query, groups = self.query, Partial()
+        groups, names = Partial(), sorted(set(self.query.by))
         for labels, parts in self._read.items():
-            named = {NODE: self.node, **dict(labels)}
-            group = tuple((name, named[name]) for name in sorted(set(query.by)) if named.get(name))
-            _merge_parts(groups.setdefault(group, {}), self._contribution(parts), query)
+            named = {**dict(labels), NODE: self.node}
+            group = tuple((name, named[name]) for name in names if named.get(name))
+            _merge_parts(groups.setdefault(group, {}), self._contribution(parts), self.query)
+            if self._is_tired(len(self.windows) * len(parts)):
+                yield
         return groups
 
+    def _is_tired(self, values: int) -> bool:
+        self._effort += values + 4
+        if self._effort < VALUES_A_PIECE:
+            return False
+        self._effort = 0
+        return True
+
     def _matches(self, labels: Labels) -> bool:
-        named = {NODE: self.node, **dict(labels)}
+        named = {**dict(labels), NODE: self.node}
         return all(matcher.holds(named.get(matcher.label, "")) for matcher in self.query.where)
 
-    def _ranges(self, block: Block, since: float, until: float) -> Iterator[_Range]:
-        first_middle, step = block.start + block.step / 2, block.step
-        since, until = max(since, block.start), min(until, block.end)
+    def _ranges(self, block: Block, until: float) -> Iterator[_Range]:
         for point, (begin, end) in enumerate(self.windows):
-            if end > since and begin < until:
-                low = math.floor((max(begin, since) - first_middle) / step) + 1
-                high = math.floor((min(end, until) - first_middle) / step) + 1
-                if low < high:
-                    yield point, low, high
+            if end > block.start and begin < until:
+                first, last = max(0, begin - block.start) / block.step, (min(end, until) - block.start) / block.step
+                low, high = math.floor(first), math.ceil(last)
+                yield point, low, high, first - low, high - last
 
-    def _take_series(self, labels: Labels, parts: Parts, ranges: list[_Range]) -> None:
+    def _take_series(self, labels: Labels, parts: Parts, ranges: list[_Range], step: int) -> None:
         read = self.query.read
-        if MEAN in parts:
-            if read is Read.VALUE:
-                self._fold(labels, MEAN, parts[MEAN], ranges, operator.itemgetter(-1), lambda _, later: later)
-            elif read is Read.MIN:
-                self._fold(labels, MEAN, parts.get(MIN, parts[MEAN]), ranges, min, min)
-            elif read is Read.MAX:
-                self._fold(labels, MEAN, parts.get(MAX, parts[MEAN]), ranges, max, max)
-            elif read is Read.MEAN:
-                self._fold(labels, MEAN, parts[MEAN], ranges, sum, operator.add)
-                self._fold(labels, COUNT, parts[MEAN], ranges, len, operator.add)
-            return
-        for part, column in parts.items():
-            if _is_wanted(read, part, parts):
-                self._fold(labels, part, column, ranges, sum, operator.add)
+        if MEAN not in parts:
+            for part, column in parts.items():
+                if _is_wanted(read, part, parts):
+                    _add_gains(self._column(labels, part), column, ranges)
+        elif read is Read.VALUE:
+            _fold(self._column(labels, MEAN), parts[MEAN], ranges, operator.itemgetter(-1), lambda _, later: later)
+        elif read is Read.MIN:
+            _fold(self._column(labels, MEAN), parts.get(MIN, parts[MEAN]), ranges, min, min)
+        elif read is Read.MAX:
+            _fold(self._column(labels, MEAN), parts.get(MAX, parts[MEAN]), ranges, max, max)
+        elif read is Read.MEAN:
+            # Slots weigh by their length, for a window may span tiers.
+            _fold(self._column(labels, MEAN), parts[MEAN], ranges, lambda values: step * sum(values), operator.add)
+            _fold(self._column(labels, COUNT), parts[MEAN], ranges, lambda values: step * len(values), operator.add)
 
-    def _fold(
-        self,
-        labels: Labels,
-        part: str,
-        column: Column,
-        ranges: list[_Range],
-        reduce: Callable[[Sequence[float]], float],
-        fold: Fold,
-    ) -> None:
+    def _column(self, labels: Labels, part: str) -> Column:
         parts = self._read.setdefault(labels, {})
         if part not in parts:
             self._values += len(self.windows)
             if self._values > 4 * VALUES_MAX:
                 raise too_large(self.query)
             parts[part] = gaps(len(self.windows))
-        into = parts[part]
-        for point, low, high in ranges:
-            if values := known(column[low:high]):
-                value, before = reduce(values), into[point]
-                into[point] = value if math.isnan(before) else fold(before, value)
+        return parts[part]
 
     def _contribution(self, parts: Parts) -> Parts:
         """Returns what one series adds to its group."""
@@ -140,14 +140,23 @@ class Evaluation:
         return {MEAN: values}
 
 
-def merge(query: Query, partials: Iterable[Partial]) -> tuple[Series, ...]:
+def merge(query: Query, partials: Iterable[Partial]) -> Work[tuple[Series, ...]]:
     """Makes the answer from the partial answers of the nodes."""
-    groups = Partial()
+    groups, found, effort = Partial(), [], 0
     for partial in partials:
         for group, parts in partial.items():
             _merge_parts(groups.setdefault(group, {}), parts, query)
-    found = (_series(query, group, groups[group]) for group in sorted(groups))
-    return tuple(series for series in found if any(value is not None for value in series.values))
+            if (effort := effort + sum(map(len, parts.values())) + 4) >= VALUES_A_PIECE:
+                effort = 0
+                yield
+    for group in sorted(groups):
+        series = _series(query, group, groups[group])
+        if any(value is not None for value in series.values):
+            found.append(series)
+        if (effort := effort + len(series.values) * len(groups[group]) + 4) >= VALUES_A_PIECE:
+            effort = 0
+            yield
+    return tuple(found)
 
 
 def size(partial: Partial) -> int:
@@ -170,6 +179,25 @@ def _is_wanted(read: Read, part: str, parts: Parts) -> bool:
     if read is Read.MEAN:
         return SUM in parts and part in {SUM, COUNT}
     return read in {Read.RATE, Read.INCREASE} and part == COUNT
+
+
+def _fold(
+    into: Column, column: Column, ranges: list[_Range], reduce: Callable[[Sequence[float]], float], fold: Fold
+) -> None:
+    for point, low, high, _, _ in ranges:
+        if values := known(column[low:high]):
+            value, before = reduce(values), into[point]
+            into[point] = value if math.isnan(before) else fold(before, value)
+
+
+def _add_gains(into: Column, column: Column, ranges: list[_Range]) -> None:
+    for point, low, high, first_outside, last_outside in ranges:
+        if values := known(column[low:high]):
+            gained = sum(values)
+            if first_outside or last_outside:
+                gained -= first_outside * sum(known(column[low : low + 1]))
+                gained -= last_outside * sum(known(column[high - 1 : high]))
+            into[point] = gained if math.isnan(into[point]) else into[point] + gained
 
 
 def _merge_parts(into: Parts, more: Parts, query: Query) -> None:

@@ -35,6 +35,7 @@ from dwd.pb.admin.v1 import (
     jobs_pb2,
     layout_pb2,
     lifecycle_pb2,
+    metrics_pb2,
     operators_pb2,
     placement_pb2,
     profiles_pb2,
@@ -75,6 +76,7 @@ class Node:
     diagnosis_pb = diagnosis_pb2
     geo_pb = geo_pb2
     heal_pb = heal_pb2
+    metrics_pb = metrics_pb2
     operators_pb = operators_pb2
     runbooks_pb = runbooks_pb2
     settings_pb = settings_pb2
@@ -137,6 +139,10 @@ class Node:
 
     @property
     def profiles(self) -> Node:
+        return self
+
+    @property
+    def metrics(self) -> Node:
         return self
 
     @property

@@ -1,0 +1,1 @@
+"""dwctl metrics: the verbs that ask the history of metrics, and how its answers are shown."""

@@ -1,0 +1,67 @@
+"""Values of metrics as people read them."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from dwctl.tables import printable
+from dwd.base.units import format_duration
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import metrics_pb2
+
+_BYTES = tuple((1024**power, f" {name}") for power, name in enumerate(("B", "KiB", "MiB", "GiB", "TiB", "PiB")))
+_SECONDS = ((1e-6, " µs"), (1e-3, " ms"), (1, " s"), (60, " min"), (3_600, " h"), (86_400, " d"))
+_COUNTS = ((1, ""), (1e3, "k"), (1e6, "M"), (1e9, "G"), (1e12, "T"))
+
+
+def scale_of(value: float, unit: str) -> tuple[float, str]:
+    """Returns the size and the name of the unit that suits the value, such as (1024, " KiB/s")."""
+    per = "/s" if unit.endswith("/s") else ""
+    if unit == "s" and not value:
+        return 1, " s"
+    scales = _BYTES if unit.startswith("By") else _SECONDS if unit == "s" else _COUNTS
+    size, name = next((one for one in reversed(scales) if abs(value) >= one[0]), scales[0])
+    return size, name + (" s/s" if unit == "s/s" else per)
+
+
+def figure(value: float, unit: str) -> str:
+    """Renders three significant digits: "12.3 MiB/s", "4.5 ms", "1.2k"."""
+    size, name = scale_of(value, unit)
+    scaled = value / size
+    decimals = min(6, max(0, 2 - math.floor(math.log10(abs(scaled))))) if scaled else 0
+    text = f"{scaled:.{decimals}f}"
+    return (text.rstrip("0").rstrip(".") if decimals else text) + name
+
+
+def exact(value: float) -> str:
+    """Renders a value in its metric's own unit, for programs."""
+    return f"{value:.15g}"
+
+
+def series_name(labels: Mapping[str, str]) -> str:
+    return printable(" ".join(labels[name] or "-" for name in sorted(labels))) or "all"
+
+
+def reading(query: metrics_pb2.MetricQuery, step_seconds: int) -> str:
+    """Says how the metric was read: "p99 over 1 min, by node"."""
+    how = f"p{query.quantile * 100:g}" if query.read == "quantile" else query.read
+    over = "" if query.read == "value" else f" over {format_duration(query.window_seconds or step_seconds)}"
+    return how + over + (f", by {', '.join(query.by)}" if query.by else "")
+
+
+def values_of(series: metrics_pb2.MetricSeries, reply: metrics_pb2.QueryMetricsReply) -> list[float | None]:
+    """Returns a value for each point of the span, and None for each gap."""
+    known = {point.unix_ms: point.value for point in series.points}
+    return [
+        known.get(at) for at in range(reply.start_unix_ms, reply.end_unix_ms + 1, reply.step_seconds * 1000 or 1000)
+    ]
+
+
+def step_for(seconds: int, points: int) -> int:
+    """Returns a step that gives at most so many points, and is made of whole slots of the history."""
+    wanted = max(1.0, seconds / max(1, points))
+    slot = 10 if seconds <= 3 * 3_600 and wanted <= 120 else 60 if seconds <= 15 * 86_400 and wanted <= 3_600 else 3_600
+    return math.ceil(wanted / slot) * slot

@@ -1,0 +1,157 @@
+"""`dwctl top --since`: what the nodes and the operations did over a time, from the history of metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from dwctl.metrics.figures import step_for, values_of
+from dwctl.session import STATUS_SECONDS, as_document
+from dwctl.tables import Column, Line
+from dwctl.text import natural, when
+from dwctl.top import cells
+from dwctl.top.cells import Cell
+from dwctl.top.panels import EVENT_COLUMNS, Panel, Row, event_row, figure_column
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import events_pb2, metrics_pb2
+
+SECONDS_MIN = 10
+EVENTS_MAX = 20
+LABEL_CHARS = 24
+NODE_CELLS = 24
+_REQUESTS, _DURATION = "dwd.gateway.requests", "dwd.gateway.request.duration"
+_MEASURES: dict[str, dict[str, Any]] = {
+    "requests": {"metric": _REQUESTS},
+    "failed": {"metric": _REQUESTS, "where": [{"label": "status", "match": "=~", "value": "5.."}]},
+    "p50": {"metric": _DURATION, "quantile": 0.5},
+    "p99": {"metric": _DURATION, "quantile": 0.99},
+    "received": {"metric": "dwd.gateway.received"},
+    "sent": {"metric": "dwd.gateway.sent"},
+    "cores": {"metric": "dwd.process.cpu"},
+    "memory": {"metric": "dwd.process.memory", "read": "max"},
+}
+_GATEWAY = ("requests", "failed", "p50", "p99")
+_WHOLE = [(name, by) for by in ("", "node") for name in _MEASURES] + [(name, "operation") for name in _GATEWAY]
+_COURSES = [(name, "") for name in _MEASURES] + [("requests", "node"), ("cores", "node")]
+_HEAD = (
+    ("requests", "requests", cells.count, "/s", "cyan"),
+    ("5xx", "failed", cells.count, "/s", "red"),
+    ("p99", "p99", cells.seconds, "", "magenta"),
+    ("in", "received", cells.size, "/s", "green"),
+    ("out", "sent", cells.size, "/s", "green"),
+    ("cpu", "cores", cells.share, "", "yellow"),
+)
+_FIGURES = (figure_column("req/s", 0), figure_column("5xx/s", 2), figure_column("p50", 6), figure_column("p99", 1))
+NODE_COLUMNS = (
+    *(Column(name="node"), *_FIGURES, figure_column("in/s", 5), figure_column("out/s", 5)),
+    *(figure_column("cpu", 3), figure_column("peak mem", 4), Column(name="requests", rank=2)),
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Past:
+    """`whole` has one value for the whole time, `courses` many. Their results are in the order of the queries."""
+
+    seconds: int
+    whole: metrics_pb2.QueryMetricsReply
+    courses: metrics_pb2.QueryMetricsReply
+    events: Sequence[events_pb2.Event]
+
+    def figures(self, by: str) -> dict[str, dict[str, float]]:
+        """Returns the measures of each node or operation, or under "" those of the cluster."""
+        found: dict[str, dict[str, float]] = {}
+        for (name, label), result in zip(_WHOLE, self.whole.results, strict=False):
+            for series in result.series if label == by else ():
+                found.setdefault(series.labels.get(by, ""), {})[name] = series.points[-1].value
+        return found
+
+    def course(self, name: str, node: str = "") -> list[float | None]:
+        """Returns the values over time. A node that ran and counted nothing has 0, and one that did not run a gap."""
+        ran, found = self._values("cores", node), self._values(name, node)
+        return [None if up is None else (found[n] if found else None) or 0.0 for n, up in enumerate(ran)]
+
+    def document(self) -> dict[str, Any]:
+        return {
+            "seconds": self.seconds,
+            "total": self.figures("").get("", {}),
+            "nodes": [{"node": name} | figures for name, figures in self.figures("node").items()],
+            "operations": [{"operation": name} | figures for name, figures in self.figures("operation").items()],
+            "events": [as_document(event) for event in self.events],
+            "unreachable": list(self.whole.unreachable),
+        }
+
+    def _values(self, name: str, node: str) -> list[float | None]:
+        results = dict(zip(_COURSES, self.courses.results, strict=False))
+        result = results.get((name, "node" if node else ""))
+        found = [one for one in result.series if one.labels.get("node", "") == node] if result else []
+        return values_of(found[0], self.courses) if found else []
+
+
+def ask(client: AdminClient, seconds: int, width: int) -> Past:
+    def asked(which: list[tuple[str, str]], window: int, **span: int) -> metrics_pb2.QueryMetricsReply:
+        queries = [_MEASURES[name] | {"by": [by] * bool(by), "window_seconds": window} for name, by in which]
+        request = client.metrics_pb.QueryMetricsRequest(queries=queries, **span)
+        return client.ask(client.metrics.QueryMetrics, request, seconds=STATUS_SECONDS)
+
+    step = step_for(seconds, max(NODE_CELLS, width - LABEL_CHARS - 1))
+    whole = asked(_WHOLE, seconds)
+    courses = asked(_COURSES, 0, seconds=max(0, seconds - step), step_seconds=step)
+    since = max(1, whole.end_unix_ms - seconds * 1000)
+    request = client.events_pb.ListEventsRequest(since_unix_ms=since, latest=True, limit=EVENTS_MAX)
+    return Past(
+        seconds=seconds, whole=whole, courses=courses, events=client.ask(client.events.ListEvents, request).events
+    )
+
+
+def title(past: Past) -> str:
+    return f"means from {when(past.whole.end_unix_ms - past.seconds * 1000)} to {when(past.whole.end_unix_ms)}"
+
+
+def head(past: Past, width: int) -> Iterator[Line]:
+    yield [(f" {title(past)}", "bold")]
+    total = past.figures("").get("", {})
+    for label, name, render, unit, style in _HEAD:
+        cell = render(total.get(name, None if name == "p99" else 0.0))
+        drawn = _drawn(past.course(name), width - LABEL_CHARS - 1)
+        yield [(f" {label:<10}", "dim"), (f"{cell.text:>7}", "bold"), (f"{unit:<6}", "dim"), (drawn, style)]
+
+
+def panels(past: Past) -> tuple[Panel, ...]:
+    nodes = []
+    for name, of in sorted(past.figures("node").items(), key=lambda item: natural(item[0])):
+        row = (
+            *(Cell(name, "bold"), *_gateway(of), cells.size(of.get("received", 0)), cells.size(of.get("sent", 0))),
+            *(cells.share(of.get("cores")), cells.size(of.get("memory"))),
+            Cell(_drawn(past.course("requests", name), NODE_CELLS), "cyan"),
+        )
+        nodes.append(Row(key=name, cells=row))
+    operations = (
+        Row(key=name, cells=(Cell(name, "bold"), *_gateway(of))) for name, of in past.figures("operation").items()
+    )
+    events = (event_row(number, event) for number, event in enumerate(past.events))
+    return (
+        Panel(name="nodes", columns=NODE_COLUMNS, rows=tuple(nodes)),
+        Panel(name="traffic", columns=(Column(name="operation"), *_FIGURES), rows=tuple(operations), order=1),
+        Panel(name="events", columns=EVENT_COLUMNS, rows=tuple(events), headed=False),
+    )
+
+
+def _gateway(of: dict[str, float]) -> tuple[Cell, ...]:
+    return (
+        *(cells.count(of.get("requests", 0)), cells.count(of.get("failed", 0), alarming=True)),
+        *(cells.seconds(of.get("p50")), cells.seconds(of.get("p99"))),
+    )
+
+
+def _drawn(values: list[float | None], room: int) -> str:
+    """Draws the peaks in at most `room` cells. A gap is left blank."""
+    if room < 1 or not values:
+        return ""
+    room = min(room, len(values))
+    groups = (values[n * len(values) // room : (n + 1) * len(values) // room] for n in range(room))
+    peaks = [max((value for value in group if value is not None), default=None) for group in groups]
+    marks = cells.sparkline((peak or 0.0 for peak in peaks), room)
+    return "".join(" " if peak is None else mark for peak, mark in zip(peaks, marks, strict=True))

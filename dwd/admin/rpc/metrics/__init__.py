@@ -1,0 +1,1 @@
+"""The Metrics service, and the history of all nodes behind it."""

@@ -1,0 +1,108 @@
+"""The resolutions of the history, and how a finer one becomes a coarser one.
+
+A tier is cut into stretches of time. Once a stretch of the next tier has passed, its blocks are made from the finer
+ones. So nothing coarse is held in memory, and a crash loses none of it.
+"""
+
+from __future__ import annotations
+
+import math
+import operator
+from array import array
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from dwd.base.errors import InvariantViolation
+from dwd.observability.history.columns import COUNT, MAX, MEAN, MIN, SUM, Block, Column, Parts, gaps, known
+
+HOUR, DAY = 3_600, 86_400
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tier:
+    """Times are in seconds. `share` is the part of the file that the tier may keep when room is short."""
+
+    step: int
+    stretch: int
+    kept: int
+    share: float
+
+
+TIERS = (
+    Tier(step=10, stretch=600, kept=3 * HOUR, share=0.15),
+    Tier(step=60, stretch=2 * HOUR, kept=15 * DAY, share=0.55),
+    Tier(step=HOUR, stretch=2 * DAY, kept=400 * DAY, share=0.30),
+)
+FINEST = TIERS[0]
+
+for _finer, _coarser in pairwise(TIERS):
+    if _coarser.stretch % _finer.stretch or _finer.stretch % _coarser.step or _coarser.stretch > _finer.kept:
+        raise InvariantViolation("a tier's stretches must be made of whole finer ones that are still kept")
+
+
+def tier_for(resolution_seconds: float) -> Tier:
+    """Returns the coarsest tier that is fine enough."""
+    return next((tier for tier in reversed(TIERS) if tier.step <= resolution_seconds), FINEST)
+
+
+def downsample(blocks: Iterable[Block], tier: Tier, start: int) -> Block:
+    """Makes the block of a stretch from the finer blocks in it. Gains are added; gauges keep min, mean and max."""
+    made = Block(start=start, step=tier.step, slots=tier.stretch // tier.step)
+    for block in blocks:
+        slices = _slices(block, made)
+        for labels, parts in block.series.items():
+            into = made.series.setdefault(labels, {})
+            for part, column, reduce, fold in _reductions(parts):
+                _reduce(into.setdefault(part, gaps(made.slots)), column, slices, reduce, fold)
+    for parts in made.series.values():
+        _finish(parts)
+    return made
+
+
+_Reduce = Callable[[Sequence[float]], float]
+_Fold = Callable[[float, float], float]
+
+
+def _slices(fine: Block, coarse: Block) -> list[tuple[int, slice]]:
+    """Returns each coarse slot that the fine block touches, with the fine slots in it."""
+    factor, offset = coarse.step // fine.step, (fine.start - coarse.start) // fine.step
+    touched = range(offset // factor, min(coarse.slots, -(-(offset + fine.slots) // factor)))
+    return [(slot, slice(max(0, slot * factor - offset), (slot + 1) * factor - offset)) for slot in touched]
+
+
+def _reductions(parts: Parts) -> list[tuple[str, Column, _Reduce, _Fold]]:
+    if MEAN not in parts:
+        return [(part, column, sum, operator.add) for part, column in parts.items()]
+    means = parts[MEAN]
+    return [
+        (MEAN, means, sum, operator.add),
+        (COUNT, means, len, operator.add),
+        (MIN, parts.get(MIN, means), min, min),
+        (MAX, parts.get(MAX, means), max, max),
+    ]
+
+
+def _reduce(into: Column, column: Column, slices: list[tuple[int, slice]], reduce: _Reduce, fold: _Fold) -> None:
+    for slot, inside in slices:
+        if values := known(column[inside]):
+            into[slot] = reduce(values) if math.isnan(into[slot]) else fold(into[slot], reduce(values))
+
+
+def _finish(parts: Parts) -> None:
+    """Turns the sums of a gauge into means. Noisy fractions keep seven digits, which halves their size on disk."""
+    if SUM in parts:
+        parts[SUM] = _rounded(parts[SUM])
+    if MEAN not in parts:
+        return
+    counts = parts.pop(COUNT)
+    if parts[MIN].tobytes() == parts[MAX].tobytes():
+        parts[MEAN] = parts.pop(MIN)
+        del parts[MAX]
+    else:
+        means = _rounded(array("d", map(operator.truediv, parts[MEAN], counts)))
+        parts[MEAN] = array("d", map(min, map(max, means, parts[MIN]), parts[MAX]))
+
+
+def _rounded(column: Column) -> Column:
+    return array("d", array("f", column))
