@@ -30,11 +30,10 @@ def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (
     """
     instrument = declared(query.metric)
     name, labels = prometheus_name(instrument), (*by, *query.by)
-    matchers = ", ".join(f"{one.label}{one.match}{json.dumps(one.value)}" for one in (*where, *query.where))
-    selector = f"{{{matchers}}}" if matchers else ""
-    ranged = f"{selector}[{duration(query.window_seconds) if query.window_seconds else window or duration(NOW.step)}]"
+    braces = _braces((*where, *query.where))
+    ranged = f"{braces}[{duration(query.window_seconds) if query.window_seconds else window or duration(NOW.step)}]"
     if query.read is Read.VALUE:
-        return _grouped(_COMBINE[query.combine], labels, name + selector)
+        return _grouped(_COMBINE[query.combine], labels, name + braces)
     if isinstance(instrument, metrics.Histogram):
         if query.read is Read.QUANTILE:
             buckets = _grouped("sum", (*labels, "le"), f"rate({name}_bucket{ranged})")
@@ -46,12 +45,22 @@ def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (
     return _grouped(_COMBINE[query.combine], labels, f"{_OVER_WINDOW[query.read]}({name}{ranged})")
 
 
+def selector(query: Query) -> str:
+    """Returns the selector of the query's counter or gauge. Raises NotFound as `promql` does."""
+    return prometheus_name(declared(query.metric)) + _braces(query.where)
+
+
 def duration(seconds: int) -> str:
     """Writes seconds in the largest unit that divides them: 300 is `5m`."""
     for unit, size in (("d", 86_400), ("h", 3_600), ("m", 60)):
         if seconds and seconds % size == 0:
             return f"{seconds // size}{unit}"
     return f"{seconds}s"
+
+
+def _braces(matchers: Sequence[Matcher]) -> str:
+    text = ", ".join(f"{one.label}{one.match}{json.dumps(one.value)}" for one in matchers)
+    return f"{{{text}}}" if text else ""
 
 
 def _grouped(operator: str, labels: Sequence[str], inner: str) -> str:

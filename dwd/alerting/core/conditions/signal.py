@@ -32,9 +32,7 @@ class Unit(Enum):
             case Unit.FLAG | Unit.COUNT:
                 return f"{value:,.1f}".removesuffix(".0")
             case Unit.SECONDS:
-                if value <= 0:
-                    return "0 s"
-                return f"{value / DAY_SECONDS:.0f} days" if value >= DAYS_FROM else format_duration(value)
+                return _seconds(max(0, value))
             case Unit.BYTES:
                 return format_bytes(round(value))
             case Unit.SHARE:
@@ -104,6 +102,12 @@ class Signal:
             return text
         read = f"p{query.quantile * 100:g}" if query.read is Read.QUANTILE else query.read
         return f"the {read} of {text} over {Unit.SECONDS.show(query.window_seconds)}"
+
+
+def _seconds(seconds: float) -> str:
+    if seconds >= DAYS_FROM:
+        return f"{seconds / DAY_SECONDS:.0f} days"
+    return format_duration(seconds).replace(".0 s", " s") if seconds else "0 s"
 
 
 def _labels(series: Series) -> Labels:
