@@ -33,24 +33,22 @@ async def send_mail(
     try:
         async with asyncio.timeout(seconds):
             message, tls = await asyncio.to_thread(lambda: (letter(mail, notification), _tls(channel.authority)))
-            with await connected(server.hostname or "", server.port or 0, reach) as connection:
-                client = aiosmtplib.SMTP(
-                    sock=connection,
-                    hostname=server.hostname,
-                    local_hostname=socket.gethostname(),
-                    use_tls=server.scheme == "smtps",
-                    start_tls=server.scheme == "smtp",
-                    tls_context=tls,
-                    username=mail.user or None,
-                    password=secrets.key or None,
-                    timeout=None,
-                )
-                with closing(client):
-                    await client.connect()
-                    refusals, _ = await client.sendmail(mail.sender, mail.recipients, message)
-                    outcome = _of_refusals([(to, one.code, one.message) for to, one in refusals.items()], secrets)
-                    with suppress(aiosmtplib.SMTPException):
-                        await client.quit(timeout=QUIT_SECONDS)
+            client = aiosmtplib.SMTP(
+                hostname=server.hostname,
+                local_hostname=socket.gethostname(),
+                use_tls=server.scheme == "smtps",
+                start_tls=server.scheme == "smtp",
+                tls_context=tls,
+                username=mail.user or None,
+                password=secrets.key or None,
+                timeout=None,
+            )
+            with closing(client):  # its transport owns the socket, and closes it
+                await client.connect(sock=await connected(server.hostname or "", server.port or 0, reach))
+                refusals, _ = await client.sendmail(mail.sender, mail.recipients, message)
+                outcome = _of_refusals([(to, one.code, one.message) for to, one in refusals.items()], secrets)
+                with suppress(aiosmtplib.SMTPException):
+                    await client.quit(timeout=QUIT_SECONDS)
     except (aiosmtplib.SMTPException, OSError, ValueError) as error:
         return outcome or _of_error(error, secrets, seconds)
     return outcome

@@ -42,3 +42,8 @@ async def test_anything_but_2xx_is_a_failure(server: TestServer, path: str, secr
 async def test_nobody_there_is_a_failure() -> None:
     with pytest.raises(Unavailable, match="was not told"):
         await HttpPoster().post(Webhook(name="h", url="http://127.0.0.1:1/"), b"{}")
+
+
+async def test_metadata_service_of_a_cloud_is_not_called() -> None:
+    with pytest.raises(Unavailable, match="is not allowed"):
+        await HttpPoster().post(Webhook(name="h", url="http://169.254.169.254/latest"), b"{}")
