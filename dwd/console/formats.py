@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 
 from markupsafe import Markup
 
-from dwd.base.units import counted, format_bytes, format_duration, format_instant, format_time, time_left
+from dwd.base.units import counted, first_few, format_bytes, format_duration, format_instant, format_time, time_left
 from dwd.console.options import ROOT
 
 UNKNOWN = "\N{EN DASH}"
@@ -53,6 +53,11 @@ def percent(share: float | None, digits: int = 0) -> str:
     return f"{shown:.{digits}f}\N{NO-BREAK SPACE}%"
 
 
+def fill_tone(used: float) -> str:
+    """Tells the colour of a device or a cluster of which this share is used."""
+    return "bad" if used >= 0.95 else "warn" if used >= 0.85 else ""
+
+
 def moment(unix_ms: int) -> Markup | str:
     """Renders a time in UTC."""
     if not unix_ms:
@@ -88,7 +93,10 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "ago": ago,
     "bytes": _or_unknown(format_bytes),
     "counted": counted,
+    "day": lambda unix_ms: format_time(unix_ms).partition(" ")[0],
     "duration": _or_unknown(format_duration),
+    "fill_tone": fill_tone,
+    "first_few": first_few,
     "left": _or_unknown(time_left),
     "moment": moment,
     "number": _or_unknown("{:,.0f}".format),
@@ -96,5 +104,6 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "percent": percent,
     "prose": prose,
     "sentence": sentence,
+    "target": lambda share: f"{share * 100:.6g}\N{NO-BREAK SPACE}%",
     "tone": tone,
 }

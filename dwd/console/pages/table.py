@@ -3,6 +3,11 @@
 from __future__ import annotations
 
 from dwd.console.page import Page
-from dwd.console.pages import overview
+from dwd.console.pages import alerts, overview, slos, topology
 
-PAGES: tuple[Page, ...] = (*overview.PAGES,)
+PAGES: tuple[Page, ...] = (
+    *overview.PAGES,
+    *topology.PAGES,
+    *alerts.PAGES,
+    *slos.PAGES,
+)

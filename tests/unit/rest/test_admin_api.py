@@ -34,6 +34,7 @@ NOT_OFFERED = {
     "Admin/ListObjects",
     *(name.removeprefix(PREFIX) for name in METHODS if name.startswith(f"{PREFIX}Bulk/")),
     "Conflicts/GetConflictSide",  # a stream of bytes
+    "Console/CreateLink",  # whoever has a token signs in with that
     "Consensus/TellEpoch",  # what dwctl asks before it believes a node
     "Consensus/Inspect",  # documents that nodes alone read
     "Diagnosis/GetPiece",  # dwctl redacts these, and REST would not
