@@ -16,7 +16,7 @@ RULES = (
     Rule(
         name="RequestsFailing",
         condition=Ratio(
-            part=gain("dwd.gateway.requests", NODE, seconds=5 * MINUTE, status="500|503|507"),
+            part=gain("dwd.gateway.requests", NODE, seconds=5 * MINUTE, status="500|503"),
             whole=gain("dwd.gateway.requests", NODE, seconds=5 * MINUTE),
             comparison=Is.ABOVE,
             bound=0.05,
