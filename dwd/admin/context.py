@@ -123,7 +123,9 @@ class Setting(Protocol):
 class BlockReports(Protocol):
     """What the block store of this node can tell operators."""
 
-    async def devices(self) -> tuple[DeviceReport, ...]: ...
+    async def devices(self, *, recount: bool = True) -> tuple[DeviceReport, ...]:
+        """Without `recount` nothing is written, and what each device holds is as it was counted last."""
+        ...
 
     def exposure(self) -> Exposure:
         """Tells the exposure of the shards this node leads, from memory."""

@@ -204,13 +204,13 @@ class Device:
     async def held(self, blocks: Sequence[BlockId], *, verify: bool) -> tuple[HeldFragment, ...]:
         return await held_in(self.volumes, blocks, self.get if verify else None)
 
-    async def stats(self) -> DeviceStats:
+    async def stats(self, *, recount: bool = True) -> DeviceStats:
         """What it holds and has free. Never raises: of a disk that is full or hangs what was known last is told."""
         hung = True
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(STATS_SECONDS):
                 with contextlib.suppress(DwError):
-                    await self._measure()
+                    await (self._measure() if recount else self.check())  # only counting writes to the index
                 hung = False
         fragments, live = self._held if self.serves else (0, 0)
         return DeviceStats(

@@ -164,8 +164,8 @@ class LocalFragments:
         async with self.background.holding(size, deadline=self.background.soon(PIECE_SECONDS), line=device):
             yield
 
-    async def stats(self) -> tuple[DeviceStats, ...]:
-        return tuple(await asyncio.gather(*(device.stats() for device in self._devices.values())))
+    async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]:
+        return tuple(await asyncio.gather(*(device.stats(recount=recount) for device in self._devices.values())))
 
     async def close(self) -> None:
         for device in self._devices.values():

@@ -41,8 +41,8 @@ class NodeBlockReports:
         self._topology = topology
         self._clock = clock
 
-    async def devices(self) -> tuple[DeviceReport, ...]:
-        stats = {found.device: found for found in await self._local.stats()}
+    async def devices(self, *, recount: bool = True) -> tuple[DeviceReport, ...]:
+        stats = {found.device: found for found in await self._local.stats(recount=recount)}
         reports = []
         for device in self._devices.local():
             found = stats.get(device.device)

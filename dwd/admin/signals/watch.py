@@ -44,7 +44,7 @@ class StateWatch:
 
     async def work(self) -> Progress:
         context, seen = self._context, defaultdict(list)
-        devices = await context.blocks.devices()
+        devices = await context.blocks.devices(recount=False)
         topology, walker = context.meta.view.topology_or_none(), context.healing.walker
         down = {row.node for row in topology.nodes if row.liveness is Liveness.DOWN} if topology else set()
         groups = await in_turns(node.of_groups(context.host, down, len(walker.uncounted())))

@@ -36,7 +36,7 @@ class Here:
         self.meta = self.scrub = self.blocks = self.channels = self.latencies = self
         self.clock = SimpleNamespace(unix_ms=lambda: NOW_MS)
 
-    async def devices(self) -> tuple[DeviceReport, ...]:
+    async def devices(self, *, recount: bool = True) -> tuple[DeviceReport, ...]:
         return self.reports
 
     def states(self) -> dict[DeviceId, Any]:

@@ -16,6 +16,8 @@ MEMBER = "member"
 LIVE_SECONDS = 4
 """Gauges are read as they stand, so they are worth judging often."""
 SAMPLED_SECONDS = 20
+JUDGEMENTS_IN_WINDOW = 60
+"""A long window is read from disk, and changes little from one sample to the next."""
 
 
 class Unit(Enum):
@@ -57,7 +59,9 @@ class Signal:
 
     @property
     def every_seconds(self) -> int:
-        return LIVE_SECONDS if self.query.read is Read.VALUE else SAMPLED_SECONDS
+        if self.query.read is Read.VALUE:
+            return LIVE_SECONDS
+        return SAMPLED_SECONDS * max(1, self.query.window_seconds // (JUDGEMENTS_IN_WINDOW * SAMPLED_SECONDS))
 
     def need(self, span: Span = NOW) -> Need:
         return Need(self.query, span)
