@@ -11,6 +11,7 @@ from dwd.accounts.sender import AccountSender
 from dwd.addresses.finder import Finder
 from dwd.admin.gateway_workers import GatewayWorker
 from dwd.admin.rpc.metrics.cluster import ClusterHistory
+from dwd.alerting.engine.desk import AlertDesk
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
 from dwd.blocks.latency import Latencies
@@ -190,6 +191,7 @@ class AdminContext:
     shards: ShardParts
     survival: SurvivalParts
     jobs: JobBook
+    alerts: AlertDesk
     history: ClusterHistory
     """The metrics that all nodes have recorded."""
     channels: Channels

@@ -37,3 +37,7 @@ def setting(name: str) -> str:
 
 def zone(name: str) -> str:
     return f"zone/{name}"
+
+
+def alert(name: str) -> str:
+    return f"alert/{name}"

@@ -11,6 +11,7 @@ from functools import partial
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.dr.local_admin import LocalAdmin
 from dwd.admin.tokens import role_of_bearer
+from dwd.alerting.engine.desk import AlertDesk
 from dwd.base.ids import NodeId
 from dwd.base.version import VERSION
 from dwd.blocks.rpc.server import FragmentServer
@@ -20,6 +21,7 @@ from dwd.config.values import Address
 from dwd.failover.local.door import Door
 from dwd.gateway.server import S3Server, s3_sockets
 from dwd.meta.core.control.rows import NodeAddresses, Role
+from dwd.node.alerting import alerting
 from dwd.node.background import Background
 from dwd.node.console import mount_console
 from dwd.node.essentials import Essentials
@@ -70,7 +72,8 @@ class Listeners:
             health = health_of(essentials.identity.node_id, network, metadata, background)
             background.healing.pacing.lag = lag.seconds
             crew = Crew(essentials, metadata)
-            admin_context = _admin_context(essentials, network, metadata, background, history, crew, lag)
+            alerts = stack.enter_context(alerting(essentials, network, metadata, background, history.cluster))
+            admin_context = _admin_context(essentials, network, metadata, background, history, alerts, crew, lag)
             stack.enter_context(watching_state(admin_context))
             declare_settings()
             services = servicers(admin_context)
@@ -132,6 +135,7 @@ def _admin_context(
     metadata: Metadata,
     background: Background,
     history: NodeHistory,
+    alerts: AlertDesk,
     crew: Crew,
     lag: LoopLag,
 ) -> AdminContext:
@@ -156,6 +160,7 @@ def _admin_context(
         survival=background.survival,
         jobs=background.jobs.book,
         history=history.cluster,
+        alerts=alerts,
         channels=network.channels,
         workers=background.workers,
         gateway_workers=crew.status,

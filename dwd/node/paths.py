@@ -17,6 +17,7 @@ data_dir/      node.json           whose data this is, written once
                lock                flocked by the running daemon
                started             the token of the last start
                recovery.json       which recovery epoch the data is of (dwd.raft.quorum_loss.epochs)
+               outage.json         this node has sent the alert that control has no quorum (dwd.alerting)
                log/ groups/ snapshots/
                metrics.sqlite      the history of this node's metrics (dwd.observability.history)
                scratch/            what backups and drills need for a while (dwd.dr)
@@ -108,6 +109,10 @@ class Paths:
     @property
     def metric_history(self) -> Path:
         return self.data / "metrics.sqlite"
+
+    @property
+    def outage(self) -> Path:
+        return self.data / "outage.json"
 
     @property
     def log(self) -> Path:

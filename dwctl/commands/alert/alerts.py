@@ -46,7 +46,7 @@ def list_(matchers: MatchersArgument = None, context: ContextOption = None, as_j
 
 @app.command(epilog="Example: dwctl alert show a17")
 def show(
-    alert: Annotated[str, typer.Argument(help="An alert like a17, or a rule for its oldest open alert.")],
+    alert: Annotated[str, typer.Argument(help="An alert like a17, or a rule for its worst open alert.")],
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:

@@ -16,7 +16,7 @@ RULES = (
             flag("dwd.raft.control.leaderless", combine=Combine.MIN), says="No node knows a leader of control"
         ),
         severity=Severity.CRITICAL,
-        for_seconds=30,
+        for_seconds=15,
         clear_seconds=30,
         summary="Control has lost its quorum",
         meaning="Most voters of control are down or cut off. The nodes that are left send this alert themselves.",

@@ -63,7 +63,7 @@ class AlertInfo(_message.Message):
     DEDUP_KEY_FIELD_NUMBER: _builtins.int
     EXPLANATION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """like a17; empty for the alert that control has no quorum, which cannot be written down"""
+    """like a17; empty while it is pending, and for the alert that control has no quorum"""
     rule: _builtins.str
     severity: _builtins.str
     """"info", "warning" or "critical" """
@@ -189,7 +189,7 @@ class GetAlertRequest(_message.Message):
 
     ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """like a17, or the name of a rule for its oldest open alert"""
+    """like a17, or the name of a rule for its worst open alert"""
     def __init__(
         self,
         *,

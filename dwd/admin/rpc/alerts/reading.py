@@ -1,0 +1,102 @@
+"""Answers the questions about alerts, from the quorum or from this node's copy."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from contextlib import suppress
+
+from dwd.admin.context import PEER_SECONDS, AdminContext
+from dwd.admin.rpc.alerts.messages import PIECE, alert_infos, delivery_info, rule_info, times_info
+from dwd.alerting.core.matchers import all_match, parse_matchers
+from dwd.alerting.engine.core import incidents, policies
+from dwd.alerting.engine.core.response import ResponseTimes
+from dwd.alerting.engine.core.tuning import rule_named
+from dwd.alerting.engine.core.values import Alert
+from dwd.alerting.engine.desk import AlertDesk
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.work import collect
+from dwd.pb.admin.v1 import alerts_pb2 as pb
+from dwd.pb.admin.v1 import alerts_pb2_grpc
+from dwd.rpc.calls import call
+from dwd.runtime.turns import in_turns
+
+PAGE_MAX = 1_000
+HISTORY_DEFAULT = 100
+
+
+async def list_alerts(desk: AlertDesk, request: pb.ListAlertsRequest) -> pb.ListAlertsReply:
+    matchers, limit, look = parse_matchers(request.matchers), _limit(request.limit, PAGE_MAX), await desk.look()
+    fits = await in_turns(collect((all_match(matchers, alert.all_labels()) for alert in look.alerts), PIECE))
+    chosen = [alert for alert, does in zip(look.alerts, fits, strict=True) if does]
+    dead = sum(one.dead for one in look.ledger.deliveries.values())
+    return pb.ListAlertsReply(
+        alerts=await in_turns(alert_infos(look, chosen[:limit])),
+        more=len(chosen) > limit,
+        stale=look.stale,
+        channels=len(look.scene.channels),
+        waiting_deliveries=len(look.ledger.deliveries) - dead,
+        dead_letters=dead,
+    )
+
+
+async def get_alert(desk: AlertDesk, name: str) -> pb.GetAlertReply:
+    look = await desk.look()
+    alert, ledger = await desk.find(look, name), look.ledger
+    (info,) = await in_turns(alert_infos(look, (alert,)))
+    rule = look.scene.rules.get(alert.rule)
+    reply = pb.GetAlertReply(alert=info, rule=rule and rule_info(look, rule), stale=look.stale)
+    if (incident := look.incident_of(alert)) is not None:
+        policy = incidents.policy_of(incident, ledger.policies, alert)
+        left_ms = policies.next_step_ms(policy, ledger.steady_ms(look.unix_ms) - incident.opened_steady_ms)
+        reply.escalation, reply.grouped_with = policy.name, len(incident.alerts) - 1
+        reply.next_step_unix_ms = 0 if left_ms is None or incident.acknowledged else look.unix_ms + left_ms
+        reply.told.extend(incident.told)
+        own = (one for one in ledger.deliveries.values() if one.dedup_key == incident.dedup_key)
+        reply.deliveries.extend(delivery_info(look, one) for one in own)
+    return reply
+
+
+async def list_history(desk: AlertDesk, request: pb.ListAlertHistoryRequest) -> pb.ListAlertHistoryReply:
+    matchers, look = parse_matchers(request.matchers), await desk.look()
+    latest: deque[Alert] = deque(maxlen=_limit(request.limit, HISTORY_DEFAULT))
+    whole, by_rule = ResponseTimes(), defaultdict[str, ResponseTimes](ResponseTimes)
+    async for alert in desk.store.history(nearby=look.stale):
+        if alert.resolved_unix_ms >= request.since_unix_ms and all_match(matchers, alert.all_labels()):
+            latest.append(alert)
+            whole.add(alert)
+            by_rule[alert.rule].add(alert)
+    return pb.ListAlertHistoryReply(
+        alerts=await in_turns(alert_infos(look, latest)),
+        more=whole.alerts > len(latest),
+        all=times_info("", whole),
+        rules=[times_info(*pair) for pair in sorted(by_rule.items(), key=lambda pair: (-pair[1].alerts, pair[0]))],
+    )
+
+
+async def list_rules(context: AdminContext, name: str, *, forwarded: bool) -> pb.ListAlertRulesReply:
+    """Only the leader of control knows what it could not judge, so it is asked first."""
+    leader, desk = context.host.leader_node(CONTROL_GROUP), context.alerts
+    if leader and leader != context.node and not forwarded:
+        with suppress(DwError):
+            ask = alerts_pb2_grpc.AlertsStub(context.channels.to(leader)).ListAlertRules
+            return await call(ask, pb.ListAlertRulesRequest(name=name), seconds=PEER_SECONDS, mutation=False)
+    look = await desk.look()
+    rules = [rule_named(look.scene.rules, name)] if name else look.scene.rules.values()
+    infos = await in_turns(collect((rule_info(look, rule) for rule in rules), 10))
+    for info in infos:
+        info.unjudged = "" if info.disabled else desk.evaluation.unjudged.get(info.name, "")
+    return pb.ListAlertRulesReply(rules=infos)
+
+
+async def list_deliveries(desk: AlertDesk, channel: str) -> pb.ListDeliveriesReply:
+    look = await desk.look()
+    chosen = [one for one in look.ledger.deliveries.values() if channel in {"", one.channel}]
+    infos = await in_turns(collect((delivery_info(look, one) for one in chosen[:PAGE_MAX]), PIECE))
+    return pb.ListDeliveriesReply(deliveries=infos, more=len(chosen) > PAGE_MAX, stale=look.stale)
+
+
+def _limit(asked: int, default: int) -> int:
+    if asked < 0:
+        raise InvalidArgument("alert.limit", "a limit is not negative", hint=f"0 means {default}")
+    return min(asked or default, PAGE_MAX)

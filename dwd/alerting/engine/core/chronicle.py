@@ -1,0 +1,70 @@
+"""Puts what became of alerts into the cluster's history of events."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from dwd.alerting.core.rule import Rule, Severity
+from dwd.alerting.engine.core.ledger import Draft
+from dwd.alerting.engine.core.values import Alert, State
+from dwd.base import subjects
+from dwd.base.units import first_few, format_duration
+from dwd.meta.core.control.events import commands as events
+from dwd.meta.core.control.events.table import SUBJECTS_MAX, is_subject
+
+APART_MAX = 5
+"""More alerts than this that change at once make one event."""
+CAUSE_MS = 15 * 60 * 1000
+_SUBJECT_LABELS = ("device", "job", "group", "bucket", "node")
+"""Labels that name what events are about, the most telling first."""
+_TROUBLES = ("node.down", "device.failed", "job.failed")
+"""The kinds of events that cause alerts."""
+
+
+def tell(draft: Draft, kind: str, text: str, *, by: str = "", warning: bool = False) -> None:
+    severity = events.Severity.WARNING if warning else events.Severity.INFO
+    draft.events.append(events.RecordEvent(kind=f"alert.{kind}", text=text, by=by, severity=severity))
+
+
+def tell_states(draft: Draft, alerts: Sequence[Alert], rules: Mapping[str, Rule], *, by: str = "") -> None:
+    """Says of each alert that it has reached its state."""
+    for state in (State.FIRING, State.ACKNOWLEDGED, State.RESOLVED):
+        same = [alert for alert in alerts if alert.state is state]
+        for some in [same] if len(same) > APART_MAX else [[alert] for alert in same]:
+            draft.events.append(_event(some, rules, by))
+
+
+def summary(alert: Alert, rules: Mapping[str, Rule]) -> str:
+    """Returns the alert in a few words. One of a rule that exists no more has only its labels to go by."""
+    if rule := rules.get(alert.rule):
+        return rule.summary_of(alert.labels)
+    return " ".join((alert.rule, *(f"{name}={value}" for name, value in alert.labels)))
+
+
+def _event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> events.RecordEvent:
+    first, firing = alerts[0], alerts[0].state is State.FIRING
+    if len(alerts) > 1:
+        names = first_few(dict.fromkeys(alert.rule for alert in alerts), 3)
+        text = f"{len(alerts):,} alerts of {names} {'fire' if firing else f'are {first.state}'}"
+    else:
+        lasted = f" after {format_duration(first.resolved_after_ms / 1000)}" if first.state is State.RESOLVED else ""
+        text = f"Alert {first.name} {'fires' if firing else f'is {first.state}{lasted}'}: {summary(first, rules)}"
+    own = [subjects.alert(alert.name) for alert in alerts]
+    things = dict.fromkeys(thing for alert in alerts for thing in _things(alert))
+    if firing:
+        causes = tuple(events.Cause(about=thing, kinds=_TROUBLES, within_ms=CAUSE_MS) for thing in _things(first))
+    else:
+        causes = (events.Cause(about=own[0], kinds=("alert.firing",)),)
+    return events.RecordEvent(
+        kind=f"alert.{first.state}",
+        text=text,
+        about=(*own, *things)[:SUBJECTS_MAX],
+        severity=events.Severity(firing and first.severity > Severity.INFO),
+        causes=causes,
+        by=by,
+    )
+
+
+def _things(alert: Alert) -> Iterator[str]:
+    labels = dict(alert.labels)
+    return filter(is_subject, (f"{name}/{labels[name]}" for name in _SUBJECT_LABELS if labels.get(name)))

@@ -1,0 +1,59 @@
+"""The alert that control has no quorum. Nobody leads then and nothing can be written, so nodes send it themselves.
+
+All nodes use one dedup key for it. Once control is back, each node that sent it queues the resolution in the outbox.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from dwd.alerting.channels.core.notification import Action, Notification
+from dwd.alerting.core.rule import Rule
+from dwd.alerting.engine.core import chronicle, messages, outbox, states
+from dwd.alerting.engine.core.incidents import Scene
+from dwd.alerting.engine.core.ledger import Draft
+from dwd.alerting.engine.core.values import Alert, State
+
+QUORUM_RULE = "ControlQuorumLost"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outage:
+    """What one node knows of a time without quorum. It is kept on its disk, because a restart often comes between."""
+
+    alert: Alert
+    told: tuple[str, ...] = ()
+    """The channels that may have the trigger."""
+
+
+def begun(rule: Rule, node: str, *, since_unix_ms: int, unix_ms: int) -> Outage:
+    alert = Alert(
+        rule=rule.name,
+        labels=(),
+        severity=rule.severity,
+        state=State.FIRING,
+        explanation=f"{node} reaches no leader of control: most voters are down, or {node} is cut off from them.",
+        since_unix_ms=since_unix_ms,
+        fired_unix_ms=unix_ms,
+    )
+    return Outage(alert=alert)
+
+
+def message(outage: Outage, scene: Scene, action: Action, unix_ms: int) -> Notification:
+    key, alert = messages.dedup_key(scene.cluster_id, QUORUM_RULE), outage.alert
+    made = messages.about((alert,), scene.rules[QUORUM_RULE], action, key=key, cluster=scene.cluster, unix_ms=unix_ms)
+    return replace(made, delivery_id=f"{key}-{alert.fired_unix_ms}")
+
+
+def end(draft: Draft, scene: Scene, outage: Outage) -> None:
+    """Queues the resolution, and puts the alert into the history unless another node did so."""
+    told = [channel.name for channel in scene.channels if channel.name in outage.told]
+    resolution = message(outage, scene, Action.RESOLVE, draft.unix_ms)
+    outbox.enqueue(draft, resolution, told)
+    if outage.alert.since_unix_ms <= draft.head.outage_ended_unix_ms:
+        return
+    draft.head = replace(draft.head, outage_ended_unix_ms=draft.unix_ms)
+    fired = replace(outage.alert, number=draft.next_number("alert"))
+    lasted_ms = max(0, draft.unix_ms - fired.fired_unix_ms)
+    ended = replace(fired, state=State.RESOLVED, resolved_unix_ms=draft.unix_ms, resolved_after_ms=lasted_ms)
+    chronicle.tell_states(draft, (fired, states.keep(draft, ended)), scene.rules)

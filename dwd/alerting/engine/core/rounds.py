@@ -1,0 +1,33 @@
+"""One round of the evaluating leader: judgements move alerts, and alerts become messages, in one change."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.alerting.core.judgement import Judgement
+from dwd.alerting.engine.core import incidents, muting, outbox, states
+from dwd.alerting.engine.core.incidents import Scene
+from dwd.alerting.engine.core.ledger import Draft
+from dwd.alerting.engine.core.tuning import in_force
+from dwd.alerting.engine.core.values import Alert
+from dwd.base.work import Work
+
+
+def play(draft: Draft, scene: Scene, judgements: Sequence[Judgement]) -> Work[bool]:
+    """Returns whether it did everything. If not, the next round is to get the same judgements at once."""
+    rules = in_force(scene.rules, draft.tunings)
+    outbox.tidy(draft, {channel.name for channel in scene.channels})
+    muting.forget_ended(draft)
+    if failed := rules.get(outbox.FAILED_RULE):
+        judgements = (*judgements, Judgement(rule=failed, findings=outbox.failed_channels(draft.deliveries.values())))
+    by_rule: dict[str, list[Alert]] = {}
+    for alert in draft.alerts.values():
+        by_rule.setdefault(alert.rule, []).append(alert)
+    # Rules that inhibit others go first, so that a round which is cut short sends nothing that they would mute.
+    for judgement in sorted(judgements, key=lambda one: (not one.rule.inhibits, -one.rule.severity)):
+        if judgement.rule.name in rules:
+            yield from states.follow(draft, judgement, by_rule.get(judgement.rule.name, ()))
+    for name in sorted(by_rule.keys() - rules.keys()):
+        states.retire(draft, by_rule[name], scene.rules)
+    yield from incidents.dispatch(draft, scene)
+    return not draft.is_full()

@@ -1,0 +1,92 @@
+"""Delivers the outbox, from the leader of control.
+
+Each channel has one attempt under way at most, on a task of its own. So a channel that hangs holds up no other one.
+
+Hazard: a leader may die after a vendor took a message, and before that is written down. Its successor then sends the
+message again, with the same dedup key and the same delivery id.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+import structlog
+
+from dwd.alerting.channels.core.notification import Notification, Outcome, Retry
+from dwd.alerting.channels.ports import ChannelPort
+from dwd.alerting.engine.core import outbox
+from dwd.alerting.engine.core.ledger import Tenure
+from dwd.alerting.engine.store import LedgerStore
+from dwd.base.clock import Rng
+from dwd.base.errors import DwError
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+
+IDLE_SECONDS = 30.0
+
+_log = structlog.get_logger("dwd.alerting")
+
+
+class Courier:
+    """Worker "alerting.outbox". Wake it after each round of the evaluation, and set `on_done` to wake it too."""
+
+    name = "alerting.outbox"
+
+    def __init__(
+        self, store: LedgerStore, channels: ChannelPort, tasks: Tasks, *, tenure: Callable[[], Tenure | None], rng: Rng
+    ) -> None:
+        self._store, self._channels, self._tasks, self._tenure, self._rng = store, channels, tasks, tenure, rng
+        self._busy: set[str] = set()
+        self._trouble: DwError | None = None
+        self.idle_seconds = IDLE_SECONDS
+        self.on_done: Callable[[], None] = lambda: None
+
+    async def work(self) -> Progress:
+        """Starts the attempts that are due. Raises what kept an earlier one from reading or writing control."""
+        trouble, self._trouble, self.idle_seconds = self._trouble, None, IDLE_SECONDS
+        if (tenure := self._tenure()) is None:
+            return Progress.IDLE
+        if trouble is not None:
+            raise trouble
+        ledger = await self._store.read(nearby=True)
+        for channel, (_, wait_ms) in outbox.next_of_each_channel(ledger, tenure.steady_ms()).items():
+            if channel in self._busy or not tenure.holds(ledger.head):
+                continue
+            if wait_ms:
+                self.idle_seconds = min(self.idle_seconds, wait_ms / 1000)
+            else:
+                _ = self._tasks.spawn(self._attempt(channel, tenure), name=f"{self.name}/{channel}")
+                self._busy.add(channel)
+        return Progress.IDLE
+
+    async def _attempt(self, channel: str, tenure: Tenure) -> None:
+        try:
+            await self._deliver_next(channel, tenure)
+        except DwError as error:
+            self._trouble = error
+        finally:
+            self._busy.discard(channel)
+        self.on_done()
+
+    async def _deliver_next(self, channel: str, tenure: Tenure) -> None:
+        """Asks the quorum first: a node that only believes that it leads sends nothing."""
+        ledger = await self._store.read()
+        delivery, wait_ms = outbox.next_of_each_channel(ledger, tenure.steady_ms()).get(channel, (None, 0))
+        if delivery is None or wait_ms or not tenure.holds(ledger.head):
+            return
+        if (message := await self._store.message(delivery.message)) is None:
+            return
+        outcome = await send(self._channels, channel, replace(message, delivery_id=delivery.delivery_id))
+        await self._store.change(
+            lambda draft: outbox.settle(draft, delivery, message, outcome, self._rng), tenure=tenure
+        )
+
+
+async def send(channels: ChannelPort, channel: str, message: Notification) -> Outcome:
+    """Makes one attempt, and raises nothing."""
+    try:
+        return await channels.send(channel, message)
+    except Exception as error:  # noqa: BLE001 - a bug in one vendor's code must end neither the node nor the others
+        _log.exception("a channel met an unexpected error", channel=channel)
+        return Retry(reason=f"an unexpected {type(error).__name__}; see the log")

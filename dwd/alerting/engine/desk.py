@@ -1,0 +1,94 @@
+"""Where the rest of the daemon meets the engine: it looks at alerts, changes them, and hands in reports."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+
+from dwd.alerting.channels.core.notification import Notification
+from dwd.alerting.engine.core import outbox
+from dwd.alerting.engine.core.incidents import Scene
+from dwd.alerting.engine.core.ledger import Ledger
+from dwd.alerting.engine.core.muting import Muting
+from dwd.alerting.engine.core.values import Alert, Incident, State, number_of
+from dwd.alerting.engine.evaluation import Evaluation
+from dwd.alerting.engine.lookout import Lookout, Quorum
+from dwd.alerting.engine.store import LedgerStore
+from dwd.base.errors import Busy, DeadlineExceeded, NotFound, Unavailable
+
+_URGENCY = {State.FIRING: 0, State.ACKNOWLEDGED: 1, State.PENDING: 2}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Look:
+    """The alerts at one moment. `stale`: no leader of control answered, so this is the node's own copy."""
+
+    ledger: Ledger
+    scene: Scene
+    unix_ms: int
+    stale: bool
+    alerts: tuple[Alert, ...]
+    """The open ones, the worst first. A lost quorum is among them, though it is in no ledger."""
+    muting: Muting
+
+    def incident_of(self, alert: Alert) -> Incident | None:
+        return next((one for one in self.ledger.incidents.values() if alert.number in one.alerts), None)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AlertDesk:
+    """One a node. Its calls raise what `LedgerStore` raises."""
+
+    store: LedgerStore
+    scene: Callable[[], Scene]
+    unix_ms: Callable[[], int]
+    quorum: Quorum
+    evaluation: Evaluation
+    lookout: Lookout
+
+    async def look(self) -> Look:
+        """Needs no quorum: alerts are wanted most while the cluster is broken."""
+        ledger = None
+        if self.quorum.is_led():
+            with suppress(Unavailable, DeadlineExceeded, Busy):
+                ledger = await self.store.read()
+        return self.look_at(ledger or await self.store.read(nearby=True), stale=ledger is None)
+
+    def look_at(self, ledger: Ledger, *, stale: bool = False) -> Look:
+        scene, unix_ms, outage = self.scene(), self.unix_ms(), self.lookout.outage
+        alerts = sorted(ledger.alerts.values(), key=lambda a: (_URGENCY[a.state], -a.severity, a.number, a.key))
+        return Look(
+            ledger=ledger,
+            scene=scene,
+            unix_ms=unix_ms,
+            stale=stale,
+            alerts=(*([outage.alert] if outage and stale else ()), *alerts),
+            muting=Muting(alerts, (*ledger.silences.values(), *scene.maintenance), scene.rules, unix_ms),
+        )
+
+    async def find(self, look: Look, name: str) -> Alert:
+        """Returns the alert with an id, resolved or not, or the worst open one of a rule.
+
+        Raises NotFound, InvalidArgument.
+        """
+        number = None if name in look.scene.rules else number_of(name, "a", "an alert, nor a rule")
+        for alert in look.alerts:
+            if name in {alert.name, alert.rule}:
+                return alert
+        if number is None:
+            hint = f"see `dwctl alert history rule={name}`"
+            raise NotFound("alert.not_found", f"the rule {name} has no open alert", hint=hint)
+        if number <= look.ledger.head.numbers.get("alert", 0):
+            async for alert in self.store.history(nearby=look.stale):
+                if alert.number == number:
+                    return alert
+        raise NotFound("alert.not_found", f"no alert {name} is kept", hint="see `dwctl alert list`")
+
+    async def send(self, key: str, report: Notification) -> int:
+        """Puts a report into the outbox of each channel that takes reports, and returns how many those are.
+
+        The same key within 40 days does nothing, and gives 0. Raises InvalidArgument for a report that is too large.
+        """
+        channels = [channel.name for channel in self.scene().channels if channel.reports]
+        return await self.store.change(lambda draft: outbox.post(draft, key, report, channels))

@@ -1,0 +1,99 @@
+"""Evaluates the rules on the leader of control, and writes what follows from them.
+
+A leader first claims a tenure in the ledger, and only then looks at the cluster. Its changes are refused once another
+node has claimed one. So a leader that stood still cannot act on what it saw before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from dwd.alerting.core.judgement import Judgement
+from dwd.alerting.engine.core import rounds
+from dwd.alerting.engine.core.incidents import Scene
+from dwd.alerting.engine.core.ledger import Draft, Tenure
+from dwd.alerting.engine.core.outage import QUORUM_RULE
+from dwd.alerting.engine.core.outbox import FAILED_RULE
+from dwd.alerting.engine.core.tuning import in_force
+from dwd.alerting.engine.store import LedgerStore
+from dwd.alerting.evaluator import Judge
+from dwd.base.clock import Clock, Rng
+from dwd.base.work import Work
+from dwd.runtime.worker import Progress
+
+ROUND_SECONDS = 2.0
+FOLLOWER_SECONDS = 30.0
+"""Other nodes only wait to be woken by an election."""
+WATCHING_SECONDS = 30.0
+OWN_RULES = frozenset({QUORUM_RULE, FAILED_RULE})
+"""The engine judges these itself."""
+
+
+class Evaluation:
+    """Worker "alerting.evaluate". `leads` says whether this node leads a control that can keep alerts."""
+
+    name = "alerting.evaluate"
+
+    def __init__(
+        self,
+        store: LedgerStore,
+        judge: Judge,
+        *,
+        scene: Callable[[], Scene],
+        leads: Callable[[], bool],
+        clock: Clock,
+        rng: Rng,
+    ) -> None:
+        self._store, self._judge, self._scene, self._leads = store, judge, scene, leads
+        self._clock, self._rng = clock, rng
+        self._tenure: Tenure | None = None
+        self._unfinished: Sequence[Judgement] = ()
+        self._played = float("-inf")
+        self.on_round: Callable[[], None] = lambda: None
+        self.unjudged: dict[str, str] = {}
+        """Why a rule could not be judged when it was tried last."""
+
+    @property
+    def idle_seconds(self) -> float:
+        return FOLLOWER_SECONDS if self._tenure is None else ROUND_SECONDS
+
+    def tenure(self) -> Tenure | None:
+        return self._tenure if self._leads() else None
+
+    def is_watching(self) -> bool:
+        """Returns whether this node has evaluated the rules lately, and could write what followed."""
+        return self.tenure() is not None and self._clock.monotonic() - self._played <= WATCHING_SECONDS
+
+    async def work(self) -> Progress:
+        if not self._leads():
+            self._tenure, self._unfinished, self.unjudged = None, (), {}
+            return Progress.IDLE
+        if self._tenure is None:
+            self._tenure = await self._store.change(self._claim)
+        tenure, judgements, self._unfinished = self._tenure, self._unfinished, ()
+        judgements = judgements or await self._judged()
+
+        def play(draft: Draft) -> Work[bool | None]:
+            if not tenure.holds(draft.head):
+                return None
+            return (yield from rounds.play(draft, self._scene(), judgements))
+
+        finished = await self._store.change_in_pieces(play, tenure=tenure, nearby=True)
+        if finished is None:
+            self._tenure = None
+            return Progress.THROTTLED
+        self._played, self._unfinished = self._clock.monotonic(), () if finished else judgements
+        self.on_round()
+        return Progress.IDLE if finished else Progress.BUSY
+
+    def _claim(self, draft: Draft) -> Tenure:
+        token = self._rng.token_bytes(8).hex()
+        draft.head = replace(draft.head, evaluator=token)
+        return Tenure(token=token, ahead_ms=draft.steady_ms - int(self._clock.monotonic() * 1000), clock=self._clock)
+
+    async def _judged(self) -> list[Judgement]:
+        rules = in_force(self._scene().rules, self._store.last.tunings)
+        judgements = await self._judge.evaluate([rule for name, rule in rules.items() if name not in OWN_RULES])
+        self.unjudged |= {judgement.rule.name: judgement.unjudged for judgement in judgements}
+        return judgements

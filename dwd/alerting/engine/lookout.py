@@ -1,0 +1,165 @@
+"""Watches on every node for the loss of control's quorum, and then sends that alert without the outbox.
+
+The nodes stand in one order, voters first. The first one that answers speaks for all. The other voters tell only the
+channels that merge messages by their dedup key, in case the speaker cannot reach them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Protocol
+
+import structlog
+
+from dwd.alerting.channels.core.notification import Action, Delivered, Retry
+from dwd.alerting.channels.ports import ChannelPort
+from dwd.alerting.engine.core import outage, outbox, policies
+from dwd.alerting.engine.core.incidents import Scene
+from dwd.alerting.engine.core.ledger import Ledger
+from dwd.alerting.engine.core.muting import Muting
+from dwd.alerting.engine.core.outage import QUORUM_RULE, Outage
+from dwd.alerting.engine.core.tuning import in_force
+from dwd.alerting.engine.courier import send
+from dwd.alerting.engine.store import LedgerStore
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import DwError
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+
+START_SECONDS = 60.0
+"""A node that has just started waits so long for the others."""
+SPEAKER_SECONDS = 30.0
+"""So often a node looks whether it has become the speaker."""
+
+_log = structlog.get_logger("dwd.alerting")
+
+
+class Quorum(Protocol):
+    """How control looks from this node."""
+
+    @property
+    def node(self) -> str:
+        """The name of this node."""
+        ...
+
+    def is_led(self) -> bool:
+        """Returns whether a leader is heard."""
+        ...
+
+    def votes(self) -> bool: ...
+
+    async def is_speaker(self) -> bool:
+        """Returns whether no node that stands before this one answers."""
+        ...
+
+
+class Memo(Protocol):
+    """Keeps an outage over a restart. Both calls raise DwError."""
+
+    async def load(self) -> Outage | None: ...
+
+    async def keep(self, known: Outage | None) -> None: ...
+
+
+@dataclass(slots=True, kw_only=True)
+class _Sending:
+    """What this node has done about the present outage. Times are monotonic."""
+
+    speaker: bool = False
+    asked: float = float("-inf")
+    attempts: dict[str, int] = field(default_factory=dict)
+    due: dict[str, float] = field(default_factory=dict)
+    """Infinite once a channel has the trigger."""
+
+
+class Lookout:
+    """Worker "alerting.quorum"."""
+
+    name = "alerting.quorum"
+    idle_seconds = 2.0
+
+    def __init__(
+        self,
+        store: LedgerStore,
+        channels: ChannelPort,
+        tasks: Tasks,
+        *,
+        quorum: Quorum,
+        memo: Memo,
+        scene: Callable[[], Scene],
+        clock: Clock,
+        rng: Rng,
+    ) -> None:
+        self._store, self._channels, self._tasks, self._quorum = store, channels, tasks, quorum
+        self._memo, self._scene, self._clock, self._rng = memo, scene, clock, rng
+        self._led_at = clock.monotonic()
+        self._was_led = self._loaded = False
+        self._sending = _Sending()
+        self._under_way: set[asyncio.Task[None]] = set()
+        self.outage: Outage | None = None
+
+    async def work(self) -> Progress:
+        if not self._loaded:
+            self._loaded = True
+            self.outage = await self._memo.load()
+        if not self._quorum.is_led():
+            await self._raise_alarm()
+            return Progress.IDLE
+        self._led_at, self._was_led = self._clock.monotonic(), True
+        if (known := self.outage) is not None and not self._under_way:  # the resolution comes after every trigger
+            await self._store.change(lambda draft: outage.end(draft, self._scene(), known))
+            self.outage, self._sending = None, _Sending()
+            await self._memo.keep(None)
+        return Progress.IDLE
+
+    async def _raise_alarm(self) -> None:
+        try:
+            scene, ledger = self._scene(), await self._store.read(nearby=True)
+        except DwError:  # it has no copy of control, and so no channels
+            return
+        now, unix_ms = self._clock.monotonic(), self._clock.unix_ms()
+        rule = in_force(scene.rules, ledger.tunings).get(QUORUM_RULE)
+        if rule is None:
+            return
+        waited = now - self._led_at - max(rule.for_seconds, 0.0 if self._was_led else START_SECONDS)
+        if waited < 0:
+            return
+        known = self.outage or outage.begun(
+            rule, self._quorum.node, since_unix_ms=unix_ms - int((now - self._led_at) * 1000), unix_ms=unix_ms
+        )
+        due = await self._due(known, scene, ledger, int(waited * 1000))
+        known = replace(known, told=tuple(dict.fromkeys((*known.told, *due))))
+        if known != self.outage:
+            self.outage = known
+            with suppress(DwError):  # a full disk is a likely cause of the outage, and must not keep it secret
+                await self._memo.keep(known)
+        for channel in due:
+            self._sending.due[channel] = float("inf")
+            task = self._tasks.spawn(self._trigger(known, scene, channel), name=f"{self.name}/{channel}")
+            self._under_way.add(task)
+            task.add_done_callback(self._under_way.discard)
+
+    async def _due(self, known: Outage, scene: Scene, ledger: Ledger, waited_ms: int) -> Sequence[str]:
+        alert, sending, now = known.alert, self._sending, self._clock.monotonic()
+        if Muting((), ledger.silences.values(), scene.rules, self._clock.unix_ms()).reason(alert):
+            return ()
+        policy = policies.policy_for(alert, policies.in_order(ledger.policies))
+        routed = policies.route(policy, alert, scene.channels, waited_ms)
+        waiting = [one for one in scene.channels if one.name in routed and sending.due.get(one.name, 0.0) <= now]
+        if waiting and not sending.speaker and now - sending.asked >= SPEAKER_SECONDS:
+            sending.asked, sending.speaker = now, await self._quorum.is_speaker()
+        return [one.name for one in waiting if sending.speaker or (one.kind.keeps_incidents and self._quorum.votes())]
+
+    async def _trigger(self, known: Outage, scene: Scene, channel: str) -> None:
+        """A failure is tried again for as long as the outage lasts: there is no outbox to give up into."""
+        message = outage.message(known, scene, Action.TRIGGER, self._clock.unix_ms())
+        outcome = await send(self._channels, channel, message)
+        if isinstance(outcome, Delivered):
+            return
+        _log.warning("the loss of control's quorum was not delivered", channel=channel, error=outcome.reason)
+        attempts = self._sending.attempts[channel] = self._sending.attempts.get(channel, 0) + 1
+        asked = outcome.after_seconds if isinstance(outcome, Retry) else outbox.BACKOFF_SECONDS_MAX
+        self._sending.due[channel] = self._clock.monotonic() + max(asked, outbox.backoff_seconds(attempts, self._rng))
