@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from dwd.config.document import document
-from tools import settings
+from tools import metrics, settings
 from tools.commands import reference
 from tools.pages import found
 
@@ -21,6 +21,7 @@ def documents() -> dict[Path, str]:
     return {
         ROOT / "deploy" / "dwd.toml": document(),
         ROOT / "docs" / "commands.md": reference(),
+        ROOT / "docs" / "metrics.md": metrics.reference(),
         ROOT / "docs" / "settings.md": settings.reference(),
     }
 

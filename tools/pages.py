@@ -16,7 +16,7 @@ from pathlib import Path
 from tools import command_lines
 
 LINE_COLUMNS_MAX = 120
-GENERATED = {"docs/commands.md", "docs/settings.md"}
+GENERATED = {"docs/commands.md", "docs/metrics.md", "docs/settings.md"}
 INDEX = "docs/README.md"
 TOP = ("dwd", "dwctl", "tests", "tools", "perf", "proto", "deploy", "docs", "examples")
 

@@ -18,6 +18,7 @@ from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, hex_id, stamp_of
 from dwd.base.limits import PACKED_BLOCK_BYTES_MAX, SMALL_BLOCK_BYTES
 from dwd.base.policy import Goal, Policy, Tier
 from dwd.base.units import MIB
+from dwd.blocks import telemetry
 from dwd.blocks.codec import encode
 from dwd.blocks.depots import AWAY, Depots
 from dwd.blocks.latency import Latencies
@@ -29,8 +30,7 @@ from dwd.blocks.setbacks import Setback
 from dwd.blocks.writing import NO_PLACEMENT, BlockWriter, Encoded, NoPlacement, Terms
 from dwd.devices.fragments import Fragments, Purpose
 from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.observability import metrics
-from dwd.observability.metrics import Audience
+from dwd.observability import tracing
 from dwd.placement.core.choice import TIER_DEFAULT, Choice, choose, in_place_of, shortfall, stand_ins, validate, weaker
 from dwd.placement.core.depots import is_depot
 from dwd.placement.core.domains import Domains, keeps
@@ -48,23 +48,6 @@ BACKGROUND_BYTES_MAX = 64 * MIB
 """Blocks and their fragments in memory of this node while it repairs, moves, stores anew and samples them."""
 _STAMP_BYTES = 8
 _log = structlog.get_logger("dwd.blocks")
-_WRITE_SECONDS = metrics.histogram(
-    "dwd.blocks.write.duration",
-    "Time until a block is durable everywhere",
-    "s",
-    labels=("scheme",),
-    needed_by=Audience.ON_CALL,
-)
-_STOOD_IN = metrics.counter(
-    "dwd.blocks.writes.fallback",
-    "Blocks written with another profile than wanted, too few devices being up",
-    "{block}",
-    labels=("wanted", "scheme"),
-    needed_by=Audience.ON_CALL,
-)
-_READ_SECONDS = metrics.histogram(
-    "dwd.blocks.read.duration", "Time to read from a block", "s", labels=("scheme",), needed_by=Audience.ON_CALL
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,8 +104,16 @@ class ErasureBlockStore:
         began = self._clock.monotonic()
         layout = self._topology.layout()
         wanted = self.scheme(self.choice(policy).profile, len(data))
-        stored = await self._write(data, wanted, layout, owner, deadline, policy.goal, fall_back=policy.allow_fallback)
-        _WRITE_SECONDS.record(self._clock.monotonic() - began, scheme=stored.profile)
+        try:
+            with tracing.span("blocks.write", scheme=wanted.scheme, bytes=len(data)):
+                stored = await self._write(
+                    data, wanted, layout, owner, deadline, policy.goal, fall_back=policy.allow_fallback
+                )
+        except DwError as error:
+            telemetry.ERRORS.add(operation="write", code=error.code)
+            raise
+        telemetry.WRITE_SECONDS.record(self._clock.monotonic() - began, scheme=stored.profile)
+        telemetry.WRITTEN.add(len(data))
         return stored
 
     async def store_as(self, data: Buffer, scheme: Profile, *, owner: Owner, deadline: float) -> StoredBlock:
@@ -170,7 +161,7 @@ class ErasureBlockStore:
                 continue
             if scheme is wanted:
                 return stored
-            _STOOD_IN.add(1, wanted=wanted.scheme, scheme=scheme.scheme)
+            telemetry.STOOD_IN.add(1, wanted=wanted.scheme, scheme=scheme.scheme)
             return replace(stored, wanted=wanted.scheme)
         raise self._refusal(wanted, goal, refusers)
 
@@ -292,12 +283,18 @@ class ErasureBlockStore:
     ) -> list[memoryview]:
         """As BlockStore.read."""
         began = self._clock.monotonic()
-        if is_depot(block.profile):
-            depot = self._depot_of(block)
-            views = [await depot.read(block, owner=owner, offset=offset, length=length, deadline=deadline)]
-        else:
-            views = await self.reader.read(block, owner=owner, offset=offset, length=length, deadline=deadline)
-        _READ_SECONDS.record(self._clock.monotonic() - began, scheme=block.profile)
+        try:
+            with tracing.span("blocks.read", scheme=block.profile, bytes=length):
+                if is_depot(block.profile):
+                    depot = self._depot_of(block)
+                    views = [await depot.read(block, owner=owner, offset=offset, length=length, deadline=deadline)]
+                else:
+                    views = await self.reader.read(block, owner=owner, offset=offset, length=length, deadline=deadline)
+        except DwError as error:
+            telemetry.ERRORS.add(operation="read", code=error.code)
+            raise
+        telemetry.READ_SECONDS.record(self._clock.monotonic() - began, scheme=block.profile)
+        telemetry.READ.add(length)
         return views
 
     def _depot_of(self, block: StoredBlock) -> Depots:

@@ -329,6 +329,18 @@ class Telemetry(Section):
         description="OpenTelemetry collector (gRPC), like http://localhost:4317, that traces are sent to; empty: none.",
         json_schema_extra={"secret": True},
     )
+    trace_slow_seconds: float = Field(
+        default=0.5,
+        ge=0,
+        le=3_600,
+        description="Keep the traces of requests that take this long, and 0.1 s more a MiB.",
+    )
+    trace_share: float = Field(
+        default=0.001, ge=0, le=1, description="The share of traces to keep of requests that neither fail nor are slow."
+    )
+    otlp_metrics_seconds: int = Field(
+        default=0, ge=0, le=3_600, description="Send the metrics to that collector too, this often; 0: never."
+    )
 
 
 class Limits(Section):

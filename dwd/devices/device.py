@@ -88,7 +88,7 @@ class Device:
         self._marker, self._pool, self._clock = marker, pool, clock
         self._on_failed = on_failed
         self._options = options = options or DeviceOptions()
-        self._space = Space(self.id, self._options.sizes)
+        self.space = Space(self.id, self._options.sizes)
         self._lock: Lock | None = None
         self._volumes: Volumes | None = None
         self._held: tuple[int, int] = (0, 0)
@@ -112,14 +112,14 @@ class Device:
         loop = asyncio.get_running_loop()
         read_only = await loop.run_in_executor(self._pool, self.files.is_read_only, self.path)
         free = await loop.run_in_executor(self._pool, self.files.free_bytes, self.path)
-        self._space.seen(*free, self._clock.monotonic())
+        self.space.seen(*free, self._clock.monotonic())
         opening = Opening(
             files=self.files,
             path=self.path,
             marker=self._marker,
             options=self._options,
             pool=self._pool,
-            total_bytes=self._space.total,
+            total_bytes=self.space.total,
             read_only=read_only,
         )
         volumes, found, made = await opening.open(anew=self._index_damaged, on_broken=self._broken)
@@ -218,14 +218,14 @@ class Device:
             path=str(self.path),
             state=self.state,
             reason=self.reason,
-            available_bytes=self._space.available,
-            total_bytes=self._space.total,
-            reserve_bytes=self._space.reserve,
+            available_bytes=self.space.available,
+            total_bytes=self.space.total,
+            reserve_bytes=self.space.reserve,
             fragments=fragments,
             live_bytes=live,
             errors=self.errors,
             hung=hung,
-            full_seconds=self._space.full_seconds(self._clock.monotonic()),
+            full_seconds=self.space.full_seconds(self._clock.monotonic()),
         )
 
     async def _measure(self) -> None:
@@ -324,13 +324,13 @@ class Device:
 
     async def _require_space(self, *, repair: bool) -> None:
         await self._look()
-        self._space.require(repair=repair)
+        self.space.require(repair=repair)
 
     async def sparse_below(self) -> float:
         """The share of a volume below which it is worth compacting now."""
         with contextlib.suppress(DwError):
             await self._look()
-        return live_share_min(self._space.available, self._space.reserve)
+        return live_share_min(self.space.available, self.space.reserve)
 
     async def _look(self) -> None:
         """At free space, marker and file system, unless just done. Raises StorageFailed: the device was taken out."""
@@ -355,7 +355,7 @@ class Device:
             self._count_error()
             self._fail(error)
             raise
-        self._space.seen(available, total, now)
+        self.space.seen(available, total, now)
         if read_only:
             self._become_read_only("its file system became read-only")
 

@@ -11,12 +11,14 @@ from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, StorageF
 from dwd.base.ids import BlockId, DeviceId, hex_id
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB, MIB
+from dwd.devices import telemetry
 from dwd.devices.device import Device
 from dwd.devices.device_facts import DeviceStats
 from dwd.devices.fragments import BLOCKS_ASKED_MAX, CopyKey, Fetched, HeldFragment, Purpose, PutFragment
 from dwd.devices.held import verified
 from dwd.devices.pacing import Pacing
 from dwd.devices.volumes.fragment import FragmentKey
+from dwd.observability import tracing
 from dwd.runtime.budget import ByteBudget
 
 READ_BYTES_MAX = 128 * MIB
@@ -62,7 +64,7 @@ class LocalFragments:
             self._paced(device.id, fragment.purpose, len(fragment.content), deadline),
             self._until(deadline),
         ):
-            await device.put((fragment,))
+            await self._write(device, (fragment,))
 
     async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
         """Of one device and one purpose, in one append where that goes; what became of each. Raises Unavailable.
@@ -84,10 +86,17 @@ class LocalFragments:
         """What kept them from being durable; None: they are."""
         try:
             async with self._until(deadline):
-                await device.put(fragments)
+                await self._write(device, fragments)
         except DwError as error:
             return error
         return None
+
+    async def _write(self, device: Device, fragments: Sequence[PutFragment]) -> None:
+        began = self._clock.monotonic()
+        with tracing.span("device.write", device=hex_id(device.id)):
+            await device.put(fragments)
+        size = sum(len(fragment.content) for fragment in fragments)
+        telemetry.transferred(device.id, "write", size, self._clock.monotonic() - began)
 
     def get(
         self,
@@ -107,9 +116,13 @@ class LocalFragments:
 
     def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
         """Read for a client from the page cache, or return None at once. Raises Unavailable, StorageFailed."""
-        volumes = self._device(device).volumes
+        volumes, began = self._device(device).volumes, self._clock.monotonic()
         if length > CACHED_BYTES_MAX or (read := volumes.read_cached(key, offset, length)) is None:
             return None
+        if span := tracing.begin("device.read", device=hex_id(device), cached=1):
+            span.began = began
+            span.end()
+        telemetry.transferred(device, "read", len(read[1]), self._clock.monotonic() - began)
         self.pacing.of(device).client_waited(self.pacing.lag())  # the event loop is all that it waits for
         return Fetched(head=read[0], content=read[1])
 
@@ -124,7 +137,11 @@ class LocalFragments:
             budget.holding(size, deadline=deadline, line=device),
             self._until(deadline),
         ):
-            return await here.get(key, offset, length)
+            began = self._clock.monotonic()
+            with tracing.span("device.read", device=hex_id(device)):
+                fetched = await here.get(key, offset, length)
+            telemetry.transferred(device, "read", len(fetched.content), self._clock.monotonic() - began)
+            return fetched
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         self._bounded(len(keys))

@@ -48,6 +48,7 @@ from dwd.gateway.telemetry import AccessRecord
 from dwd.objects.authentication import Credentials
 from dwd.objects.core.names import BUCKET_NAME, KEY
 from dwd.objects.ports import Objects
+from dwd.observability import sampling
 from dwd.observability.refusals import Refusals
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.threads import started_pool
@@ -87,6 +88,7 @@ class S3Server:
         self._served = 0
         places = self._options.requests_max
         self._places = ByteBudget(clock, places, name="requests in progress", waiting_max=places // 2)
+        self._unwatch = telemetry.IN_FLIGHT.watch(lambda: self.active)
         self._stopping = False
         self._main_server = main_server
         self.keeps_connections = True
@@ -102,6 +104,10 @@ class S3Server:
             objects, clock, region=self._options.region, keep_seconds=self._options.bucket_log_seconds
         )
         """To be set to work where the server runs."""
+
+    @property
+    def clock(self) -> Clock:
+        return self._clock
 
     @property
     def active(self) -> int:
@@ -150,6 +156,7 @@ class S3Server:
             with suppress(TimeoutError):
                 async with asyncio.timeout(LAST_LOGS_SECONDS):
                     await self.logs.deliver()
+        self._unwatch()
         self._executor.shutdown(wait=False, cancel_futures=True)
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -162,6 +169,7 @@ class S3Server:
             idle_seconds=self._options.idle_seconds,
         )
         reply = _NO_REPLY
+        record.trace = sampling.begin_request(self._clock)
         place = self._places.take_now(1) or await self._wait_for_place(request)
         try:
             reply = await self._reply(request, headers, body, record) if place else self._shed(request, record)
@@ -175,7 +183,7 @@ class S3Server:
             try:
                 record.bytes_in = body.received
                 seconds = self._clock.monotonic() - started
-                telemetry.finished(record, seconds, log=self._options.access_log)
+                telemetry.finished(record, seconds, self._clock, log=self._options.access_log)
                 if reply.touched or self.logs.is_wanted(record.bucket):
                     await in_turns(self.logs.note(self._access(request, record, reply, seconds), reply.touched))
             finally:
@@ -317,7 +325,7 @@ class S3Server:
         )
         response.force_close()
         record.status = reply.status
-        telemetry.finished(record, 0.0, log=self._options.access_log)
+        telemetry.finished(record, 0.0, self._clock, log=self._options.access_log)
         return response
 
     def _turned_away(self) -> bytes:

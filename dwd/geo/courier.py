@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import accumulate
 
@@ -31,7 +32,7 @@ from dwd.meta.core.shard.shared.queries import GetParcel
 from dwd.meta.core.shard.shared.rows import Content, Parcel, Slot
 from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_more
-from dwd.observability.metrics import Audience, counter
+from dwd.observability.metrics import Audience, counter, histogram
 from dwd.runtime.abreast import abreast
 from dwd.runtime.budget import ByteBudget
 
@@ -45,6 +46,20 @@ OFFERS_AT_ONCE = 4
 
 _SENT = counter(
     "dwd.geo.sent", "Bytes of objects that were sent, by region", "By", labels=("region",), needed_by=Audience.PLANNERS
+)
+_SECONDS = histogram(
+    "dwd.geo.send.duration",
+    "Time until a region has acknowledged a batch of changes, or a piece of an object",
+    "s",
+    labels=("region",),
+    needed_by=Audience.ON_CALL,
+)
+_ERRORS = counter(
+    "dwd.geo.send.errors",
+    "Batches and pieces that a region has not acknowledged",
+    "{error}",
+    labels=("region", "code"),
+    needed_by=Audience.ON_CALL,
 )
 
 
@@ -123,7 +138,8 @@ class Courier:
                     piece=piece,
                 )
                 await self.throttle.admit(self.region.number, len(piece.data))
-                answer = await self.links.ask(self.region, request, deadline=self._patience())
+                with self._measured():
+                    answer = await self.links.ask(self.region, request, deadline=self._patience())
             _SENT.add(len(piece.data), region=self.region.name)
             if answer != TAKEN:
                 return answer
@@ -133,11 +149,22 @@ class Courier:
         offer = Offer(bucket=self.row.name, identity=self.identity, versions=tuple(versions))
         sent = sum(len(piece.data) for one in versions if (piece := one.inline or one.block))
         await self.throttle.admit(self.region.number, sent)
-        answers = (await self.links.ask(self.region, offer, deadline=self._patience())).acknowledgements
+        with self._measured():
+            answers = (await self.links.ask(self.region, offer, deadline=self._patience())).acknowledgements
         if len(answers) != len(versions):
             raise Corrupt("geo.malformed", f"region {self.region.name} did not answer for each version")
         _SENT.add(sent, region=self.region.name)
         return answers
+
+    @contextmanager
+    def _measured(self) -> Iterator[None]:
+        began = self.context.clock.monotonic()
+        try:
+            yield
+        except DwError as error:
+            _ERRORS.add(region=self.region.name, code=error.code)
+            raise
+        _SECONDS.record(self.context.clock.monotonic() - began, region=self.region.name)
 
     def _with_what_opens(self, parcel: Parcel) -> Offered:
         """A version whose key is disabled goes without its content, and `carry` tells why."""

@@ -104,6 +104,11 @@ class LeasedJob:
         """Moves when the job does."""
         return self._step, self._done, self._cursor
 
+    @property
+    def share_done(self) -> float | None:
+        """The share of the current step that is done; None where the step has named no total."""
+        return min(1.0, self._done / self._total) if self._total else None
+
     async def report(
         self,
         *,

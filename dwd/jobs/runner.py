@@ -56,6 +56,22 @@ _LOST = metrics.counter(
     labels=("kind",),
     needed_by=Audience.ON_CALL,
 )
+_RUNNING = metrics.gauge("dwd.jobs.running", "Jobs that this node runs", "{job}", needed_by=Audience.ON_CALL)
+_PROGRESS = metrics.gauge(
+    "dwd.jobs.progress",
+    "Share of its current step that a job on this node has done",
+    "1",
+    labels=("kind", "job_id"),
+    needed_by=Audience.ON_CALL,
+)
+_STEP_SECONDS = metrics.histogram(
+    "dwd.jobs.step.duration",
+    "Time that this node took for a step of a job",
+    "s",
+    (0.1, 1.0, 10.0, 60.0, 600.0, 3_600.0, 21_600.0, 86_400.0),
+    labels=("kind",),
+    needed_by=Audience.PLANNERS,
+)
 _log = structlog.get_logger("dwd.jobs")
 
 
@@ -101,6 +117,20 @@ class JobRunner:
 
     def running(self) -> tuple[JobId, ...]:
         return tuple(self._running)
+
+    def watched(self) -> contextlib.ExitStack:
+        """Reports the gauges of the jobs that run here, until the result is closed."""
+
+        def progress() -> metrics.Reading:
+            shares = [(job, job.share_done) for job in self._running.values()]
+            return [
+                (share, {"kind": job.kind, "job_id": job_name(job.id)}) for job, share in shares if share is not None
+            ]
+
+        watches = contextlib.ExitStack()
+        watches.callback(_RUNNING.watch(lambda: len(self._running)))
+        watches.callback(_PROGRESS.watch(progress))
+        return watches
 
     def _look_after(self, rows: Iterable[JobRow]) -> None:
         """What this node runs and the rows no longer give it. A row that is older than the lease says nothing."""
@@ -209,7 +239,9 @@ class JobRunner:
                 await self._insist(job, lambda: kind.cancelled(job))
             else:
                 while job.step < len(job.plan.steps):
+                    began = self._clock.monotonic()
                     await self._insist(job, lambda: kind.run(job))
+                    _STEP_SECONDS.record(self._clock.monotonic() - began, kind=job.kind)
                     await self._insist(job, job.next_step)
                 await self._insist(job, lambda: kind.verify(job))
         except LeaseLost:

@@ -10,6 +10,7 @@ from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.store.databases import Readable
+from dwd.observability import tracing
 from dwd.raft.host.leadership import LeadershipCallback
 from dwd.raft.ports import Applied
 from dwd.raft.status import GroupStatus
@@ -69,4 +70,5 @@ class LocalGroups:
             index = await self._host.read_index(group, deadline=deadline)
         except NotFound as error:
             raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group) from error
-        return await self._databases.readers(group).answer(query, index_min=index)
+        with tracing.span("meta.query", group=group):
+            return await self._databases.readers(group).answer(query, index_min=index)

@@ -19,6 +19,7 @@ from dwd.base.ids import hex_id
 from dwd.config.settings import Settings
 from dwd.node.background import Background
 from dwd.node.bootstrap import found_groups, propose_cluster, raise_versions
+from dwd.node.collector import MetricsPush, tracing_to_collector
 from dwd.node.essentials import Essentials, essentials_of
 from dwd.node.history import NodeHistory
 from dwd.node.initialise import load_bootstrap
@@ -69,6 +70,7 @@ class Daemon:
         storage = await stack.enter_async_context(Storage.open(essentials))
         metadata = await stack.enter_async_context(Metadata.open(essentials, network, storage.log))
         history = await stack.enter_async_context(NodeHistory.open(essentials, network, metadata))
+        collector = await stack.enter_async_context(tracing_to_collector(self._settings, metadata.client.view))
         background = await stack.enter_async_context(Background.open(essentials, network, storage, metadata))
         listeners = await stack.enter_async_context(
             Listeners.open(essentials, network, metadata, background, history, lag)
@@ -90,6 +92,8 @@ class Daemon:
             await raise_versions(metadata.client, bootstrap, essentials.clock)
         background.workers.add(history.worker)
         background.start(listeners.addresses)
+        if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
+            background.workers.add(MetricsPush(collector, self._settings, essentials.clock))
         _ = tasks.spawn(self._report_ready(essentials, listeners), name="readiness")
         if self._notifier.ping_seconds:
             _ = tasks.spawn(self._ping(), name="watchdog")

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
 
-from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
 from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.core.scrubbing import PERIOD_DAYS
@@ -24,14 +23,13 @@ from dwd.healing.reencode import Reencoder
 from dwd.healing.repair import Repairer
 from dwd.healing.repair_worker import RepairWorker
 from dwd.healing.rpc.rebuilds import GrpcRebuilds, serve_rebuilds
+from dwd.healing.telemetry import watch_healing
 from dwd.healing.walker import Walker
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.view import ControlView
 from dwd.node.essentials import Essentials
 from dwd.node.network import Network
 from dwd.node.storage import Storage
-from dwd.observability import metrics
-from dwd.observability.metrics import Audience
 from dwd.placement.topology import Topology
 
 
@@ -82,49 +80,16 @@ async def open_healing(
         worker = RepairWorker(
             repairer=repairer, catalogue=catalogue, queue=queue, walker=walker, ledger=ledger, clock=clock
         )
-        _measure(walker, queue, clock)
+        unwatch = watch_healing(walker.counting, lambda: len(queue.parked), clock)
         storage.fragments.pacing.ceiling = float(settings.repair.bytes_per_second)
         try:
             yield HealParts(walker=walker, worker=worker, queue=queue, ledger=ledger, pacing=storage.fragments.pacing)
         finally:
+            unwatch()
             await worker.close()
     finally:
         ledger.flush(ledger.take(), clock.unix_ms())
         ledger.close()
-
-
-def _measure(walker: Walker, queue: HealQueue, clock: Clock) -> None:
-    """Measure what dashboards watch of the shards led here."""
-
-    def age() -> float:
-        oldest = min(walker.counting().exposed.values(), default=0)
-        return max(0.0, (clock.unix_ms() - oldest) / 1000) if oldest else 0.0
-
-    def todo() -> list[tuple[float, dict[str, str | int]]]:
-        return [(float(a.bytes), {"urgency": u.name.lower()}) for u, a in walker.counting().todo.items()]
-
-    metrics.gauge(
-        "dwd.blocks.exposed.age",
-        "Age of the oldest block that is one loss from unreadable",
-        "s",
-        age,
-        needed_by=Audience.ON_CALL,
-    )
-    metrics.gauge(
-        "dwd.blocks.heal.todo",
-        "Bytes of fragments to be written, by urgency",
-        "By",
-        todo,
-        labels=("urgency",),
-        needed_by=Audience.ON_CALL,
-    )
-    metrics.gauge(
-        "dwd.blocks.heal.parked",
-        "Blocks that could not be healed",
-        "{block}",
-        lambda: len(queue.parked),
-        needed_by=Audience.ON_CALL,
-    )
 
 
 def follow_pace(view: ControlView, storage: Storage, node: NodeId) -> None:

@@ -8,7 +8,9 @@ from dwd.config.sections import LogFormat
 from dwd.config.settings import Settings
 from dwd.observability import logs
 from dwd.runtime.allocator import give_memory_back
+from dwd.runtime.clock import SystemClock
 from dwd.runtime.descriptors import RESERVE, RESERVED, DescriptorLimit, raise_limit
+from dwd.runtime.process_metrics import watch_process
 
 GC_THRESHOLDS = (5_000, 3, 400)
 """A collection holds the event loop for about half a microsecond an object. The first two numbers bound what all but
@@ -17,7 +19,7 @@ full ones look through (25,000 objects), the third keeps those rare. `gc.freeze`
 
 
 def prepare_process(settings: Settings) -> DescriptorLimit:
-    """Sets up the allocator, file descriptors and the log."""
+    """Sets up the allocator, file descriptors, the log and the metrics of the process."""
     give_memory_back()
     limit = raise_limit()
     RESERVED.hold(RESERVE)
@@ -27,4 +29,5 @@ def prepare_process(settings: Settings) -> DescriptorLimit:
         node=settings.node.name,
         as_json=None if wanted is LogFormat.AUTO else wanted is LogFormat.JSON,
     )
+    watch_process(SystemClock())
     return limit

@@ -129,18 +129,17 @@ class NodeJobs:
     async def open(cls, essentials: Essentials, parts: KindParts) -> AsyncIterator[NodeJobs]:
         kinds = job_kinds(essentials, parts)
         async with Tasks("jobs", _failed) as tasks:
-            yield cls(
-                book=JobBook(meta=parts.meta, kinds=kinds, clock=essentials.clock),
-                runner=JobRunner(
-                    node=essentials.identity.node_id,
-                    meta=parts.meta,
-                    kinds=kinds,
-                    tasks=tasks,
-                    clock=essentials.clock,
-                    rng=essentials.rng,
-                    endless=frozenset({MirrorKind.name, RunbookKind.name}),
-                ),
+            runner = JobRunner(
+                node=essentials.identity.node_id,
+                meta=parts.meta,
+                kinds=kinds,
+                tasks=tasks,
+                clock=essentials.clock,
+                rng=essentials.rng,
+                endless=frozenset({MirrorKind.name, RunbookKind.name}),
             )
+            with runner.watched():
+                yield cls(book=JobBook(meta=parts.meta, kinds=kinds, clock=essentials.clock), runner=runner)
 
 
 def _failed(name: str, error: BaseException) -> None:

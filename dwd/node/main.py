@@ -17,7 +17,6 @@ from dwd.config.settings import Settings
 from dwd.node.daemon import Daemon
 from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
 from dwd.node.ports import Ports
-from dwd.observability import tracing
 from dwd.runtime.descriptors import DescriptorLimit
 from dwd.runtime.notify import notifier_from
 from dwd.runtime.threads import put_threads_behind, started_pool
@@ -57,7 +56,6 @@ async def _serve(settings: Settings, ports: Ports) -> int:
     loop.set_default_executor(started_pool(DEFAULT_THREADS, "dwd-work"))
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
-    end_tracing = tracing.configure(settings.telemetry.otlp_endpoint, node=settings.node.name)
     daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports)
     try:
         await daemon.start()
@@ -73,6 +71,5 @@ async def _serve(settings: Settings, ports: Ports) -> int:
         raise
     finally:
         await daemon.stop()
-        end_tracing()
     _log.info("stopped")
     return Exit.DONE if daemon.failure is None else Exit.FAILED

@@ -97,7 +97,8 @@ class Metadata:
             network.follow(essentials, client.view, client.freshness)
             async with Tasks("metadata", lambda _name, error: essentials.on_fatal(error)) as tasks:
                 _ = tasks.spawn(client.freshness.run(), name="freshness")
-                yield cls(host=host, client=client, databases=databases, audit=audit, recovery=recovery)
+                with host.watched():
+                    yield cls(host=host, client=client, databases=databases, audit=audit, recovery=recovery)
         finally:
             client.close()
             await peers.close()

@@ -13,6 +13,7 @@ import structlog
 from dwd.base.errors import DwError
 from dwd.base.ids import DeviceId, hex_id
 from dwd.devices.service import LocalFragments
+from dwd.devices.telemetry import watch_space
 from dwd.node.device_keeper import DeviceKeeper
 from dwd.node.devices import DeviceOpener, DeviceSet, DeviceSetup, open_devices
 from dwd.node.essentials import Essentials
@@ -70,6 +71,7 @@ class Storage:
             stack.push_async_callback(fragments.close)
             for device in devices.open_devices():
                 fragments.add(device)
+            stack.callback(watch_space(lambda: {one.id: one.space for one in fragments.devices() if one.serves}))
             tasks = await stack.enter_async_context(Tasks("devices", lambda _name, error: essentials.on_fatal(error)))
             keeper = DeviceKeeper(opener=opener, fragments=fragments, tasks=tasks)
             yield cls(log=log, devices=devices, keeper=keeper, fragments=fragments)

@@ -24,7 +24,7 @@ from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
 from dwd.base.policy import Policy
 from dwd.blocks.ports import BlockStore
 from dwd.meta.core.shard.bundles.commands import MEMBERS_MAX
-from dwd.observability import metrics
+from dwd.observability import metrics, tracing
 from dwd.observability.metrics import Audience
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
@@ -65,6 +65,7 @@ class _Put(NamedTuple):
     key: str
     deadline: float
     seat: asyncio.Future[Seat | None]
+    span: tracing.Span | None
 
 
 @dataclass(slots=True)
@@ -86,10 +87,11 @@ class Bundler:
     async def write(self, cohort: Cohort, key: str, data: Buffer, *, deadline: float) -> StoredBlock | Seat:
         """Returns a block of the object's own or a seat in a bundle, both durable. Raises as `BlockStore.write`."""
         if cohort in self._writing:
-            put = _Put(data, key, deadline, asyncio.get_running_loop().create_future())
-            self._gather(cohort, put)
-            if seat := await put.seat:
-                return seat
+            with tracing.span("objects.bundle") as span:
+                put = _Put(data, key, deadline, asyncio.get_running_loop().create_future(), span)
+                self._gather(cohort, put)
+                if seat := await put.seat:
+                    return seat
         self._writing[cohort] += 1
         try:
             owner = Owner(bucket=cohort.bucket, key=key)
@@ -140,7 +142,8 @@ class Bundler:
         data, owner = b"".join([put.data for put in puts]), Owner(bucket=cohort.bucket, key=puts[0].key)
         deadline = min(put.deadline for put in puts)
         try:
-            stored = await self._blocks.write(data, policy=cohort.policy, owner=owner, deadline=deadline)
+            with tracing.shared("objects.write_bundle", [put.span for put in puts]):
+                stored = await self._blocks.write(data, policy=cohort.policy, owner=owner, deadline=deadline)
         except DwError:
             return
         _BUNDLES.add(1)

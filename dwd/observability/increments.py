@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from dwd.observability import metrics
+from dwd.observability.busiest import BUCKETS
 from dwd.observability.metrics import Counter, Declaration, Distribution, Gauge, Histogram, Key, Label
 
 _gatherers: list[Callable[[], Awaitable[None]]] = []
@@ -30,26 +31,25 @@ class Tally:
     """Remembers what this process has told already."""
 
     def __init__(self) -> None:
-        self._sums: dict[tuple[str, Key], float] = {}
-        self._shapes: dict[tuple[str, Key], Distribution] = {}
+        self._sums: dict[str, dict[Key, float]] = {}
+        self._shapes: dict[str, dict[Key, Distribution]] = {}
 
     def take(self) -> Increments:
         """Returns what was recorded since the last call."""
         found = Increments()
         for one in metrics.instruments():
-            definition = one.declared
-            if isinstance(one, metrics.Counter):
-                for key, value in one.values().items():
-                    if gained := value - self._sums.get((one.name, key), 0):
-                        self._sums[one.name, key] = value
-                        found.counters.append((definition, key, gained))
-            elif isinstance(one, metrics.Histogram):
-                for key, shape in one.values().items():
-                    if shape != (before := self._shapes.get((one.name, key))):
-                        self._shapes[one.name, key] = shape
-                        found.histograms.append((definition, one.bounds, key, _gained(before, shape)))
-            elif isinstance(one, metrics.Gauge) and (readings := list(one.readings())):
-                found.gauges.append((definition, readings))
+            if isinstance(one, Counter):
+                told, self._sums[one.name] = self._sums.get(one.name, {}), one.values()
+                for key, value in self._sums[one.name].items():
+                    if gained := value - told.get(key, 0):
+                        found.counters.append((one.declared, key, gained))
+            elif isinstance(one, Histogram):
+                before, self._shapes[one.name] = self._shapes.get(one.name, {}), one.values()
+                for key, shape in self._shapes[one.name].items():
+                    if shape != before.get(key):
+                        found.histograms.append((one.declared, one.bounds, key, _gained(before.get(key), shape)))
+            elif isinstance(one, Gauge) and (readings := list(one.readings())):
+                found.gauges.append((one.declared, readings))
         return found
 
 
@@ -61,10 +61,11 @@ class Absorber:
         self._unwatch: list[Callable[[], None]] = []
 
     def absorb(self, told: Increments) -> None:
-        for definition, key, gained in told.counters:
-            metrics.declare(Counter(definition)).add(gained, **dict(key))
-        for definition, bounds, key, shape in told.histograms:
-            metrics.declare(Histogram(definition, bounds)).merge(key, shape)
+        for declared, key, gained in told.counters:
+            requests = gained if declared.unit == "{request}" else 0
+            metrics.declare(Counter(declared)).add(gained, **dict(_within_bounds(key, requests)))
+        for declared, bounds, key, shape in told.histograms:
+            metrics.declare(Histogram(declared, bounds)).merge(_within_bounds(key, 0), shape)
         self.close()
         self._unwatch = [
             metrics.declare(Gauge(which)).watch(partial(self._labelled, found)) for which, found in told.gauges
@@ -93,4 +94,11 @@ async def gather() -> None:
 def _gained(before: Distribution | None, now: Distribution) -> Distribution:
     if before is None:
         return now
-    return Distribution([a - b for a, b in zip(now.counts, before.counts, strict=True)], now.total - before.total)
+    counts = [a - b for a, b in zip(now.counts, before.counts, strict=True)]
+    exemplars = {bucket: one for bucket, one in now.exemplars.items() if one != before.exemplars.get(bucket)}
+    return Distribution(counts, now.total - before.total, exemplars)
+
+
+def _within_bounds(key: Key, requests: float) -> Key:
+    """Each process names its own busiest buckets. Only those of the whole node keep their names here."""
+    return tuple((name, BUCKETS.label(str(value), requests) if name == BUCKETS.name else value) for name, value in key)

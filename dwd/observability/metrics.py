@@ -1,8 +1,8 @@
 """Metric definitions: counters, histograms and gauges, declared at module level beside the code that feeds them.
 
 Recording costs well under a microsecond (a dict look-up and an addition, with no lock), where the instruments of the
-OpenTelemetry SDK cost above ten: a PUT crosses dozens of them. So values are kept here, and `dwd.observability.export`
-hands them out in OpenTelemetry's data model when somebody asks. Definitions work before anything is exported.
+OpenTelemetry SDK cost above ten: a PUT crosses dozens of them. So values are kept here in OpenTelemetry's terms.
+`dwd.observability.exposition` and `dwd.observability.otlp` hand them out.
 
 Invariants:
 * counters and histograms are cumulative since the process started, and never lose an addition between threads;
@@ -16,18 +16,21 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field
 from enum import Enum
-from itertools import pairwise
+from functools import lru_cache
+from itertools import islice, pairwise
 from threading import Lock
-from typing import TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 import structlog
 
 from dwd.base.errors import InvariantViolation
 
 LABEL_SETS_MAX = 1_000
+READINGS_MAX = 5_000
+"""A gauge's callback may give this many label sets. The rest is left out, with a warning."""
 OVERFLOW: tuple[tuple[str, str], ...] = (("overflow", "true"),)
 
 SECONDS_BOUNDS = (
@@ -87,12 +90,23 @@ class Declaration:
     needed_by: Audience | None
 
 
+class Exemplar(NamedTuple):
+    """One request that a histogram has counted. `trace_id` is empty unless its trace was kept."""
+
+    value: float
+    unix_ms: int
+    request_id: str
+    trace_id: str
+
+
 @dataclass(slots=True)
 class Distribution:
     """What a histogram knows of one label set. `counts` has one more element than the bounds."""
 
     counts: list[int]
     total: float = 0.0
+    exemplars: dict[int, Exemplar] = field(default_factory=dict)
+    """The newest one of each bucket, by its index in `counts`."""
 
     @property
     def count(self) -> int:
@@ -116,71 +130,94 @@ class Instrument:
         self._lock = Lock()
 
 
-class Counter(Instrument):
+Cell = TypeVar("Cell", _Sum, Distribution)
+
+
+class Cumulative(Instrument, Generic[Cell]):
+    """An instrument that keeps one cell for each label set."""
+
+    def __init__(self, declared: Declaration, empty: Callable[[], Cell]) -> None:
+        super().__init__(declared)
+        self._empty: Callable[[], Cell] = empty
+        self._cells: dict[Key, Cell] = {}
+        self._as_written: dict[Key, Cell] = {}
+        """The same cells by the labels as callers write them, so that recording sorts nothing."""
+
+    def forget(self, label: str, values: Set[str]) -> None:
+        """Ends the series in which `label` has one of these values."""
+        with self._lock:
+            self._cells = {key: cell for key, cell in self._cells.items() if dict(key).get(label) not in values}
+            self._as_written = {}
+
+    def _cell(self, written: Key) -> Cell:
+        key = canonical(written)
+        with self._lock:
+            if key not in self._cells and len(self._cells) >= LABEL_SETS_MAX:
+                return self._cells.setdefault(OVERFLOW, self._empty())
+            self._as_written[written] = cell = self._cells.setdefault(key, self._empty())
+            return cell
+
+
+class Counter(Cumulative[_Sum]):
     """A sum that only grows."""
 
     def __init__(self, declared: Declaration) -> None:
-        super().__init__(declared)
-        self._values: dict[Key, _Sum] = {}
+        super().__init__(declared, _Sum)
+        self._followed: Callable[[], Reading] = tuple
 
     def add(self, amount: float = 1, /, **labels: Label) -> None:
         """Label names are few and fixed, their values from a small set: never a key, an address or a request's id."""
         key = tuple(labels.items()) if labels else ()
-        cell = self._values.get(key) or self._cell(key)
+        cell = self._as_written.get(key) or self._cell(key)
         cell.total += amount
 
+    def follow(self, totals: Callable[[], Reading]) -> None:
+        """Adds sums that somebody else keeps, such as the kernel. They are read when the values are asked for."""
+        self._followed = totals
+
     def values(self) -> dict[Key, float]:
-        """The sums by sorted label set."""
+        """Returns the sums by sorted label set."""
         with self._lock:
-            items = list(self._values.items())
-        merged: dict[Key, float] = {}
-        for key, cell in items:
-            merged[canonical(key)] = merged.get(canonical(key), 0) + cell.total
-        return merged
-
-    def _cell(self, key: Key) -> _Sum:
-        with self._lock:
-            return self._values.setdefault(key if len(self._values) < LABEL_SETS_MAX else OVERFLOW, _Sum())
+            found = {key: cell.total for key, cell in self._cells.items()}
+        for total, key in _read(self.name, self._followed):
+            found[key] = found.get(key, 0) + total
+        return found
 
 
-class Histogram(Instrument):
+class Histogram(Cumulative[Distribution]):
     """How a measured value is distributed over fixed buckets (upper bounds inclusive)."""
 
     def __init__(self, declared: Declaration, bounds: Sequence[float]) -> None:
-        super().__init__(declared)
+        super().__init__(declared, lambda: Distribution([0] * (len(bounds) + 1)))
         if not bounds or any(low >= high for low, high in pairwise(bounds)):
             raise InvariantViolation(f"{self.name}: histogram bounds must grow")
         self.bounds = tuple(bounds)
-        self._values: dict[Key, Distribution] = {}
 
-    def record(self, value: float, /, **labels: Label) -> None:
-        """The same rule for labels as for `Counter.add`."""
+    def record(self, value: float, exemplar: Exemplar | None = None, /, **labels: Label) -> None:
+        """Counts one value. Labels follow the rule of `Counter.add`."""
         key = tuple(labels.items()) if labels else ()
-        cell = self._values.get(key) or self._cell(key)
-        cell.counts[bisect_left(self.bounds, value)] += 1
+        cell = self._as_written.get(key) or self._cell(key)
+        bucket = bisect_left(self.bounds, value)
+        cell.counts[bucket] += 1
         cell.total += value
+        if exemplar is not None:
+            cell.exemplars[bucket] = exemplar
 
     def merge(self, key: Key, more: Distribution) -> None:
         """Adds what another process has recorded."""
-        cell = self._values.get(key) or self._cell(key)
+        cell = self._as_written.get(key) or self._cell(key)
         for bucket, count in enumerate(more.counts):
             cell.counts[bucket] += count
         cell.total += more.total
+        cell.exemplars.update(more.exemplars)
 
     def values(self) -> dict[Key, Distribution]:
-        """A copy of the distributions by sorted label set."""
-        merged: dict[Key, Distribution] = {}
+        """Returns a copy of the distributions by sorted label set."""
         with self._lock:
-            for key, cell in self._values.items():
-                into = merged.setdefault(canonical(key), Distribution([0] * len(cell.counts)))
-                into.counts = [left + right for left, right in zip(into.counts, cell.counts, strict=True)]
-                into.total += cell.total
-        return merged
-
-    def _cell(self, key: Key) -> Distribution:
-        empty = Distribution([0] * (len(self.bounds) + 1))
-        with self._lock:
-            return self._values.setdefault(key if len(self._values) < LABEL_SETS_MAX else OVERFLOW, empty)
+            return {
+                key: Distribution(cell.counts.copy(), cell.total, cell.exemplars.copy())
+                for key, cell in self._cells.items()
+            }
 
 
 class Gauge(Instrument):
@@ -208,17 +245,7 @@ class Gauge(Instrument):
     def readings(self) -> Iterator[tuple[float, Key]]:
         """Yields the values by sorted label set. A callback that fails is logged and left out."""
         for callback in self.callbacks():
-            try:
-                reading = callback()
-                pairs: Iterable[tuple[float, Key]]
-                if isinstance(reading, int | float):
-                    pairs = ((reading, ()),)
-                else:
-                    pairs = [(value, canonical(tuple(labels.items()))) for value, labels in reading]
-            except Exception as error:  # noqa: BLE001 - one broken gauge must not take the others from the operator
-                _log.warning("gauge failed", metric=self.name, error=repr(error))
-                continue
-            yield from pairs
+            yield from _read(self.name, callback)
 
     def callbacks(self) -> tuple[Callable[[], Reading], ...]:
         with self._lock:
@@ -233,9 +260,8 @@ def counter(
     name: str, description: str, unit: str = "1", *, labels: tuple[str, ...] = (), needed_by: Audience | None = None
 ) -> Counter:
     """Declares a counter. `labels` are the names that `add` is given."""
-    return declare(
-        Counter(Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by))
-    )
+    declared = Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by)
+    return declare(Counter(declared))
 
 
 def histogram(
@@ -249,12 +275,8 @@ def histogram(
 ) -> Histogram:
     """Declare a histogram; its buckets fit the unit unless `bounds` are given."""
     fitting = {"s": SECONDS_BOUNDS, "By": BYTES_BOUNDS}.get(unit, COUNT_BOUNDS)
-    return declare(
-        Histogram(
-            Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by),
-            bounds or fitting,
-        )
-    )
+    declared = Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by)
+    return declare(Histogram(declared, bounds or fitting))
 
 
 def gauge(
@@ -281,6 +303,7 @@ def instruments() -> tuple[Instrument, ...]:
         return tuple(_instruments[name] for name in sorted(_instruments))
 
 
+@lru_cache(maxsize=16_384)
 def canonical(key: Key) -> Key:
     """The label set in one order with string values, however the caller wrote it."""
     return tuple(sorted((name, str(value)) for name, value in key))
@@ -298,3 +321,17 @@ def declare(new: Declared) -> Declared:
     if type(known) is not type(new) or known.declared != new.declared:
         raise InvariantViolation(f"metric {new.name} is declared twice, differently")
     return known
+
+
+def _read(name: str, callback: Callable[[], Reading]) -> list[tuple[float, Key]]:
+    try:
+        reading = callback()
+        if isinstance(reading, int | float):
+            return [(reading, ())]
+        pairs = [(value, canonical(tuple(labels.items()))) for value, labels in islice(reading, READINGS_MAX + 1)]
+    except Exception as error:  # noqa: BLE001 - one broken gauge must not take the others from the operator
+        _log.warning("gauge failed", metric=name, error=repr(error))
+        return []
+    if len(pairs) > READINGS_MAX:
+        _log.warning("gauge has too many label sets", metric=name, kept=READINGS_MAX)
+    return pairs[:READINGS_MAX]

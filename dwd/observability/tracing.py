@@ -1,89 +1,161 @@
-"""Traces: spans around the steps of a request, carried between nodes. Off, and free, unless an OTLP endpoint is set.
+"""Traces: a tree of spans for each request, of which the slow and the failed ones are kept.
 
-The SDK and its exporter are imported only when tracing is switched on.
+The node that answers the client holds the whole tree until the request ends, and decides alone. Other nodes send their
+spans back with their answers (`Recording`). So no trace is kept in part, and no clocks are compared (ADR 0086).
+
+Invariants:
+* outside of a traced request `span` costs one look at a context variable;
+* a process records at most SPANS_MAX spans of one request, and none once the request has ended.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
+from typing import NamedTuple, Self
 
-from opentelemetry import context, propagate, trace
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
 
-if TYPE_CHECKING:
-    from opentelemetry.sdk.trace.export import SpanExporter
+SPANS_MAX = 128
+RETURNED_BYTES_MAX = 16_384
+"""Spans of another node that are longer than this are dropped."""
 
-QUEUE_SPANS_MAX = 2_048
-"""Spans waiting for export; the SDK drops what comes after."""
-EXPORT_SECONDS = 5.0
-"""One attempt to send, and how long switching off waits for the last one."""
+Attribute = str | int
 
 _OFF: AbstractContextManager[None] = nullcontext()
+_current: ContextVar[Span | None] = ContextVar("span", default=None)
 
 
-class _State:
-    """Whether the process traces."""
-
-    tracer: trace.Tracer | None = None
-
-
-def configure(endpoint: str, *, node: str, exporter: SpanExporter | None = None) -> Callable[[], None]:
-    """Send spans to the OTLP gRPC `endpoint` ("http://host:4317", https for TLS); an empty one leaves tracing off.
-
-    Returns what flushes and switches off again. `exporter` replaces the OTLP one.
+class Returned(NamedTuple):
+    """Spans that came back from another process. They are decoded only if the trace is kept. `node` is 0 for a
+    process of the same node.
     """
-    if not endpoint:
-        return lambda: None
-    from opentelemetry.sdk.resources import Resource  # noqa: PLC0415 - an idle daemon does not pay for the SDK
-    from opentelemetry.sdk.trace import TracerProvider  # noqa: PLC0415
-    from opentelemetry.sdk.trace.export import BatchSpanProcessor  # noqa: PLC0415
 
-    provider = TracerProvider(resource=Resource({"service.name": "dwd", "service.instance.id": node}))
-    provider.add_span_processor(BatchSpanProcessor(exporter or _otlp(endpoint), max_queue_size=QUEUE_SPANS_MAX))
-    _State.tracer = provider.get_tracer("dwd")
-
-    def switch_off() -> None:
-        _State.tracer = None
-        provider.force_flush(int(EXPORT_SECONDS * 1000))
-        provider.shutdown()
-
-    return switch_off
+    node: int
+    encoded: bytes
 
 
-def span(name: str, **attributes: str | int | float | bool) -> AbstractContextManager[object]:
-    """Time a `with` block. `name` is "package.step"; attributes hold no secrets and no object keys."""
-    tracer = _State.tracer
-    if tracer is None:
-        return _OFF
-    return tracer.start_as_current_span(name, attributes=attributes)
+class Span:
+    """One step of a request. Times are monotonic seconds. In a `with` block it is the parent of new spans."""
+
+    __slots__ = ("_outer", "attributes", "began", "children", "ended", "error", "name", "trace")
+
+    def __init__(self, trace: Trace, name: str, attributes: dict[str, Attribute]) -> None:
+        self.trace, self.name, self.attributes = trace, name, attributes
+        self.began = trace.clock.monotonic()
+        self.ended: float | None = None
+        self.error = ""
+        self.children: list[Span | Returned] = []
+        self._outer: Span | None = None
+
+    def __enter__(self) -> Self:
+        self._outer = _current.get()
+        _current.set(self)
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        # A coroutine that is collected unfinished is closed in somebody else's context.
+        if not isinstance(error, GeneratorExit):
+            _current.set(self._outer)
+        self._outer = None
+        self.end(error)
+
+    def end(self, error: BaseException | None = None) -> None:
+        """Notes the time, and the code of the error. Its message is left out, for it may name an object."""
+        self.ended = self.trace.clock.monotonic()
+        if error is not None:
+            self.error = error.code if isinstance(error, DwError) else type(error).__name__
+
+    def child(self, name: str, **attributes: Attribute) -> Span | None:
+        """Begins a span below this one, unless the trace takes no more."""
+        if not self.trace.admits():
+            return None
+        self.children.append(child := Span(self.trace, name, attributes))
+        return child
+
+    def adopt(self, encoded: bytes, *, node: int = 0) -> None:
+        """Puts below this span what a `Recording` of another process has encoded."""
+        if encoded and len(encoded) <= RETURNED_BYTES_MAX and self.trace.admits():
+            self.children.append(Returned(node, encoded))
 
 
-def outgoing() -> dict[str, str]:
-    """Headers (W3C traceparent) that let the called node continue this trace; empty when tracing is off."""
-    headers: dict[str, str] = {}
-    if _State.tracer is not None:
-        propagate.inject(headers)
-    return headers
+class Trace:
+    """What the spans of one request share in one process."""
+
+    __slots__ = ("clock", "is_open", "spans")
+
+    def __init__(self, clock: Clock) -> None:
+        self.clock = clock
+        self.spans = 0
+        """How many were asked for, also beyond SPANS_MAX."""
+        self.is_open = True
+
+    def admits(self) -> bool:
+        """Counts one more span and says whether it may be recorded."""
+        self.spans += self.is_open
+        return self.is_open and self.spans <= SPANS_MAX
 
 
-def incoming(headers: Mapping[str, str]) -> AbstractContextManager[None]:
-    """Continue the caller's trace within a `with` block; nothing when tracing is off."""
-    return _OFF if _State.tracer is None else _Continued(headers)
+class Recording(Span):
+    """The root of what one process does for one request."""
+
+    __slots__ = ()
+
+    def __init__(self, clock: Clock, name: str) -> None:
+        super().__init__(Trace(clock), name, {})
+
+    def end(self, error: BaseException | None = None) -> None:
+        # Tasks that the request has started keep its context, and some of them live for days.
+        self.trace.is_open = False
+        super().end(error)
+
+    def encode(self) -> bytes:
+        """Returns the spans for `Span.adopt`, once the recording has ended."""
+        return json.dumps(_packed(self, self.began, self.ended or self.began), separators=(",", ":")).encode()
 
 
-class _Continued(AbstractContextManager[None]):
-    def __init__(self, headers: Mapping[str, str]) -> None:
-        self._headers = headers
-
-    def __enter__(self) -> None:
-        self._token = context.attach(propagate.extract(self._headers))
-
-    def __exit__(self, *_error: object) -> None:
-        context.detach(self._token)
+def span(name: str, **attributes: Attribute) -> AbstractContextManager[Span | None]:
+    """Times a `with` block. `name` is "package.step". Attributes hold no secrets and no keys of objects."""
+    parent = _current.get()
+    return _OFF if parent is None else parent.child(name, **attributes) or _OFF
 
 
-def _otlp(endpoint: str) -> SpanExporter:
-    from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter  # noqa: PLC0415 - as above
+def begin(name: str, **attributes: Attribute) -> Span | None:
+    """Begins a span that its caller ends, for work that no `with` block surrounds."""
+    parent = _current.get()
+    return None if parent is None else parent.child(name, **attributes)
 
-    return OTLPSpanExporter(endpoint=endpoint, insecure=endpoint.startswith("http://"), timeout=EXPORT_SECONDS)
+
+def recording(clock: Clock, name: str, *, wanted: bool) -> AbstractContextManager[Recording | None]:
+    """Records a `with` block for somebody else's trace, if they want that."""
+    return Recording(clock, name) if wanted else _OFF
+
+
+@contextmanager
+def shared(name: str, parents: Iterable[Span | None]) -> Iterator[None]:
+    """Records a `with` block once, and shows it in the traces of all requests that wait for it."""
+    waiting = [parent for parent in parents if parent is not None and parent.trace.admits()]
+    if not waiting:
+        yield
+        return
+    with Recording(waiting[0].trace.clock, name) as root:
+        for parent in waiting:
+            parent.children.append(root)
+        yield
+
+
+def took(name: str, microseconds: int, **attributes: Attribute) -> bytes:
+    """Returns one span for `Span.adopt`, from a peer that told no more than how long its step took."""
+    return json.dumps([name, 0, microseconds, "", attributes, []]).encode()
+
+
+def _packed(one: Span | Returned, origin: float, over: float) -> list[object]:
+    """Returns [name, start, end, error, attributes, children] in microseconds from `origin`, or [node, encoded]."""
+    if isinstance(one, Returned):
+        return [one.node, one.encoded.decode(errors="replace")]
+    start, end = round((one.began - origin) * 1e6), round(((one.ended or over) - origin) * 1e6)
+    error = one.error if one.ended is not None else "unfinished"
+    return [one.name, start, end, error, one.attributes, [_packed(child, origin, over) for child in one.children]]

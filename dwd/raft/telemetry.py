@@ -98,3 +98,34 @@ CLOCK_OFFSET_SECONDS = gauge(
 CLOCK_OFF = gauge(
     "dwd.raft.clock_off", "Whether this node's clock is so wrong that it does not lead", "1", needed_by=Audience.ON_CALL
 )
+COMMIT_SECONDS = histogram(
+    "dwd.raft.commit.duration",
+    "Time from a proposal until it is applied, at the leader",
+    "s",
+    needed_by=Audience.ON_CALL,
+)
+PROPOSALS_FAILED = counter(
+    "dwd.raft.proposals.failed",
+    "Proposals that this node took as the leader, and did not see applied",
+    "{proposal}",
+    labels=("code",),
+    needed_by=Audience.ON_CALL,
+)
+GROUPS = gauge(
+    "dwd.raft.groups", "Replicas on this node, by role", "{group}", labels=("role",), needed_by=Audience.ON_CALL
+)
+TERM = gauge("dwd.raft.term", "The term of the replica here", "{term}", labels=("group",), needed_by=Audience.ON_CALL)
+APPLY_LAG = gauge(
+    "dwd.raft.apply.lag",
+    "Entries that are committed, and not yet applied here",
+    "{entry}",
+    labels=("group",),
+    needed_by=Audience.ON_CALL,
+)
+FOLLOWER_LAG = gauge(
+    "dwd.raft.follower.lag",
+    "Committed entries that the slowest follower lacks, at the leader",
+    "{entry}",
+    labels=("group",),
+    needed_by=Audience.ON_CALL,
+)

@@ -1,4 +1,4 @@
-"""/health/... and /metrics: for probes and scrapers, without a token. They say nothing of the data."""
+"""/health/... and /metrics: for probes and scrapers, without a token. They say nothing of objects."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from collections.abc import Callable
 
 from dwd.base.regions import Federation
 from dwd.gateway.exchange import Reply
-from dwd.observability import increments
-from dwd.observability.export import CONTENT_TYPE, render_metrics
 from dwd.observability.health import CheckResult, Health, HealthReport
 from dwd.rest.core.operations import TEXT, Answer, Content, Operation, Schema
 from dwd.rest.core.routing import Template
 from dwd.rest.exchange import Endpoint, Exchange, Handler, json_reply
+from dwd.rest.scrapes import Scrapes
 
+_SCRAPED = "Prometheus text, or OpenMetrics with exemplars where `Accept` prefers it. Compressed if gzip is accepted."
 _REPORT: Schema = {
     "type": "object",
     "required": ["status", "reasons"],
@@ -37,9 +37,9 @@ def probes(health: Health) -> tuple[Endpoint, ...]:
                 path=Template("/metrics"),
                 tag="health",
                 summary="All metrics of this node, for Prometheus",
-                answers={200: Answer("Prometheus text.", Content(media_type="text/plain", schema=TEXT))},
+                answers={200: Answer(_SCRAPED, Content(media_type="text/plain", schema=TEXT))},
             ),
-            handle=_metrics,
+            handle=Scrapes().answer,
         ),
     )
 
@@ -84,8 +84,3 @@ def _report(look: Callable[[], HealthReport]) -> Handler:
         return json_reply(document, status=200 if found.passed else 503)
 
     return answer
-
-
-async def _metrics(_exchange: Exchange) -> Reply:
-    await increments.gather()
-    return Reply(headers={"Content-Type": CONTENT_TYPE}, body=render_metrics())

@@ -29,6 +29,7 @@ from dwd.gateway.socket_body import SocketBody
 from dwd.gateway.telemetry import AccessRecord
 from dwd.objects.core.names import BUCKET_NAME, KEY
 from dwd.objects.ports import Objects
+from dwd.observability import sampling
 from dwd.observability.refusals import Refusals
 from dwd.rest import telemetry
 from dwd.rest.authentication import Authenticator
@@ -143,7 +144,7 @@ class RestServer:
         finally:
             self._active -= 1
             self.clients.discard(record.request_id)
-            telemetry.finished(record, self._clock.monotonic() - started)
+            telemetry.finished(record, self._clock.monotonic() - started, self._clock)
 
     async def _reply(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
@@ -214,6 +215,7 @@ class RestServer:
             if self.admission() is Admission.CLOSED:
                 raise Unavailable("rest.failed_over", "this node is out of service", hint="ask another node")
             self.clients.add(record.request_id)
+            record.trace = sampling.begin_request(self._clock)
         self._require_room()
 
     def _require_room(self) -> None:
@@ -262,7 +264,7 @@ class RestServer:
         )
         response.force_close()
         record.status = reply.status
-        telemetry.finished(record, 0.0)
+        telemetry.finished(record, 0.0, self._clock)
         return response
 
     def _next_id(self) -> str:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import structlog
 
-from dwd.gateway.telemetry import AccessRecord
+from dwd.base.clock import Clock
+from dwd.gateway.telemetry import AccessRecord, exemplar_of
 from dwd.observability import metrics
 from dwd.observability.metrics import Audience
 
@@ -36,10 +37,10 @@ def limited(limit: str) -> None:
     _LIMITED.add(1, limit=limit)
 
 
-def finished(record: AccessRecord, seconds: float) -> None:
+def finished(record: AccessRecord, seconds: float, clock: Clock) -> None:
     """Counts the request; logs who was refused for what they are, and what the node failed to do."""
     _REQUESTS.add(1, operation=record.operation, status=record.status)
-    _SECONDS.record(seconds, operation=record.operation)
+    _SECONDS.record(seconds, exemplar_of(record, "rest", seconds, clock), operation=record.operation)
     if record.error and (record.status in {401, 403} or record.status >= 500):
         _LOG.info(
             "refused" if record.status < 500 else "failed",

@@ -34,6 +34,13 @@ EVERY_SECONDS_MIN = 10
 EVERY_SECONDS_MAX = 7 * DAY_SECONDS
 REST_SECONDS = 20.0
 """The longest single rest: a step that is silent for long is taken from its node."""
+_LAG = metrics.gauge(
+    "dwd.transfer.mirror.lag",
+    "How old the newest thing may be that a mirror lacks, by job, on the node that runs it",
+    "s",
+    labels=("job_id",),
+    needed_by=Audience.ON_CALL,
+)
 _FLAGS = {"yes": True, "no": False}
 _log = structlog.get_logger("dwd.transfer")
 
@@ -69,14 +76,7 @@ class MirrorKind:
     def __init__(self, places: Places) -> None:
         self._places = places
         self._running: dict[JobId, Following] = {}
-        _ = metrics.gauge(
-            "dwd.transfer.mirror.lag",
-            "How old the newest thing may be that a mirror lacks, by job, on the node that runs it",
-            "s",
-            self._lags,
-            labels=("job_id",),
-            needed_by=Audience.ON_CALL,
-        )
+        _ = _LAG.watch(self._lags)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         wish = read_wish(arguments)

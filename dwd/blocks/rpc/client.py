@@ -12,19 +12,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 import grpc
 import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
-from dwd.base.ids import BlockId, DeviceId, NodeId
+from dwd.base.ids import BlockId, DeviceId, NodeId, hex_id
 from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
 from dwd.base.units import KIB, MIB
 from dwd.blocks.rpc import wire
 from dwd.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey
+from dwd.observability import tracing
 from dwd.rpc.bulk.dialer import BulkDialer
 from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.asker import Asker
@@ -82,7 +83,10 @@ class RemoteFragments:
     def put(self, node: NodeId, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
         request = wire.put_request(fragment, self._left_ms(deadline))
         bulk = len(fragment.content)
-        return self._send(node, fragment.device, request, _nothing, deadline, fragment.purpose, bulk=bulk)
+        traced = _Traced.begun("write", node, fragment.device)
+        return self._send(
+            node, fragment.device, request, _nothing, deadline, fragment.purpose, bulk=bulk, traced=traced
+        )
 
     def get(
         self,
@@ -97,7 +101,11 @@ class RemoteFragments:
     ) -> Awaitable[Fetched]:
         request = wire.get_request(device, key, offset, length, self._left_ms(deadline), purpose)
         bulk = min(length, BLOCK_BYTES)
-        return self._send(node, device, request, wire.decode_fetched, deadline, purpose, bulk=bulk, answer_bytes=bulk)
+        if traced := _Traced.begun("read", node, device):
+            request = wire.traced(request)
+        return self._send(
+            node, device, request, wire.decode_fetched, deadline, purpose, bulk=bulk, answer_bytes=bulk, traced=traced
+        )
 
     async def delete(self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         request = wire.delete_request(device, keys, self._left_ms(deadline))
@@ -139,6 +147,7 @@ class RemoteFragments:
         *,
         bulk: int = 0,
         answer_bytes: int = 0,
+        traced: _Traced | None = None,
     ) -> Awaitable[T]:
         """Return a plain future unless the request has to wait for room. `bulk` is the size of the payload."""
         way = FOR_CLIENTS if purpose is Purpose.CLIENT else IN_BACKGROUND
@@ -149,11 +158,13 @@ class RemoteFragments:
                 asked = self._links.to(node, way.small if lease is None else way.large).ask(
                     request, size=size_of(request), deadline=deadline, tag=None, answer_bytes=answer_bytes, purpose=rank
                 )
-            except BaseException:
+            except BaseException as error:
+                if traced is not None:
+                    traced.span.end(error)
                 if lease is not None:
                     lease.give()
                 raise
-            return _Answer(asked, decode, lease)
+            return _Answer(asked, decode, lease, traced)
 
         if bulk < SMALL_BLOCK_BYTES:
             return ask(None)
@@ -187,14 +198,44 @@ class RemoteFragments:
         return min(left, 0xFFFFFFFF)
 
 
+class _Traced(NamedTuple):
+    """The span of a request to a device of another node. One that is given up stays unfinished."""
+
+    span: tracing.Span
+    operation: str
+    node: NodeId
+    device: DeviceId
+
+    @classmethod
+    def begun(cls, operation: str, node: NodeId, device: DeviceId) -> _Traced | None:
+        span = tracing.begin("blocks.fragment")
+        if span is None:
+            return None
+        span.attributes = {"operation": operation, "peer": hex_id(node), "device": hex_id(device)}
+        return cls(span, operation, node, device)
+
+    def end(self, outcome: memoryview | BaseException) -> None:
+        if isinstance(outcome, BaseException):
+            self.span.end(outcome)
+            return
+        self.span.end()
+        if (microseconds := wire.device_microseconds(outcome)) is not None:
+            on_device = tracing.took(f"device.{self.operation}", microseconds, device=hex_id(self.device))
+            self.span.adopt(on_device, node=self.node)
+
+
 class _Answer(asyncio.Future[T]):
     """What `decode` makes of the answer to a request. The lease is given back when the request ends."""
 
     def __init__(
-        self, asked: asyncio.Future[memoryview], decode: Callable[[memoryview], T], lease: Lease | None
+        self,
+        asked: asyncio.Future[memoryview],
+        decode: Callable[[memoryview], T],
+        lease: Lease | None,
+        traced: _Traced | None,
     ) -> None:
         super().__init__(loop=asked.get_loop())
-        self._asked, self._decode, self._lease = asked, decode, lease
+        self._asked, self._decode, self._lease, self._traced = asked, decode, lease, traced
         asked.add_done_callback(self._settle)
 
     def cancel(self, msg: object = None) -> bool:
@@ -213,6 +254,8 @@ class _Answer(asyncio.Future[T]):
             self.set_exception(error.with_traceback(None))  # this frame would close a cycle around the message
         except Exception as error:  # noqa: BLE001 - whatever it is, the caller gets it
             self.set_exception(error)
+        if self._traced is not None:
+            self._traced.end(self.exception() or asked.result())
 
 
 def _unanswered(_: Asked[Pieces, None, Any], why: DwError) -> DwError:

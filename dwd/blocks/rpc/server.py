@@ -28,7 +28,7 @@ from dwd.base.errors import (
 from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
 from dwd.blocks.rpc import wire
-from dwd.devices.fragments import Purpose, PutFragment
+from dwd.devices.fragments import Fetched, Purpose, PutFragment
 from dwd.devices.service import LocalFragments
 from dwd.rpc.bulk.listener import BulkListener
 from dwd.rpc.exchange.carrier import Carrier
@@ -84,12 +84,14 @@ class FragmentServer:
 
     async def put_many(self, fragments: Sequence[PutFragment], left_ms: int) -> list[Pieces]:
         """Fragments of one device and one purpose that came together; the answer to each."""
+        began = self.clock.monotonic()
         try:
             with self._receiving(0 if fragments[0].repair else sum(len(f.content) for f in fragments)):
                 failures = await self.local.put_many(fragments, deadline=self.deadline(left_ms))
         except DwError as error:
             failures = [error for _ in fragments]
-        return [wire.done_response() if error is None else wire.error_response(error) for error in failures]
+        done = wire.put_response(self.clock.monotonic() - began)
+        return [done if error is None else wire.error_response(error) for error in failures]
 
     @contextmanager
     def _receiving(self, size: int) -> Iterator[None]:
@@ -105,10 +107,15 @@ class FragmentServer:
     async def get(self, request: wire.Request) -> Pieces:
         """Read a fragment. Raises DwError, struct.error."""
         key, offset, length, purpose = wire.decode_get(request)
+        began = self.clock.monotonic()
         got = await self.local.get(
             request.device, key, offset=offset, length=length, deadline=self.deadline(request.left_ms), purpose=purpose
         )
-        return wire.get_response(got)
+        return self.fetched(request, got, began)
+
+    def fetched(self, request: wire.Request, got: Fetched, began: float) -> Pieces:
+        """Returns the answer to a read that began at that monotonic time."""
+        return wire.get_response(got, self.clock.monotonic() - began if wire.is_traced(request) else None)
 
     async def _carry_out(self, request: wire.Request) -> Pieces:
         deadline = self.deadline(request.left_ms)
@@ -194,8 +201,9 @@ class _Requests:
         key, offset, length, purpose = wire.decode_get(request)
         if purpose is Purpose.CLIENT:
             self._serves_clients = True
+            began = self._server.clock.monotonic()
             if (cached := self._server.local.cached(request.device, key, offset, length)) is not None:
-                stream.answer(call, wire.get_response(cached))
+                stream.answer(call, self._server.fetched(request, cached, began))
                 return
         stream.carry_out(call, partial(self._server.get, request))
 

@@ -9,7 +9,7 @@ Service dwd.blocks.v1.Fragments, identity serializers:
 Request (big-endian): [op u8][device u64][milliseconds left u32] then
 
     PUT        [purpose u8][layout epoch u64][block (16)][index u8][head length u32] head, content
-    GET        [block (16)][index u8][offset u32][length u32][purpose u8]
+    GET        [block (16)][index u8][offset u32][length u32][purpose u8], and one more byte if it is traced
     DELETE     keys of 17 bytes: block, index
     LEFTOVERS  keys of 17 bytes
     COPIES     { block (16), index u8, copy u64 }
@@ -17,8 +17,11 @@ Request (big-endian): [op u8][device u64][milliseconds left u32] then
 
 Response: [status u8] then: 1 an error as dwd.base.wire has it; 0 and for
 
+    PUT        [microseconds u32] that the device took; an earlier daemon leaves them out
     GET        [head length u32] head, content
     HELD       entries { block (16), index u8, length u32, sound u8: 0 no, 1 yes, 2 not looked at, copy u64 }
+
+A traced GET is answered with status 2: [microseconds u32], then as above. An earlier daemon answers it with status 0.
 """
 
 from __future__ import annotations
@@ -47,7 +50,7 @@ _GET = struct.Struct(">16sBIIB")
 _LENGTH = struct.Struct(">I")
 _HELD = struct.Struct(">16sBIBQ")
 _COPY = struct.Struct(">16sBQ")
-_OK, _ERROR = b"\0", b"\1"
+_OK, _ERROR, _TIMED = b"\0", b"\1", b"\2"
 _PURPOSES = {purpose.value: purpose for purpose in Purpose}
 _SOUND: tuple[bool | None, ...] = (False, True, None)
 
@@ -85,6 +88,11 @@ def get_request(
     device: DeviceId, key: FragmentKey, offset: int, length: int, left_ms: int, purpose: Purpose = Purpose.CLIENT
 ) -> list[Buffer]:
     return [_REQUEST.pack(Op.GET, device, left_ms) + _GET.pack(key.block, key.index, offset, length, purpose)]
+
+
+def traced(get: list[Buffer]) -> list[Buffer]:
+    """Returns the GET that also asks how long the device took."""
+    return [*get, b"\1"]
 
 
 def delete_request(device: DeviceId, keys: Sequence[FragmentKey], left_ms: int) -> list[Buffer]:
@@ -170,8 +178,31 @@ def done_response() -> list[Buffer]:
     return [_OK]
 
 
-def get_response(fetched: Fetched) -> list[Buffer]:
-    return [_OK, _LENGTH.pack(fetched.head.size), fetched.head.raw, fetched.content]
+def put_response(seconds: float) -> list[Buffer]:
+    return [_OK + _microseconds(seconds)]
+
+
+def get_response(fetched: Fetched, seconds: float | None = None) -> list[Buffer]:
+    """`seconds` is for a request that `is_traced`."""
+    status = _OK if seconds is None else _TIMED + _microseconds(seconds)
+    return [status, _LENGTH.pack(fetched.head.size), fetched.head.raw, fetched.content]
+
+
+def is_traced(get: Request) -> bool:
+    return len(get.body) > _GET.size
+
+
+def _microseconds(seconds: float) -> bytes:
+    return _LENGTH.pack(min(int(seconds * 1e6), 0xFFFFFFFF))
+
+
+def device_microseconds(response: memoryview) -> int | None:
+    """Returns how long the device took, if the answer to a PUT or a GET tells that."""
+    if len(response) > _LENGTH.size and (
+        response[:1] == _TIMED or (not response[0] and len(response) == 1 + _LENGTH.size)
+    ):
+        return int(_LENGTH.unpack_from(response, 1)[0])
+    return None
 
 
 def held_response(held: Sequence[HeldFragment]) -> list[Buffer]:
@@ -187,6 +218,8 @@ def decode_response(raw: Buffer) -> memoryview:
     view = memoryview(raw)
     if not view:
         raise Corrupt("blocks.response", "an empty answer")
+    if view[0] == _TIMED[0]:
+        return view[1 + _LENGTH.size :]
     if view[0]:
         raise wire.decode(bytes(view[1:]))
     return view[1:]

@@ -15,11 +15,12 @@ import structlog
 from dwd.base import wire
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound, OutcomeUnknown, Unavailable
-from dwd.base.ids import GroupId, NodeId
+from dwd.base.ids import GroupId, NodeId, hex_id
 from dwd.meta import codec
 from dwd.meta.core.outcome import Outcome, decode_outcome
 from dwd.meta.core.query import Query
 from dwd.meta.rpc.silence import Silence
+from dwd.observability import tracing
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.asker import Asker
@@ -70,10 +71,14 @@ class GrpcPeers:
         except NotFound as error:
             raise Unavailable("meta.node_unknown", "it is not known here where that node is") from error
         request.milliseconds_left = max(1, int((deadline - self._clock.monotonic()) * 1000))
-        link.admit(GroupId(request.group))
-        reply = await link.ask(request, size=size, deadline=deadline, tag=None)
-        if reply.WhichOneof("body") == "error":
-            raise wire.decode(reply.error)
+        with tracing.span("meta.forward", peer=hex_id(node), group=request.group) as span:
+            request.traced = span is not None
+            link.admit(GroupId(request.group))
+            reply = await link.ask(request, size=size, deadline=deadline, tag=None)
+            if span is not None:
+                span.adopt(reply.spans, node=node)
+            if reply.WhichOneof("body") == "error":
+                raise wire.decode(reply.error)
         return reply
 
 

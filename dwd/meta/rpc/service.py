@@ -22,6 +22,7 @@ from dwd.meta.core.outcome import encode_outcome
 from dwd.meta.leaderships import LeadingHost, leading_here
 from dwd.meta.local import LocalGroups
 from dwd.meta.rpc.leaderships import encode_leading
+from dwd.observability.tracing import Recording
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 from dwd.rpc.exchange.core.serving import Call, ServeLimits
 from dwd.rpc.exchange.grpc_carriers import GrpcServed
@@ -118,7 +119,17 @@ class _Requests:
 
     def handle(self, calls: Sequence[Call[meta_pb2.Request]], stream: _Stream) -> None:
         for call in calls:
-            stream.carry_out(call, partial(self._reply, call.request))
+            stream.carry_out(call, partial(self._traced if call.request.traced else self._reply, call.request))
+
+    async def _traced(self, request: meta_pb2.Request) -> meta_pb2.Reply:
+        recording = Recording(self._clock, "meta.serve")
+        try:
+            with recording:
+                reply = await self._reply(request)
+        except DwError as error:
+            reply = self.refusal(request, error)
+        reply.spans = recording.encode()
+        return reply
 
     async def _reply(self, request: meta_pb2.Request) -> meta_pb2.Reply:
         deadline = self._clock.monotonic() + min(request.milliseconds_left / 1000, SECONDS_MAX)

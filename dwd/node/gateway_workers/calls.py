@@ -1,7 +1,8 @@
 """Calls between a daemon and one worker, as an exchange over a pair of Unix sockets that has no name.
 
-    request    [verb u8][subject u64][seconds left f64][payload], big-endian
-    answer     [0][payload] or [1][an error, as dwd.base.wire has it]
+    request    [verb u8][subject u64][seconds left f64][traced u8][payload], big-endian
+    answer     [0][payload] or [1][an error, as dwd.base.wire has it]; in front of either may stand
+               [2][length u32][spans, as dwd.observability.tracing has them]
 
 The subject is a group, or the number of a request that was passed on. Each direction has its own pair of sockets.
 """
@@ -10,7 +11,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from enum import IntEnum, auto
 from functools import partial
@@ -22,6 +23,7 @@ from dwd.base import wire
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvariantViolation, OutcomeUnknown, Unavailable
 from dwd.base.units import MIB
+from dwd.observability import tracing
 from dwd.rpc.exchange.asker import Asker
 from dwd.rpc.exchange.core.asking import Asked, AskLimits
 from dwd.rpc.exchange.core.bundles import Bundles, Pieces, size_of
@@ -39,7 +41,9 @@ STALL_SECONDS = 3_600.0
 CALLS_MAX = 8_192
 WINDOW_BYTES = 256 * MIB
 
-_HEAD = struct.Struct(">BQd")
+_HEAD = struct.Struct(">BQd?")
+_SPANS = struct.Struct(">BI")
+_TRACED = 2
 _DONE, _FAILED = b"\0", b"\1"
 _log = structlog.get_logger("dwd.node")
 
@@ -62,6 +66,8 @@ class Verb(IntEnum):
 
 
 _CHANGING = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT})
+_SPAN_NAMES = {verb: f"daemon.{verb.name.lower()}" for verb in (Verb.PROPOSE, Verb.ANSWER)}
+"""The calls that are traced. A read round serves many requests, and what is passed on takes many calls."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,8 +99,14 @@ class Line:
         """Returns the answer. Raises what the handler raises, Busy, Unavailable, OutcomeUnknown."""
         now = self._clock.monotonic()
         seconds = CALL_SECONDS if deadline is None else deadline - now
-        request = (_HEAD.pack(verb, subject, seconds), payload)
-        answer = await self._asker.ask(request, size=size_of(request), deadline=now + seconds + GRACE_SECONDS, tag=verb)
+        with tracing.span("gateway.call_daemon") if verb in _SPAN_NAMES else nullcontext() as span:
+            request = (_HEAD.pack(verb, subject, seconds, span is not None), payload)
+            until = now + seconds + GRACE_SECONDS
+            answer = await self._asker.ask(request, size=size_of(request), deadline=until, tag=verb)
+        if span is not None and answer[0] == _TRACED:
+            end = _SPANS.size + _SPANS.unpack_from(answer)[1]
+            span.adopt(bytes(answer[_SPANS.size : end]))
+            answer = answer[end:]
         if answer[0]:
             raise wire.decode(bytes(answer[1:]))
         return bytes(answer[1:])
@@ -104,8 +116,18 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
     """Serves a line until the other process is gone. Handlers begin in the order of their calls."""
 
     async def answer(request: memoryview) -> Pieces:
-        verb, subject, seconds = _HEAD.unpack_from(request)
-        return _DONE, await handlers[verb](Called(subject, bytes(request[_HEAD.size :]), clock.monotonic() + seconds))
+        verb, subject, seconds, traced = _HEAD.unpack_from(request)
+        called = Called(subject, bytes(request[_HEAD.size :]), clock.monotonic() + seconds)
+        if not traced:
+            return _DONE, await handlers[verb](called)
+        recording = tracing.Recording(clock, _SPAN_NAMES[verb])
+        try:
+            with recording:
+                pieces: Pieces = _DONE, await handlers[verb](called)
+        except DwError as error:
+            pieces = _Rules().refusal(request, error)
+        spans = recording.encode()
+        return _SPANS.pack(_TRACED, len(spans)), spans, *pieces
 
     def handle(calls: Sequence[Call[memoryview]], stream: Served[memoryview, Pieces, Buffer]) -> None:
         for call in calls:

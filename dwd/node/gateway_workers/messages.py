@@ -98,29 +98,31 @@ class Passed:
     target: str = field(repr=False)
     headers: dict[str, str] = field(repr=False)
     record: AccessRecord
+    traced: bool = False
 
     def encode(self) -> bytes:
         record = self.record
-        return json.dumps([self.target, self.headers, record.request_id, record.method, asdict(record.sender)]).encode()
+        sender = asdict(record.sender)
+        return json.dumps([self.target, self.headers, record.request_id, record.method, sender, self.traced]).encode()
 
     @classmethod
     def decode(cls, encoded: bytes) -> Passed:
-        target, headers, request_id, method, sender = json.loads(encoded)
-        return cls(target, headers, AccessRecord(request_id=request_id, method=method, sender=Sender(**sender)))
+        target, headers, request_id, method, sender, traced = json.loads(encoded)
+        return cls(target, headers, AccessRecord(request_id=request_id, method=method, sender=Sender(**sender)), traced)
 
 
-def encode_head(reply: Reply, record: AccessRecord) -> bytes:
-    """Returns a reply without its bytes, and what logs need to know of its request."""
+def encode_head(reply: Reply, record: AccessRecord, spans: bytes) -> bytes:
+    """Returns a reply without its bytes, and what logs and traces need to know of its request."""
     facts = record.facts or RequestFacts()
     head = {"status": reply.status, "length": reply.length, "object_bytes": reply.object_bytes}
     noted = [record.caller, record.error, record.s3_error, facts.auth_type, facts.signature_version]
     touched = [asdict(one) for one in reply.touched]
-    return json.dumps([head, dict(reply.headers), touched, noted, reply.stream is not None]).encode()
+    return json.dumps([head, dict(reply.headers), touched, noted, reply.stream is not None, spans.decode()]).encode()
 
 
-def decode_head(encoded: bytes, record: AccessRecord) -> tuple[Reply, bool]:
-    """Fills the record. Returns the reply without its bytes, and whether these are a stream."""
-    head, headers, touched, noted, streams = json.loads(encoded)
+def decode_head(encoded: bytes, record: AccessRecord) -> tuple[Reply, bool, bytes]:
+    """Fills the record. Returns the reply without its bytes, whether these are a stream, and the daemon's spans."""
+    head, headers, touched, noted, streams, spans = json.loads(encoded)
     record.caller, record.error, record.s3_error, auth_type, version = noted
     record.facts = RequestFacts(auth_type=auth_type, signature_version=version)
-    return Reply(**head, headers=headers, touched=[Touched(**one) for one in touched]), streams
+    return Reply(**head, headers=headers, touched=[Touched(**one) for one in touched]), streams, spans.encode()

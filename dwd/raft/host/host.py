@@ -15,9 +15,10 @@ from typing import TypeVar
 import structlog
 
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import DeadlineExceeded, InvalidArgument, InvariantViolation, NotFound, NotLeader
+from dwd.base.errors import InvalidArgument, InvariantViolation, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.base.limits import COMMAND_BYTES_MAX
+from dwd.observability import tracing
 from dwd.raft.core.messages import SnapshotOffer
 from dwd.raft.core.types import Configuration, ConfigurationChange, JointChange, Member, Role, SnapshotMeta
 from dwd.raft.host.clock_guard import ClockGuard
@@ -37,6 +38,7 @@ from dwd.raft.host.reception import Reception
 from dwd.raft.host.replica import Replica, quarantined
 from dwd.raft.host.slow_disk import SlowDisk
 from dwd.raft.host.stopping import hand_over_all
+from dwd.raft.host.submitting import submit
 from dwd.raft.host.surroundings import Surroundings
 from dwd.raft.host.transfers import Transfers, empty
 from dwd.raft.options import HostOptions
@@ -246,7 +248,8 @@ class Host(HostView):
         future: asyncio.Future[LogIndex] = asyncio.get_running_loop().create_future()
         replica.reads.add(deadline, future)
         self._engine.stir(group)
-        return await future
+        with tracing.span("raft.read_index", group=group):
+            return await future
 
     async def change(
         self, group: GroupId, change: ConfigurationChange | JointChange, *, deadline: float
@@ -343,19 +346,7 @@ class Host(HostView):
 
     async def _propose(self, group: GroupId, wish: Wish, deadline: float) -> Applied:
         replica = self._replica(group)
-        if replica.soft.role is not Role.LEADER:
-            raise NotLeader(
-                "raft.not_leader",
-                "this node does not lead the group",
-                group=group,
-                leader_node=replica.leadership.node,
-            )
-        if deadline <= self._clock.monotonic():
-            raise DeadlineExceeded("raft.not_proposed", "the deadline had passed; nothing was changed", group=group)
-        future: asyncio.Future[Applied] = asyncio.get_running_loop().create_future()
-        replica.proposals.add(wish, deadline, future)
-        self._engine.stir(group)
-        return await future
+        return await submit(replica, wish, deadline, engine=self._engine, persister=self._persister, clock=self._clock)
 
     def _replica(self, group: GroupId) -> Replica:
         """Raises NotFound, or Unavailable for one that is broken or stopping."""

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NoSpace
 from dwd.base.ids import GroupId, LogIndex, NodeId
+from dwd.observability.metrics import Reading
 from dwd.raft.core.types import ZERO_INDEX, Role
 from dwd.raft.host.clock_guard import ClockGuard, ClockStatus
 from dwd.raft.host.copies import Copies
@@ -17,6 +20,7 @@ from dwd.raft.host.report import describe
 from dwd.raft.host.transfers import Transfers
 from dwd.raft.ports import LogStore
 from dwd.raft.status import GroupStatus
+from dwd.raft.telemetry import APPLY_LAG, FOLLOWER_LAG, GROUPS, TERM
 from dwd.raft.transport import Absence
 
 
@@ -130,6 +134,35 @@ class HostView:
     def disk(self) -> DiskStatus:
         """How fast the log's disk is, and whether it is why this node leads nothing."""
         return self._engine.pace.status(self._clock.monotonic())
+
+    def watched(self) -> ExitStack:
+        """Reports the gauges of all replicas here, until the result is closed. That wakes no group."""
+        replicas = self._engine.replicas
+
+        def roles() -> Reading:
+            found = Counter(replica.soft.role for replica in replicas.values())
+            return [(found[role], {"role": role.name.lower()}) for role in Role]
+
+        def apply_lags() -> Reading:
+            return [
+                (max(0, replica.core.status().commit - replica.applier.applied), {"group": group})
+                for group, replica in replicas.items()
+                if not replica.witness
+            ]
+
+        def follower_lags() -> Reading:
+            led = [replica.core.status() for replica in replicas.values() if replica.soft.role is Role.LEADER]
+            return [
+                (max([0, *(status.commit - peer.match for peer in status.peers)]), {"group": status.group})
+                for status in led
+            ]
+
+        watches = ExitStack()
+        watches.callback(GROUPS.watch(roles))
+        watches.callback(TERM.watch(lambda: [(one.soft.term, {"group": group}) for group, one in replicas.items()]))
+        watches.callback(APPLY_LAG.watch(apply_lags))
+        watches.callback(FOLLOWER_LAG.watch(follower_lags))
+        return watches
 
     def _leadership(self, group: GroupId) -> Leadership:
         return self._leaderships.setdefault(group, Leadership(self._node))

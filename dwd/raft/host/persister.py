@@ -22,7 +22,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, NoSpace
-from dwd.base.ids import GroupId
+from dwd.base.ids import GroupId, LogIndex
 from dwd.base.units import MIB
 from dwd.raft.host.disk_pace import DiskPace
 from dwd.raft.ports import LogStore, LogWrite
@@ -33,6 +33,7 @@ WRITE_BYTES_MAX = 8 * MIB
 IN_FLIGHT_BYTES_MAX = 16 * MIB
 SPACE_RETRY_SECONDS = 0.5
 BUSY_RETRY_SECONDS = 0.02
+REMEMBERED_WRITES = 256
 
 _log = structlog.get_logger("dwd.raft")
 
@@ -77,6 +78,8 @@ class Persister:
         self._starved: set[GroupId] = set()
         self._pending: deque[_Batch] = deque()
         self._in_flight: deque[_Batch] = deque()
+        self._recent: deque[tuple[GroupId, LogIndex, LogIndex, float, float]] = deque(maxlen=REMEMBERED_WRITES)
+        """The group, first and last index, beginning and end of the latest writes."""
         self._refused = False
         """A write in flight was refused: nothing is handed out until all of them have ended."""
         self._retry_at = float("-inf")
@@ -116,6 +119,13 @@ class Persister:
             else:
                 self._ended(batch, _Fate.DURABLE)
 
+    def written(self, group: GroupId, index: LogIndex) -> tuple[float, float] | None:
+        """Returns when the write of that entry began and ended, if it was among the latest. Traces show that."""
+        for of, first, last, began, ended in reversed(self._recent):
+            if of == group and first <= index <= last:
+                return began, ended
+        return None
+
     def _has_room(self) -> bool:
         if self._refused or len(self._in_flight) >= self._in_flight_max:
             return False
@@ -142,6 +152,9 @@ class Persister:
             return
         now = self._clock.monotonic()
         PERSIST_SECONDS.record(now - began)
+        for write in batch.writes:
+            if write.entries:
+                self._recent.append((write.group, write.entries[0].index, write.entries[-1].index, began, now))
         if self._pace is not None:
             self._pace.note(now - began, now)
         self._ended(batch, _Fate.DURABLE)

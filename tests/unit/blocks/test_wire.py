@@ -230,8 +230,8 @@ async def test_repair_keeps_its_pace_and_reserve_when_it_comes_beside_clients(tm
 
         pacer.admit = admit  # type: ignore[method-assign]
         device._looked_at = float("inf")
-        device._space.seen(available=30_000_000, total=1_000_000_000, now=0.0)
-        assert device._options.sizes(1_000_000_000).repair < 30_000_000 < device._space.reserve
+        device.space.seen(available=30_000_000, total=1_000_000_000, now=0.0)
+        assert device._options.sizes(1_000_000_000).repair < 30_000_000 < device.space.reserve
         mine, repairs = fragment(1, device), fragment(2, device, purpose=Purpose.REPAIR)
         if mixed:
             puts = exchanged(FragmentServer(cluster.wire.services[NodeId(2)], cluster.clock), (mine, repairs))

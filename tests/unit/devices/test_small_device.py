@@ -165,7 +165,7 @@ async def test_a_full_device_takes_repairs_and_the_room_for_compaction_is_left_t
 async def test_the_last_megabytes_are_used_when_a_whole_step_does_not_fit_any_more(tmp_path: Path) -> None:
     async with SmallDevice(tmp_path, 128 * MIB) as small:
         small.device._options = small.device._options.__class__(reserve_share=0.0)
-        small.device._space._sizes = small.device._options.sizes
+        small.device.space._sizes = small.device._options.sizes
         await small.fill(CONTENT)
         available, _ = small.files.free_bytes(tmp_path)
         assert available < 2 * FRAGMENT_BYTES

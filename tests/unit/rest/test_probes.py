@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator
 import pytest
 
 from dwd.base.errors import Unavailable
-from dwd.observability.export import CONTENT_TYPE
 from dwd.rest.options import RestOptions
 from tests.twins.rest import Rest, rest
 
@@ -32,11 +31,6 @@ async def test_probe_fails_with_its_reasons_when_a_check_does(
         reasons = [] if expected == 200 else [f"{name}: {why}" for name, why in wrong.items()]
         assert (answer.status, answer.headers["Content-Type"]) == (expected, "application/json")
         assert answer.json == {"status": "pass" if expected == 200 else "fail", "reasons": reasons}
-
-
-async def test_metrics_are_prometheus_text(running: Rest) -> None:
-    answer = await running.call("GET", "/metrics", token="")
-    assert (answer.status, answer.headers["Content-Type"]) == (200, CONTENT_TYPE)
 
 
 async def test_probes_answer_when_too_many_requests_are_in_progress() -> None:

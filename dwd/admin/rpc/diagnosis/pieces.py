@@ -17,10 +17,11 @@ from dwd.diagnosis.installation import LOOK_SECONDS
 from dwd.diagnosis.stacks import stacks
 from dwd.meta.core.control.rows import NodeRow
 from dwd.observability import increments, recent_lines
-from dwd.observability.export import render_metrics
+from dwd.observability.exposition import render
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from dwd.rpc.calls import call
 from dwd.rpc.channels import Lane
+from dwd.runtime.turns import in_turns
 
 MACHINE = "machine.json"
 PIECE_SECONDS = LOOK_SECONDS + 2.0
@@ -64,7 +65,7 @@ async def _why_unreached(context: AdminContext, row: NodeRow) -> str:
 
 async def _metrics(_context: AdminContext) -> bytes:
     await increments.gather()
-    return render_metrics()
+    return b"".join(await in_turns(render()))
 
 
 async def _stacks(_context: AdminContext) -> bytes:

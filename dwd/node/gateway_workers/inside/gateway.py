@@ -18,6 +18,7 @@ from dwd.gateway.core.routing import Operation
 from dwd.gateway.server import S3Server
 from dwd.meta.client import LEAVE_SECONDS, MetaClient
 from dwd.meta.store.guest import GuestDatabases
+from dwd.node.collector import tracing_to_collector
 from dwd.node.control_topology import ControlTopology
 from dwd.node.depots import depots_on, open_remotes
 from dwd.node.essentials import Basics
@@ -80,6 +81,7 @@ class Gateway:
         basics, meta, settings = self._basics, self._meta, self._basics.settings
         keeper = KeyringKeeper(identity=basics.identity, ring=basics.keyring, keep_at=None, view=meta.view)
         stack.callback(meta.view.watch(keeper.refresh))
+        _ = await stack.enter_async_context(tracing_to_collector(settings, meta.view))
         stack.push_async_callback(self._channels.close)
         hatch = stack.enter_context(socket.socket(fileno=self._orders.hatch))
         dialer = HatchDialer(self._channels, self._orders.bulk, basics.identity.node_id, hatch)

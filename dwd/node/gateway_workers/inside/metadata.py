@@ -22,6 +22,7 @@ from dwd.meta.store.guest import GuestDatabases
 from dwd.node.gateway_workers.board import BoardReader
 from dwd.node.gateway_workers.calls import Line, Verb
 from dwd.node.gateway_workers.messages import AGE, ROUND
+from dwd.observability import tracing
 from dwd.raft.core.types import ZERO_INDEX
 from dwd.raft.ports import Applied
 from dwd.raft.status import GroupStatus
@@ -73,7 +74,8 @@ class Onlooker:
             _ = self._tasks.spawn(self._round(group, deadline), name="read round")
         waiter: asyncio.Future[LogIndex] = asyncio.get_running_loop().create_future()
         self._waiting.setdefault(group, []).append(waiter)
-        return await waiter
+        with tracing.span("raft.read_index", group=group):
+            return await waiter
 
     async def _round(self, group: GroupId, deadline: float) -> None:
         waiters = self._waiting.pop(group)

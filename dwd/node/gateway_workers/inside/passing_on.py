@@ -17,7 +17,7 @@ from dwd.gateway.exchange import Reply
 from dwd.gateway.telemetry import AccessRecord
 from dwd.node.gateway_workers.calls import Line, Verb
 from dwd.node.gateway_workers.messages import Passed, Step, decode_head
-from dwd.observability import metrics
+from dwd.observability import metrics, tracing
 from dwd.observability.metrics import Audience
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
@@ -46,8 +46,11 @@ class PassingOn:
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
         _PASSED.add(1, operation=record.operation)
-        answer = self._answer(Passed(target, headers, record), body)
-        reply, streams = decode_head(bytes(await anext(answer)), record)
+        with tracing.span("gateway.pass_on") as span:
+            answer = self._answer(Passed(target, headers, record, traced=span is not None), body)
+            reply, streams, spans = decode_head(bytes(await anext(answer)), record)
+            if span is not None:
+                span.adopt(spans)
         if streams:
             return replace(reply, stream=answer)
         return replace(reply, body=b"".join([piece async for piece in answer]))

@@ -21,7 +21,6 @@ from dwd.node.gateway_workers.inside.gateway import Gateway
 from dwd.node.gateway_workers.messages import Orders
 from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
 from dwd.node.paths import paths_of
-from dwd.observability import tracing
 from dwd.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
@@ -50,7 +49,6 @@ async def _serve(descriptor: int) -> None:
     _ = structlog.contextvars.bind_contextvars(gateway_worker=orders.number)
     basics = _basics(settings)
     async with AsyncExitStack() as stack:
-        stack.callback(tracing.configure(settings.telemetry.otlp_endpoint, node=settings.node.name))
         tasks = await stack.enter_async_context(Tasks("gateway worker", log_defect))
         line = Line(await SocketCarrier.over(socket.socket(fileno=orders.line)), basics.clock, tasks)
         line.over.add_done_callback(lambda _: pulses.cut())

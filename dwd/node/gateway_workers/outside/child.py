@@ -18,6 +18,7 @@ from dwd.node.gateway_workers.calls import STALL_SECONDS, Line, Verb, answer_cal
 from dwd.node.gateway_workers.hatch import open_hatch
 from dwd.node.gateway_workers.messages import Findings, News, Orders
 from dwd.node.gateway_workers.outside.desk import Desk
+from dwd.observability.busiest import BUCKETS
 from dwd.observability.increments import Absorber
 from dwd.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.tasks import Tasks
@@ -47,6 +48,7 @@ class Child:
             answer = await self._line.call(Verb.PULSE, 0, payload, deadline=self._clock.monotonic() + STALL_SECONDS)
             found = Findings.model_validate_json(answer)
             self._metrics.absorb(found.metrics)
+            BUCKETS.review(self._clock.monotonic())
             self._desk.take(found)
             self.active, self.leaving = found.active, found.leaving
             if not found.more:

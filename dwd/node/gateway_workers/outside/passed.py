@@ -6,11 +6,13 @@ import asyncio
 from contextlib import aclosing, suppress
 
 from dwd.base import wire
+from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.units import KIB
 from dwd.gateway.server import S3Server
 from dwd.node.gateway_workers.calls import CALL_SECONDS, STALL_SECONDS, Called, Handlers, Verb
 from dwd.node.gateway_workers.messages import Passed, Step, encode_head
+from dwd.observability import tracing
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
@@ -42,7 +44,9 @@ class PassedRequests:
 
     async def _begin(self, call: Called) -> bytes:
         request = _Request()
-        task = self._tasks.spawn(request.run(self._server, Passed.decode(call.payload)), name="passed on")
+        task = self._tasks.spawn(
+            request.run(self._server, Passed.decode(call.payload), self._server.clock), name="passed on"
+        )
         self._open[call.subject] = request, task
         task.add_done_callback(lambda _: self._open.pop(call.subject))
         return await request.next_step()
@@ -78,12 +82,13 @@ class _Request:
         self.fed = asyncio.Queue[bytes | DwError](1)
         self._steps = asyncio.Queue[bytes | Exception](1)
 
-    async def run(self, server: S3Server, passed: Passed) -> None:
+    async def run(self, server: S3Server, passed: Passed, clock: Clock) -> None:
         """Returns once the worker has taken the last step, or has taken none for STALL_SECONDS."""
         last: bytes | Exception = bytes([Step.END])
         try:
-            reply = await server.carry_out(passed.target, passed.headers, self, passed.record)
-            head = encode_head(reply, passed.record)
+            with tracing.recording(clock, "daemon.carry_out", wanted=passed.traced) as recording:
+                reply = await server.carry_out(passed.target, passed.headers, self, passed.record)
+            head = encode_head(reply, passed.record, recording.encode() if recording else b"")
             if reply.stream is None:
                 await self._say(Step.HEAD, head)
                 await self._say_pieces([reply.body])

@@ -1387,6 +1387,7 @@ class Request(_message.Message):
     MILLISECONDS_LEFT_FIELD_NUMBER: _builtins.int
     PROPOSAL_FIELD_NUMBER: _builtins.int
     QUESTION_FIELD_NUMBER: _builtins.int
+    TRACED_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     group: _builtins.int
     milliseconds_left: _builtins.int
@@ -1394,6 +1395,8 @@ class Request(_message.Message):
     """An encoded Envelope, handed to Raft as it is."""
     question: _builtins.bytes
     """An encoded Question."""
+    traced: _builtins.bool
+    """The request is part of a trace, and wants the spans back."""
     def __init__(
         self,
         *,
@@ -1402,10 +1405,11 @@ class Request(_message.Message):
         milliseconds_left: _builtins.int = ...,
         proposal: _builtins.bytes = ...,
         question: _builtins.bytes = ...,
+        traced: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "proposal", b"proposal", "question", b"question"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "group", b"group", "id", b"id", "milliseconds_left", b"milliseconds_left", "proposal", b"proposal", "question", b"question"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "group", b"group", "id", b"id", "milliseconds_left", b"milliseconds_left", "proposal", b"proposal", "question", b"question", "traced", b"traced"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["proposal", "question"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
@@ -1423,6 +1427,7 @@ class Reply(_message.Message):
     OUTCOME_FIELD_NUMBER: _builtins.int
     ANSWER_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    SPANS_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     outcome: _builtins.bytes
     """What the command came to: dwd.meta.core.outcome."""
@@ -1430,6 +1435,8 @@ class Reply(_message.Message):
     """An encoded Answer."""
     error: _builtins.bytes
     """Not carried out, or not known to be: dwd.base.wire."""
+    spans: _builtins.bytes
+    """Of a traced request: dwd.observability.tracing."""
     def __init__(
         self,
         *,
@@ -1437,10 +1444,11 @@ class Reply(_message.Message):
         outcome: _builtins.bytes = ...,
         answer: _builtins.bytes = ...,
         error: _builtins.bytes = ...,
+        spans: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "body", b"body", "error", b"error", "outcome", b"outcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "body", b"body", "error", b"error", "id", b"id", "outcome", b"outcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "body", b"body", "error", b"error", "id", b"id", "outcome", b"outcome", "spans", b"spans"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["outcome", "answer", "error"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015

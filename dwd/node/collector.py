@@ -1,0 +1,60 @@
+"""Connects a process to the OpenTelemetry collector that its settings name."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
+
+from dwd.base.clock import Clock
+from dwd.config.settings import Settings
+from dwd.meta.view import ControlView
+from dwd.observability import increments, sampling
+from dwd.runtime.turns import in_turns
+from dwd.runtime.worker import Progress
+
+if TYPE_CHECKING:
+    from dwd.observability.otlp.sender import Sender
+
+
+@asynccontextmanager
+async def tracing_to_collector(settings: Settings, view: ControlView) -> AsyncIterator[Sender | None]:
+    """Traces requests while it is open. Yields None, and does nothing, where no collector is set."""
+    wanted = settings.telemetry
+    if not wanted.otlp_endpoint:
+        yield None
+        return
+    from dwd.observability.otlp.sender import Sender  # noqa: PLC0415 - most daemons do not pay for the SDK
+
+    sender = Sender(wanted.otlp_endpoint, node=settings.node.name)
+
+    def send(kept: sampling.Kept) -> bool:
+        topology = view.topology_or_none()
+        return sender.send_trace(kept, {row.node: row.name for row in topology.nodes} if topology else {})
+
+    sampling.install(sampling.Sampler(send, slow_seconds=wanted.trace_slow_seconds, share=wanted.trace_share))
+    try:
+        yield sender
+    finally:
+        sampling.install(None)
+        await asyncio.to_thread(sender.close)
+
+
+class MetricsPush:
+    """The worker that hands this node's metrics to the collector."""
+
+    name = "metrics.push"
+
+    def __init__(self, sender: Sender, settings: Settings, clock: Clock) -> None:
+        self.idle_seconds = float(settings.telemetry.otlp_metrics_seconds)
+        self._sender, self._node, self._clock = sender, settings.node.name, clock
+        self._began_ms = clock.unix_ms()
+
+    async def work(self) -> Progress:
+        from dwd.observability.otlp.points import Period, collect  # noqa: PLC0415 - as above
+
+        await increments.gather()
+        period = Period(began_ns=self._began_ms * 1_000_000, now_ns=self._clock.unix_ms() * 1_000_000)
+        self._sender.send_metrics(await in_turns(collect(self._node, period)))
+        return Progress.IDLE

@@ -1,0 +1,70 @@
+"""Writes the reference of all metrics from their declarations."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from importlib import import_module
+from itertools import groupby
+from pathlib import Path
+from textwrap import fill
+
+from dwd.observability.metrics import Histogram, Instrument, instruments
+from dwd.observability.naming import UNIT_WORDS, prometheus_name
+
+COLUMNS = 120
+ROOT = Path(__file__).resolve().parent.parent
+_DECLARES = re.compile(r'\b(counter|gauge|histogram)\(\s*"dwd\.')
+HEAD = """\
+# Metrics
+
+`make docs` writes this page from the declarations. Each node serves its own metrics at `/metrics` of its admin port.
+[How they work](design/metrics.md) is told elsewhere, and so is how to [follow a request](how-to/trace-a-request.md).
+
+Each entry has the name for `dwctl metrics` and OpenTelemetry, and then the name in Prometheus. The series of a
+histogram add `_bucket`, `_sum` and `_count` to that. A counter or histogram appears once it has counted something.
+
+| needed by | who that is |
+| --- | --- |
+| on call | whoever is woken up when something is wrong |
+| planners | whoever buys disks, nodes and links |
+| owners | whoever owns an application and its buckets |
+| auditors | whoever answers for security and compliance |
+| developers | whoever changes or tunes dwd |
+
+* `bucket` names the 100 busiest buckets of the node. All others are counted together as `other`.
+* `device` and `peer` are ids as `dwctl` shows them, and `group` is the number of a Raft group; 0 is control.
+* The gauges of a gateway worker have one more label, `gateway_worker`. Its counters are added to the daemon's.
+* What comes after 1,000 label sets of one counter or histogram is counted under the label `overflow`.
+"""
+
+
+def declared() -> tuple[Instrument, ...]:
+    """Returns all metrics of a node, by name. A daemon imports some of their modules only on first use."""
+    for path in (ROOT / "dwd").rglob("*.py"):
+        if _DECLARES.search(path.read_text()):
+            import_module(".".join(path.relative_to(ROOT).with_suffix("").parts))
+    return instruments()
+
+
+def reference() -> str:
+    """Returns the text of docs/metrics.md."""
+    areas = groupby(declared(), key=lambda instrument: instrument.name.split(".")[1])
+    return HEAD + "".join(f"\n## {area}\n\n" + "".join(map(_entry, members)) for area, members in areas)
+
+
+def _entry(instrument: Instrument) -> str:
+    told = " ".join([f"{instrument.description}.", *_facts(instrument)])
+    lines = fill(told, COLUMNS, initial_indent="  ", subsequent_indent="  ", break_on_hyphens=False)
+    return f"* **`{instrument.name}`**, `{prometheus_name(instrument)}`\\\n{lines}\n"
+
+
+def _facts(instrument: Instrument) -> Iterator[str]:
+    unit = UNIT_WORDS.get(instrument.unit, f"`{instrument.unit}`").replace("_", " ")
+    yield f"{type(instrument).__name__}; unit: {unit}."
+    if isinstance(instrument, Histogram):
+        yield f"Buckets from {instrument.bounds[0]:g} to {instrument.bounds[-1]:g}."
+    if instrument.labels:
+        yield f"Labels: {', '.join(f'`{label}`' for label in instrument.labels)}."
+    if instrument.declared.needed_by is not None:
+        yield f"Needed by: {instrument.declared.needed_by.value}."
