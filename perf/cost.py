@@ -99,10 +99,11 @@ class System:
         self._round = 0
         cluster.make_bucket(BUCKET)
 
-    def rest(self) -> None:
-        """See what the cluster uses when nobody asks for anything."""
+    def rest(self, seconds: float = IDLE_SECONDS) -> float:
+        """See what the cluster uses when nobody asks for anything. Return that in cores."""
         with self._meter.timed() as self._idle:
-            time.sleep(IDLE_SECONDS)
+            time.sleep(seconds)
+        return sum(self._idle.seconds.values()) / seconds
 
     def prepare(self, kind: Kind) -> None:
         """Have something to read, and everything warm."""

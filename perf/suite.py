@@ -32,6 +32,7 @@ QUICK = {
     "topology": "",
     "groups": "--groups 50 100",
     "top": "--seconds 10",
+    "seeing": "",
     "regions": "--quick",
     "backup": "--large 16 --small 3_000 --no-small-peers",
 }
