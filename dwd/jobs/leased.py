@@ -106,7 +106,7 @@ class LeasedJob:
 
     @property
     def share_done(self) -> float | None:
-        """The share of the current step that is done; None where the step has named no total."""
+        """The share of the job's work that is done; None where it has named no total."""
         return min(1.0, self._done / self._total) if self._total else None
 
     async def report(

@@ -59,7 +59,7 @@ _LOST = metrics.counter(
 _RUNNING = metrics.gauge("dwd.jobs.running", "Jobs that this node runs", "{job}", needed_by=Audience.ON_CALL)
 _PROGRESS = metrics.gauge(
     "dwd.jobs.progress",
-    "Share of its current step that a job on this node has done",
+    "Share of its work that a job on this node has done",
     "1",
     labels=("kind", "job_id"),
     needed_by=Audience.ON_CALL,

@@ -23,6 +23,9 @@ from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.device import Device
 from dwd.devices.fragments import FragmentRouter, Purpose, PutFragment
 from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
+from dwd.observability.otlp.spans import spans_of
+from dwd.observability.sampling import Kept
+from dwd.observability.tracing import Recording
 from dwd.placement.core.profiles import parse_scheme
 from dwd.rpc.bulk import dialer, listener
 from dwd.rpc.bulk.listener import BulkListener
@@ -337,3 +340,26 @@ async def test_a_request_is_answered_when_the_certificate_is_renewed_as_its_stre
             renew()
             with pytest.raises(NotFound):
                 await answer
+
+
+async def test_trace_has_the_time_of_the_other_nodes_device_or_its_error(tmp_path: Path) -> None:
+    async with wired(tmp_path) as (cluster, remote, _, _):
+        node, clock = NodeId(2), SystemClock()
+        (device,) = cluster.wire.services[node].devices()
+        put, unknown, deadline = fragment(1, device), fragment(2, device), clock.monotonic() + 60
+        await remote.put(node, put, deadline=deadline)  # a stream of this process must not begin within the trace
+        with Recording(clock, "request") as root:
+            await remote.put(node, put, deadline=deadline)
+            got = await remote.get(node, device.id, put.key, offset=0, length=100, deadline=deadline)
+            with pytest.raises(NotFound):
+                await remote.get(node, device.id, unknown.key, offset=0, length=100, deadline=deadline)
+    assert bytes(got.content) == put.content
+    spans = spans_of(Kept(trace_id="1", began_unix_ns=1, encoded=root.encode()), "n1", {node: "n2"})
+    assert [(one.name, one.resource.attributes["service.instance.id"], one.status.description) for one in spans] == [
+        ("request", "n1", None),
+        ("blocks.fragment", "n1", None),
+        ("device.write", "n2", None),
+        ("blocks.fragment", "n1", None),
+        ("device.read", "n2", None),
+        ("blocks.fragment", "n1", "blocks.no_such_fragment"),
+    ]

@@ -11,13 +11,14 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import DwError, SafetyRefused, Unavailable
-from dwd.base.ids import JobId, NodeId
+from dwd.base.ids import JobId, NodeId, job_name
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.jobs.leased import JobOptions
 from dwd.meta.core.control.job_commands import AskJob, LeaseJob, ReportJob
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.shard.queries import GetFences
+from dwd.observability.metrics import Gauge, Key, instruments
 from tests.twins.job_cluster import OPTIONS, JobCluster, JobNode
 from tests.twins.virtual_time import run_mortally
 from tests.unit.jobs.counting import STEPS, Counting, Meet, all_pieces, pieces
@@ -316,5 +317,23 @@ def test_job_goes_on_while_a_shard_does_not_answer_its_new_runner(monkeypatch: p
         row = await until(cluster, job, lambda row: row.step == 1)
         cluster.kill(row.runner)
         assert (await cluster.over(job)).state is JobState.DONE
+
+    tell(story, meets=asleep)
+
+
+def test_gauges_tell_how_far_a_job_has_come_while_it_runs() -> None:
+    def readings() -> dict[str, list[tuple[float, Key]]]:
+        return {
+            one.name: list(one.readings()) for one in instruments() if isinstance(one, Gauge) and "jobs." in one.name
+        }
+
+    async def story(cluster: JobCluster, job: JobId) -> None:
+        row = await until(cluster, job, lambda row: row.done == 2)
+        with runner_of(cluster, row).runner.watched():
+            assert readings()["dwd.jobs.running"] == [(1, ())]
+            assert readings()["dwd.jobs.progress"] == [(2 / 9, (("job_id", job_name(job)), ("kind", "test.count")))]
+            await cluster.over(job, seconds=600)
+            await asyncio.sleep(1)
+            assert (readings()["dwd.jobs.running"], readings()["dwd.jobs.progress"]) == ([(0, ())], [])
 
     tell(story, meets=asleep)

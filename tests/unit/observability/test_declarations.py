@@ -24,7 +24,7 @@ def modules() -> dict[str, ast.Module]:
     return {
         ".".join(path.relative_to(ROOT).with_suffix("").parts): ast.parse(text)
         for path, text in texts.items()
-        if re.search(r'(counter|gauge|histogram)\(\s*"dwd|([A-Z]|\b_[a-z_]+)\.(add|record|follow)\(', text)
+        if re.search(r'(counter|gauge|histogram)\(\s*"dwd|([A-Z]|\b_[a-z_]+)\.(add|record|follow)\b', text)
     }
 
 
@@ -79,13 +79,14 @@ def test_each_counter_and_histogram_is_fed_and_only_with_its_declared_labels() -
     unfed = {one.name for one in ours() if isinstance(one, Cumulative)}
     wrong = []
     for module, tree in modules().items():
-        for call in calls(tree):
-            if isinstance(call.func, ast.Attribute) and call.func.attr in {"add", "record", "follow"}:
-                fed = meant(module, call.func.value)
+        keywords = {call.func: {one.arg for one in call.keywords} for call in calls(tree)}
+        for use in ast.walk(tree):
+            if isinstance(use, ast.Attribute) and use.attr in {"add", "record", "follow"}:
+                fed = meant(module, use.value)
                 if isinstance(fed, Cumulative):
                     unfed.discard(fed.name)
-                    if call.func.attr != "follow" and {one.arg for one in call.keywords} != set(fed.labels):
-                        wrong.append(f"{module}:{call.lineno} feeds {fed.name}, which has {fed.labels}")
+                    if use.attr != "follow" and keywords.get(use, set()) != set(fed.labels):
+                        wrong.append(f"{module}:{use.lineno} feeds {fed.name}, which has {fed.labels}")
     assert wrong == []
     assert unfed == set()
 

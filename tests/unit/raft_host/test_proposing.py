@@ -12,6 +12,7 @@ from dwd.base.errors import Busy, DeadlineExceeded, InvalidArgument, NotFound, N
 from dwd.base.ids import GroupId
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.raft.core.types import Role
+from dwd.raft.telemetry import FOLLOWER_LAG
 from tests.twins.raft_cluster import FAST, GROUP, TestCluster, soon
 from tests.twins.waiting import until
 
@@ -141,3 +142,14 @@ async def test_a_cancelled_caller_leaves_nothing_behind_when_its_command_is_appl
             await task
         await cluster.put("b", "1")
         assert not leader.fatal
+
+
+async def test_leader_tells_how_much_its_slowest_follower_lacks(tmp_path: Path) -> None:
+    async with TestCluster(tmp_path, 3) as cluster:
+        await (await cluster.followers())[0].crash()
+        for number in range(5):
+            await cluster.put("a", str(number))
+        with (await cluster.leader()).host.watched():
+            ((lag, labels),) = FOLLOWER_LAG.readings()
+        assert (lag >= 5, labels) == (True, (("group", str(GROUP)),))
+        assert not list(FOLLOWER_LAG.readings())
