@@ -26,6 +26,7 @@ from dwd.meta.core.control.events import commands as event_commands
 from dwd.meta.core.control.records import commands as record_commands
 from dwd.meta.core.control.settings import commands as setting_commands
 from dwd.meta.core.control.shared import commands as federation_commands
+from dwd.meta.core.control.tallies import commands as tally_commands
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.once import Once
 from dwd.meta.core.query import Query
@@ -59,6 +60,7 @@ from dwd.pb.meta.v1 import (
     shared_pb2,
     strong_pb2,
     survey_pb2,
+    tallies_pb2,
 )
 
 V = TypeVar("V")
@@ -86,6 +88,7 @@ _MESSAGES = (
     shared_pb2,
     strong_pb2,
     survey_pb2,
+    tallies_pb2,
     tree_pb2,
     voting_pb2,
 )
@@ -256,6 +259,7 @@ _QUERIES = _query_kinds(
     control_queries,
     job_queries,
     record_commands,
+    tally_commands,
     event_commands,
     shard_queries,
     upload_queries,

@@ -26,6 +26,8 @@ from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.shared.commands import FederationCommand
+from dwd.meta.core.control.tallies import table as tallies
+from dwd.meta.core.control.tallies.commands import AddTallies
 from dwd.meta.core.shard import classes, cursors, extents, versions
 from dwd.meta.core.shard.aging_commands import AgingCommand
 from dwd.meta.core.shard.batch_commands import DELETE_VERSIONS_VERSION, DeleteVersions
@@ -65,6 +67,7 @@ SINCE: Mapping[type[object], int] = {
     **dict.fromkeys(typing.get_args(PlacingCommand), vigils.VERSION),
     SetRecord: records.VERSION,
     SetRecords: records.TOGETHER_VERSION,
+    AddTallies: tallies.VERSION,
     RecordEvent: events.VERSION,
     ChangeSettings: settings.VERSION,
     **dict.fromkeys(typing.get_args(ReshardingCommand | MapCommand), resharding.VERSION),

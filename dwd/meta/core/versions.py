@@ -20,6 +20,7 @@ from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.shared import schema as shared_control
+from dwd.meta.core.control.tallies import table as tallies
 from dwd.meta.core.shard import classes, completed, cursors, holdings, part_checksums, versions
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.history import schema as history
@@ -83,8 +84,9 @@ def _operations(tx: Tx) -> None:
     resharding.upgrade(tx)
 
 
-def _seeing(_tx: Tx) -> None:
-    """Version 16 changes no table. It lets one command change several records, as alerts need."""
+def _seeing(tx: Tx) -> None:
+    """Version 16 gives control the tallies of SLOs. It also lets one command change several records, as alerts need."""
+    tallies.upgrade(tx)
 
 
 UPGRADES: Mapping[int, Upgrade] = {

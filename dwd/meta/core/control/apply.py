@@ -41,6 +41,8 @@ from dwd.meta.core.control.shared import apply as shared
 from dwd.meta.core.control.shared import tracking
 from dwd.meta.core.control.shared.commands import FederationCommand
 from dwd.meta.core.control.state import Control
+from dwd.meta.core.control.tallies import table as tallies
+from dwd.meta.core.control.tallies.commands import AddTallies
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
@@ -117,6 +119,8 @@ def _apply_here(  # noqa: C901, PLR0911, PLR0912 - a table
             return settings.change_settings(control, command, at)
         case commands.SetSetting():
             return cluster.set_setting(control, command, at)
+        case AddTallies():
+            return tallies.add_tallies(control.tx, command, at)
         case SetRecord():
             return records.set_record(control, command, at)
         case SetRecords():

@@ -33,6 +33,7 @@ from dwd.meta.core.control.rows import (
 )
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.shared.commands import FederationCommand
+from dwd.meta.core.control.tallies.commands import AddTallies
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -366,6 +367,7 @@ ClusterCommand = (
     | ApiTokenCommand
     | SetRecord
     | SetRecords
+    | AddTallies
     | RemoteCommand
     | SetSetting
     | ChangeSettings

@@ -48,6 +48,8 @@ from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import GetSettingsHistory
 from dwd.meta.core.control.shared import apply as shared
 from dwd.meta.core.control.shared.commands import FederationQuery
+from dwd.meta.core.control.tallies import read as tallies
+from dwd.meta.core.control.tallies.commands import ListTallies, SumTallies
 from dwd.meta.core.query import Query
 from dwd.meta.core.tx import Reader, Row
 
@@ -87,6 +89,8 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
             return api_tokens.api_tokens(reader, query)
         case queries.ListRemotes():
             return remotes.remotes(reader)
+        case SumTallies() | ListTallies():
+            return tallies.answer(reader, query)
         case ListRecords():
             return records.page(reader, query)
         case ListEvents() | GetEvent():

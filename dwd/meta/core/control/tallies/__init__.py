@@ -1,0 +1,1 @@
+"""Tallies: how much was counted for each SLO, and how much of it was bad."""
