@@ -2,27 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.base.units import format_time
 from dwd.dr.drills.core.report import Figure, Report, shown
-
-GOOD, BAD, INK, RULE = "#17703a", "#b3261e", "#1c2733", "#d5dae0"
-TREND = "Trend"
+from dwd.papers.sheet import Bar, Section, Sheet
 
 
-@dataclass(frozen=True, slots=True)
-class Section:
-    """A table. `shares` are the widths of its columns in percent."""
-
-    title: str
-    shares: tuple[int, ...]
-    head: tuple[str, ...]
-    rows: list[tuple[str, ...]]
-
-
-def sections(report: Report, signer: str) -> list[Section]:
-    """Returns the tables that have rows."""
+def sheet_of(report: Report, signer: str) -> Sheet:
     began = report.began_unix_ms
     made = [
         Section("What failed", (100,), (), [(text,) for text in report.failures]),
@@ -38,13 +23,14 @@ def sections(report: Report, signer: str) -> list[Section]:
             "Proof", (10, 42, 48), (), [("passed" if c.holds else "failed", c.claim, c.evidence) for c in report.proof]
         ),
         Section(
-            TREND,
+            "Trend",
             (10, 24, 12, 15, 15),
             ("drill", "began", "result", "RPO", "RTO"),
             [
                 (p.job, format_time(p.began_unix_ms), p.result, shown(p.rpo_seconds), shown(p.rto_seconds))
                 for p in report.trend
             ],
+            _bars(report),
         ),
         Section(
             "Signature",
@@ -56,10 +42,11 @@ def sections(report: Report, signer: str) -> list[Section]:
             ],
         ),
     ]
-    return [one for one in made if one.rows]
+    title = f"Recovery drill {report.scenario}"
+    return Sheet(title=title, verdict=report.result, summary=_summary(report), sections=made)
 
 
-def summary(report: Report) -> str:
+def _summary(report: Report) -> str:
     """Says who had what done to which cluster."""
     took = shown((report.ended_unix_ms - report.began_unix_ms) / 1000)
     where = "the live cluster" if report.live else f"a scratch cluster, on node {report.runner} of cluster"
@@ -69,17 +56,10 @@ def summary(report: Report) -> str:
     )
 
 
-def bars(report: Report) -> list[float]:
+def _bars(report: Report) -> list[Bar]:
     """Returns each RTO of the trend as a share of the longest."""
-    times = [one.rto_seconds or 0.0 for one in report.trend]
-    return [one / (max(times) or 1) for one in times]
-
-
-def colour(text: str) -> str:
-    """Returns the colour of a cell."""
-    if text in {"passed", "met"}:
-        return GOOD
-    return BAD if text in {"failed", "timed out", "stopped", "missed"} else INK
+    longest = max((one.rto_seconds or 0.0 for one in report.trend), default=0.0) or 1
+    return [Bar((one.rto_seconds or 0.0) / longest, one.result) for one in report.trend]
 
 
 def _figure(name: str, figure: Figure) -> tuple[str, ...]:

@@ -10,7 +10,8 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.json_form import to_json
 from dwd.base.signed_reports import with_signature
 from dwd.dr.drills.core.report import Report
-from dwd.dr.drills.papers.html_form import as_html
+from dwd.dr.drills.papers.sheet import sheet_of
+from dwd.papers.html_form import as_html
 
 
 def signed(report: Report, form: str, key: Ed25519PrivateKey) -> bytes:
@@ -20,11 +21,11 @@ def signed(report: Report, form: str, key: Ed25519PrivateKey) -> bytes:
         document = {**json.loads(to_json(report)), "signer": signer}
         body = json.dumps(document, indent=2).removesuffix("\n}").encode() + b","
     elif form == "html":
-        body = as_html(report, signer)
+        body = as_html(sheet_of(report, signer))
     elif form == "pdf":
-        from dwd.dr.drills.papers.pdf_form import as_pdf  # noqa: PLC0415 - an idle daemon does not load reportlab
+        from dwd.papers.pdf_form import as_pdf  # noqa: PLC0415 - an idle daemon does not load reportlab
 
-        body = as_pdf(report, signer)
+        body = as_pdf(sheet_of(report, signer))
     else:
         raise InvalidArgument("drill.format", f"there is no format {form[:16]!r}", hint="say json, html or pdf")
     return with_signature(body, form, key.sign)

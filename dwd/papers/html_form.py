@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from html import escape
 
-from dwd.dr.drills.core.report import Report
-from dwd.dr.drills.papers.sheet import INK, RULE, TREND, Section, bars, colour, sections, summary
+from dwd.papers.sheet import INK, RULE, Section, Sheet, colour
 
 _HEAD = f"""<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
@@ -19,26 +18,26 @@ td {{overflow-wrap: anywhere}}
 </style>"""
 
 
-def as_html(report: Report, signer: str) -> bytes:
-    title = escape(f"Recovery drill {report.scenario}")
+def as_html(sheet: Sheet) -> bytes:
+    title = escape(sheet.title)
     lines = [
         _HEAD,
         f"<title>{title}</title>",
-        f'<h1>{title}: <span style="color: {colour(report.result)}">{report.result}</span></h1>',
-        f"<p>{escape(summary(report))}</p>",
-        *(line for section in sections(report, signer) for line in _table(report, section)),
+        f'<h1>{title}: <span style="color: {colour(sheet.verdict)}">{escape(sheet.verdict)}</span></h1>',
+        f"<p>{escape(sheet.summary)}</p>",
+        *(line for section in sheet.filled() for line in _table(section)),
         "</html>",
     ]
     return "\n".join(lines).encode()
 
 
-def _table(report: Report, section: Section) -> Iterator[str]:
-    yield f"<h2>{section.title}</h2><table>" + "".join(f'<col style="width: {one}%">' for one in section.shares)
+def _table(section: Section) -> Iterator[str]:
+    yield f"<h2>{escape(section.title)}</h2><table>" + "".join(f'<col style="width: {one}%">' for one in section.shares)
     if section.head:
-        yield "<tr>" + "".join(f"<th>{text}</th>" for text in section.head)
+        yield "<tr>" + "".join(f"<th>{escape(text)}</th>" for text in section.head)
     for number, row in enumerate(section.rows):
         yield "<tr>" + "".join(f'<td style="color: {colour(text)}">{escape(text)}</td>' for text in row)
-        if section.title == TREND:
-            ink, share = colour(report.trend[number].result), bars(report)[number]
-            yield f'<td><div style="height: 1em; width: {share:.0%}; background: {ink}"></div></td>'
+        if section.bars:
+            bar = section.bars[number]
+            yield f'<td><div style="height: 1em; width: {bar.share:.0%}; background: {colour(bar.verdict)}"></div></td>'
     yield "</table>"

@@ -15,8 +15,7 @@ from reportlab.lib.pagesizes import A4
 from reportlab.lib.styles import ParagraphStyle
 from reportlab.platypus import Paragraph, SimpleDocTemplate, Table
 
-from dwd.dr.drills.core.report import Report
-from dwd.dr.drills.papers.sheet import INK, RULE, TREND, Section, bars, colour, sections, summary
+from dwd.papers.sheet import INK, RULE, Section, Sheet, colour
 
 _MARGIN = 44
 _WIDTH = A4[0] - 2 * _MARGIN - 12
@@ -26,29 +25,28 @@ _HEADING = ParagraphStyle("heading", _BOLD, fontSize=12, leading=16, spaceBefore
 _TITLE = ParagraphStyle("title", _BOLD, fontSize=19, leading=30)
 
 
-def as_pdf(report: Report, signer: str) -> bytes:
-    title, stream = f"Recovery drill {report.scenario}", BytesIO()
+def as_pdf(sheet: Sheet) -> bytes:
+    title, stream = sheet.title, BytesIO()
     story: list[Any] = [
-        Paragraph(f"{_plain(title)}: {_plain(report.result)}", _TITLE),
-        Paragraph(_plain(summary(report)), _BODY),
+        Paragraph(f"{_plain(title)}: {_plain(sheet.verdict)}", _TITLE),
+        Paragraph(_plain(sheet.summary), _BODY),
     ]
-    for section in sections(report, signer):
-        story += [Paragraph(section.title, _HEADING), _table(report, section)]
+    for section in sheet.filled():
+        story += [Paragraph(_plain(section.title), _HEADING), _table(section)]
     margins: dict[str, Any] = {f"{side}Margin": _MARGIN for side in ("left", "right", "top", "bottom")}
     SimpleDocTemplate(stream, pagesize=A4, title=title, author="dwd", invariant=True, **margins).build(story)
     return stream.getvalue()
 
 
-def _table(report: Report, section: Section) -> Any:
+def _table(section: Section) -> Any:
     rows: list[list[Any]] = [[Paragraph(_plain(text), _BODY) for text in row] for row in section.rows]
     widths = [_WIDTH * share / 100 for share in section.shares]
-    if section.title == TREND:
+    if section.bars:
         widths.append(room := _WIDTH - sum(widths))
-        for row, point, share in zip(rows, report.trend, bars(report), strict=True):
-            paint: dict[str, Any] = {"fillColor": HexColor(colour(point.result)), "strokeColor": None}
-            bar = Rect(0, 0, room * share, 8, **paint)
-            row.append(Drawing(room, 10, bar) if share else "")
-    head = [[Paragraph(text, _BOLD) for text in section.head]] if section.head else []
+        for row, bar in zip(rows, section.bars, strict=True):
+            paint: dict[str, Any] = {"fillColor": HexColor(colour(bar.verdict)), "strokeColor": None}
+            row.append(Drawing(room, 10, Rect(0, 0, room * bar.share, 8, **paint)) if bar.share else "")
+    head = [[Paragraph(_plain(text), _BOLD) for text in section.head]] if section.head else []
     every = (0, 0), (-1, -1)
     style: list[Any] = [
         ("VALIGN", *every, "TOP"),

@@ -1,0 +1,1 @@
+"""Lays reports out as Markdown, HTML and PDF."""
