@@ -32,6 +32,7 @@ GROUPS = {
     "heal": ("dwctl.commands.heal", "Repair and rebalance: status, list, retry, pace."),
     "scrub": ("dwctl.commands.scrub", "Verifying what is stored: start, status, period."),
     "alert": ("dwctl.commands.alert.verbs", "What is wrong, and who is told: list, ack, silence, channels."),
+    "slo": ("dwctl.commands.slo", "Objectives and error budgets: status, explain, report, apply."),
     "job": ("dwctl.commands.job", "Long work: list, start, show, watch, cancel, pause, resume."),
     "raft": ("dwctl.commands.raft", "The consensus groups: status, member, transfer, compact."),
     "shard": ("dwctl.commands.shard.verbs", "Ranges of keys: load, hot keys, forecast, split, merge, move."),

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         runbooks_pb2_grpc,
         settings_pb2_grpc,
         shards_pb2_grpc,
+        slos_pb2_grpc,
         tokens_pb2_grpc,
         topology_pb2_grpc,
         validation_pb2_grpc,
@@ -115,6 +116,8 @@ class Services:
     events: cached_property[events_pb2_grpc.EventsStub] = _stub("events", "EventsStub")
     topology_pb = _messages("topology")
     topology: cached_property[topology_pb2_grpc.TopologyStub] = _stub("topology", "TopologyStub")
+    slos_pb = _messages("slos")
+    slos: cached_property[slos_pb2_grpc.SlosStub] = _stub("slos", "SlosStub")
     tokens_pb = _messages("tokens")
     tokens: cached_property[tokens_pb2_grpc.TokensStub] = _stub("tokens", "TokensStub")
     shards_pb = _messages("shards")

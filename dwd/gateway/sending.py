@@ -47,14 +47,19 @@ async def send(
         else:
             await _write_span(request, answer, [reply.body] if answer.has_body else [], record, idle_seconds)
     except (TimeoutError, ConnectionError, DwError) as error:
+        record.broken = error.code if isinstance(error, DwError) else ""
         return _break(request, record, _reason(error))
     except Exception as error:  # noqa: BLE001  # left to aiohttp it would be answered, in the middle of the body
         telemetry.failed(record.request_id, error)
-        return _break(request, record, "gateway.failed")
+        record.broken = "gateway.failed"
+        return _break(request, record, record.broken)
     finally:
         if reply.stream is not None:
             await reply.stream.aclose()
-    return _break(request, record, "gateway.short_answer") if answer.left else answer.outcome
+    if answer.left:
+        record.broken = "gateway.short_answer"
+        return _break(request, record, record.broken)
+    return answer.outcome
 
 
 async def _write_span(

@@ -43,6 +43,7 @@ from dwd.gateway.options import GatewayOptions
 from dwd.gateway.redirects import redirection
 from dwd.gateway.s3.table import HANDLERS
 from dwd.gateway.sending import send
+from dwd.gateway.service_level import S3_CLASSES, judge
 from dwd.gateway.socket_body import SocketBody
 from dwd.gateway.telemetry import AccessRecord
 from dwd.objects.authentication import Credentials
@@ -53,6 +54,7 @@ from dwd.observability.refusals import Refusals
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.threads import started_pool
 from dwd.runtime.turns import in_turns
+from dwd.slo.core.meter import Meter
 from dwd.validation.rates import Rates
 
 HASH_THREADS = 2
@@ -95,6 +97,8 @@ class S3Server:
         """While this is false each answer ends its connection, so that the client comes back to another process."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Says whether the node is failed over."""
+        self.meter = Meter()
+        """Counts the requests against the SLOs."""
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
         self._gate = Gate("s3", self._options.gate, clock)
@@ -184,6 +188,7 @@ class S3Server:
                 record.bytes_in = body.received
                 seconds = self._clock.monotonic() - started
                 telemetry.finished(record, seconds, self._clock, log=self._options.access_log)
+                judge(self.meter, record, seconds, S3_CLASSES)
                 if reply.touched or self.logs.is_wanted(record.bucket):
                     await in_turns(self.logs.note(self._access(request, record, reply, seconds), reply.touched))
             finally:

@@ -78,6 +78,8 @@ class AccessRecord:
     status: int = 0
     error: str = ""
     s3_error: str = ""
+    broken: str = ""
+    """The code of the error by which this node, and not the client, broke the answer off."""
     head: RequestHead | None = None
     """Set once the operation is known."""
     facts: RequestFacts | None = None

@@ -71,6 +71,8 @@ class HealQueue:
         self.parked: dict[BlockId, Parked] = {}
         self.retries = 0
         """Counts how often all were to be tried again, so that blocks under way at that moment do not miss it."""
+        self.moves_held = False
+        """While this is set, `take` returns no block that is merely to be moved."""
         self.on_offer = on_offer
 
     def __len__(self) -> int:
@@ -103,7 +105,7 @@ class HealQueue:
         """Return the most urgent batch of one shard and one target that is not `busy`. Lines of one rank take turns,
         and nothing else is begun while exposed blocks wait. Each item is being worked on until `done`.
         """
-        ranks = sorted(self._lines)
+        ranks = sorted(rank for rank in self._lines if not (self.moves_held and rank[0] == Urgency.MOVE))
         for rank in [rank for rank in ranks if rank[0] == Urgency.EXPOSED] or ranks:
             lines = self._lines[rank]
             turn = next(((group, target) for group, target in lines if target not in busy), None)

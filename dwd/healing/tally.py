@@ -60,6 +60,12 @@ class Counting:
     """By bucket, the blocks seen by how many more devices may be lost; of a shard, and of some buckets if there are too
     many.
     """
+    degraded_buckets: set[str] = field(default_factory=set)
+    """The buckets in which the walk found degraded blocks, up to BUCKETS_MAX of them."""
+
+    def degrade(self, bucket: str) -> None:
+        if len(self.degraded_buckets) < BUCKETS_MAX:
+            self.degraded_buckets.add(bucket)
 
     def survive(self, bucket: str, losses: int) -> None:
         """One more block of the bucket survives so many losses of devices now."""
@@ -102,6 +108,8 @@ class Counting:
         for urgency, amount in other.todo.items():
             self.todo.setdefault(urgency, Amount()).add(amount.blocks, amount.bytes)
         self.exposed.update(other.exposed)
+        if other.degraded:
+            self.degraded_buckets |= other.degraded_buckets
 
     def _todo(self, row: StoredBlock, verdict: Verdict, sign: int) -> None:
         size = parse_scheme(row.profile).fragment_length(row.length)

@@ -277,10 +277,13 @@ class Walker:
             walk.counting.degraded += 1
             walk.counting.at_risk += 1
             walk.counting.survive(owned.bucket, UNREADABLE)
+            walk.counting.degrade(owned.bucket)
             return
         since = self._since(group, row, walk, verdict)
         walk.counting.count(row, verdict, since)
         walk.counting.survive(owned.bucket, verdict.survives)
+        if verdict.degraded:
+            walk.counting.degrade(owned.bucket)
         if verdict.advance:
             behind.append(row)
         elif verdict.cause is not None:

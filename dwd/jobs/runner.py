@@ -34,6 +34,7 @@ GIVE_BACK_SECONDS = 2.0
 HOLD_SECONDS = 5.0
 """How long a new runner waits for shards to shut out its predecessor."""
 DOUBLINGS_MAX = 8
+ADMISSION_SECONDS = 2.0
 
 _ENDED = metrics.counter(
     "dwd.jobs.ended",
@@ -105,13 +106,16 @@ class JobRunner:
         self._running: dict[JobId, LeasedJob] = {}
         self._seen: dict[tuple[JobId, int], float] = {}
         """Since when a job could be leased, by its epoch."""
+        self._held: set[JobId] = set()
+        """The jobs that wait for admission. They take no place of others."""
+        self.admission: Callable[[str], Awaitable[str]] = _admitted
+        """Returns what a job of that kind has to wait for before it begins, or nothing."""
 
     async def work(self) -> Progress:
         rows = self._meta.view.live_jobs()
         self._look_after(rows)
         for row in self._mine(rows):
-            ending = sum(job.kind not in self._endless for job in self._running.values())
-            if row.kind in self._endless or ending < self._options.at_once:
+            if row.kind in self._endless or self._has_place():
                 await self._take(row)
         return Progress.IDLE
 
@@ -131,6 +135,10 @@ class JobRunner:
         watches.callback(_RUNNING.watch(lambda: len(self._running)))
         watches.callback(_PROGRESS.watch(progress))
         return watches
+
+    def _has_place(self) -> bool:
+        ending = sum(job.kind not in self._endless and job.id not in self._held for job in self._running.values())
+        return ending < self._options.at_once
 
     def _look_after(self, rows: Iterable[JobRow]) -> None:
         """What this node runs and the rows no longer give it. A row that is older than the lease says nothing."""
@@ -238,6 +246,7 @@ class JobRunner:
                 ended = JobState.CANCELLED
                 await self._insist(job, lambda: kind.cancelled(job))
             else:
+                await self._insist(job, lambda: self._admit(job))
                 while job.step < len(job.plan.steps):
                     began = self._clock.monotonic()
                     await self._insist(job, lambda: kind.run(job))
@@ -253,6 +262,20 @@ class JobRunner:
             told = f"{type(error).__name__}: {error}"
             ended, failure = JobState.FAILED, DwError("job.unexpected", told, hint="the runner's log says more")
         await self._end(job, ended, failure)
+
+    async def _admit(self, job: LeasedJob) -> None:
+        """Holds a job before its first step only: one that is half done is safest when it ends."""
+        if job.step or job.cursor or not (blocker := await self.admission(job.kind)):
+            return
+        self._held.add(job.id)
+        try:
+            while blocker:
+                await job.report(blocker=blocker)
+                await job.wait(ADMISSION_SECONDS)
+                blocker = await self.admission(job.kind) or ("" if self._has_place() else "other jobs on its node")
+        finally:
+            self._held.discard(job.id)
+        await job.report()
 
     async def _end(self, job: LeasedJob, state: JobState, failure: DwError | None) -> None:
         try:
@@ -308,3 +331,7 @@ class JobRunner:
     def _pause_seconds(self, failures: int) -> float:
         full = self._options.retry_min * float(1 << min(failures - 1, DOUBLINGS_MAX))
         return min(full, self._options.retry_max) * self._rng.uniform(0.5, 1.0)
+
+
+async def _admitted(_kind: str) -> str:
+    return ""

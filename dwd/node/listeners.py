@@ -37,7 +37,8 @@ from dwd.node.readiness import health_of
 from dwd.node.rest import rest_server
 from dwd.node.servicers import servicers
 from dwd.node.signals import watching_state
-from dwd.node.tls import tls_for
+from dwd.node.slo import counting
+from dwd.node.tls import ReloadingTls, tls_for
 from dwd.node.token_listener import token_server
 from dwd.objects.credentials import ControlCredentials
 from dwd.observability.health import Health
@@ -80,21 +81,15 @@ class Listeners:
             background.dr.admin.plug(LocalAdmin(admin_context, services))
             for servicer in services:
                 network.server.add(servicer.register)
-            view, keep_at = metadata.client.view, essentials.paths.keyring
-            keeper = KeyringKeeper(identity=essentials.identity, ring=essentials.keyring, keep_at=keep_at, view=view)
-            stack.callback(view.watch(keeper.refresh))
-            keeper.refresh()
-            admin_tls = tls_for("admin", settings.tls.admin_certificate, settings.tls.admin_key)
-            s3_tls = tls_for("s3", settings.tls.s3_certificate, settings.tls.s3_key)
-            for tls in (admin_tls, s3_tls):
-                if tls is not None:
-                    background.workers.add(tls)
+            _follow_keyring(essentials, metadata, stack)
+            admin_tls, s3_tls = _certificates(background)
             rest = rest_server(essentials, metadata, objects, services, health, admin_tls)
             mount_console(rest, settings, admin_context, services)
             credentials = ControlCredentials(metadata.client.view, metadata.client.freshness, essentials.keyring)
             options = gateway_options(settings, essentials.descriptors.s3, s3_tls)
             s3 = S3Server(objects, credentials, essentials.clock, options)
             background.workers.add(s3.logs)
+            rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
             _heed(background.survival.door, rest, s3, crew)
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
@@ -121,6 +116,24 @@ class Listeners:
                 ),
                 health=health,
             )
+
+
+def _follow_keyring(essentials: Essentials, metadata: Metadata, stack: AsyncExitStack) -> None:
+    view, keep_at = metadata.client.view, essentials.paths.keyring
+    keeper = KeyringKeeper(identity=essentials.identity, ring=essentials.keyring, keep_at=keep_at, view=view)
+    stack.callback(view.watch(keeper.refresh))
+    keeper.refresh()
+
+
+def _certificates(background: Background) -> tuple[ReloadingTls | None, ReloadingTls | None]:
+    """Returns the TLS of the admin and the S3 listener, and has each reloaded when its files change."""
+    files = background.essentials.settings.tls
+    admin = tls_for("admin", files.admin_certificate, files.admin_key)
+    s3 = tls_for("s3", files.s3_certificate, files.s3_key)
+    for tls in (admin, s3):
+        if tls is not None:
+            background.workers.add(tls)
+    return admin, s3
 
 
 def _heed(door: Door, rest: RestServer, s3: S3Server, crew: Crew) -> None:

@@ -20,6 +20,7 @@ data_dir/      node.json           whose data this is, written once
                outage.json         this node has sent the alert that control has no quorum (dwd.alerting)
                log/ groups/ snapshots/
                metrics.sqlite      the history of this node's metrics (dwd.observability.history)
+               slo/                counts of SLOs that control does not have yet (dwd.slo.spool)
                scratch/            what backups and drills need for a while (dwd.dr)
 """
 
@@ -73,6 +74,10 @@ class Paths:
     @property
     def recovered(self) -> Path:
         return self.identity / "recovered.json"
+
+    @property
+    def slo(self) -> Path:
+        return self.data / "slo"
 
     @property
     def scratch(self) -> Path:

@@ -38,6 +38,7 @@ from dwd.admin.rpc.regions import RegionsServicer
 from dwd.admin.rpc.remotes import RemotesServicer
 from dwd.admin.rpc.servicer import AdminServicer
 from dwd.admin.rpc.shards import ShardsServicer
+from dwd.admin.rpc.slo.servicer import SlosServicer
 from dwd.admin.rpc.tokens import TokensServicer
 from dwd.admin.rpc.topology import TopologyServicer
 from dwd.admin.rpc.validation import ValidationServicer
@@ -84,6 +85,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         RestoresServicer(context),
         RunbooksServicer(context),
         ShardsServicer(context),
+        SlosServicer(context),
         TokensServicer(context),
         TopologyServicer(context),
         ValidationServicer(context),

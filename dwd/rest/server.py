@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import ipaddress
 import secrets
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 
 from aiohttp import web
 
@@ -25,6 +25,7 @@ from dwd.gateway import telemetry as gateway_telemetry
 from dwd.gateway.core.head import RequestHead, check_headers, parse_head, parse_query, split_target
 from dwd.gateway.exchange import Reply
 from dwd.gateway.sending import send
+from dwd.gateway.service_level import Classes, judge
 from dwd.gateway.socket_body import SocketBody
 from dwd.gateway.telemetry import AccessRecord
 from dwd.objects.core.names import BUCKET_NAME, KEY
@@ -43,12 +44,18 @@ from dwd.rest.options import RestOptions
 from dwd.rest.principal import Principal
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.threads import started_pool
+from dwd.slo.core.meter import Meter
+from dwd.slo.core.objectives import RequestClass
 from dwd.validation.rates import Rates
 
 HASH_THREADS = 1
 STOP_SECONDS = 2.0
 ID_HEADER = "X-Request-Id"
 _LIMITS = HttpLimits(header_lines_max=128)
+_CLASSES: Classes = {
+    **dict.fromkeys(("put_blob", "get_blob", "head_blob", "delete_blob"), RequestClass.SMALL),
+    "list_blobs": RequestClass.LIST,
+}
 
 
 class RestServer:
@@ -56,7 +63,7 @@ class RestServer:
 
     def __init__(
         self,
-        endpoints: Iterable[Endpoint],
+        endpoints: Sequence[Endpoint],
         objects: Objects,
         authenticator: Authenticator,
         clock: Clock,
@@ -80,6 +87,9 @@ class RestServer:
         self._served = 0
         self._active = 0
         self._stopping = False
+        self.meter = Meter()
+        """Counts the requests for blobs against the SLOs."""
+        self._of_blobs = frozenset(one.operation.name for one in endpoints if one.operation.tag == BLOBS)
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Says whether the node is failed over. Operators are served all the same."""
         self.clients: set[str] = set()
@@ -144,7 +154,11 @@ class RestServer:
         finally:
             self._active -= 1
             self.clients.discard(record.request_id)
-            telemetry.finished(record, self._clock.monotonic() - started, self._clock)
+            seconds = self._clock.monotonic() - started
+            telemetry.finished(record, seconds, self._clock)
+            if record.operation in self._of_blobs:
+                record.bytes_in = body.received
+                judge(self.meter, record, seconds, _CLASSES)
 
     async def _reply(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
@@ -155,14 +169,14 @@ class RestServer:
             if mount := self.mounts.get("/" + path[1:].partition("/")[0]):
                 return await mount.answer(self._visit(request, headers, body, record))
             endpoint, variables = self._router.find(request.method, path)
-            record.operation = endpoint.operation.name
+            record.operation, record.bucket = endpoint.operation.name, variables.get("bucket", "")
             self._admit(endpoint, record)
             pairs = parse_query(query)
             head = RequestHead(
                 method=request.method,
                 raw_path=path,
                 raw_query=query,
-                bucket=variables.get("bucket", ""),
+                bucket=record.bucket,
                 key=variables.get("key", ""),
                 pairs=pairs,
                 query=dict(reversed(pairs)),

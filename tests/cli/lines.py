@@ -28,6 +28,9 @@ SERIES: dict[str, Any] = {
 SERIES |= {"QueryMetricsReply.step_seconds": 60, "QueryMetricsReply.unreachable": ["n3"], "MetricResult.unit": "By/s"}
 SERIES |= {"MetricResult.query": {"metric": "dwd.gateway.sent", "read": "rate", "by": ["node"]}}
 SERIES |= {"MetricSeries.labels": {"node": "n2"}, "MetricSeries.points": WAVE}
+BUDGET: dict[str, Any] = {"Objective.name": "availability", "Objective.target": 0.999, "Objective.unit": "requests"}
+BUDGET |= {"ObjectiveStanding.state": "burning", "ObjectiveStanding.attained": 0.9996, "SloPeriod.name": "30 days"}
+BUDGET |= {"ObjectiveStanding.budget_left": 0.6, "ObjectiveStanding.burn": [{"window": "5m", "rate": 21.5}]}
 
 
 @dataclass(frozen=True)
@@ -100,6 +103,9 @@ INSTEAD = (
     Line("runbook show region-failover"),
     Line("shard history"),
     Line("shard history 3", piped=True),
+    Line("slo apply file"),
+    Line("slo explain availability", BUDGET),
+    Line("slo status", BUDGET),
     Line("top --once", BUSY),
     Line("top --since 1h", SERIES | {"QueryMetricsReply.results": range(20)}),
     Line("top", IDLE, piped=True),

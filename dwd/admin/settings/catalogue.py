@@ -12,6 +12,7 @@ from dwd.placement.goals import GOAL
 from dwd.placement.settings import AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
 from dwd.settings.declaration import TIER, AnySetting
 from dwd.sharding.core.rules import SETTINGS as SHARD_SETTINGS
+from dwd.slo.core.slo_settings import HOLD_RISKY_WORK, TIME_ZONE
 from dwd.survival.core.dead import AUTOPILOT, GRACE
 
 _DECLARED: tuple[AnySetting, ...] = (
@@ -27,10 +28,12 @@ _DECLARED: tuple[AnySetting, ...] = (
     EXPOSURE_MINUTES,
     GOAL,
     GRACE,
+    HOLD_RISKY_WORK,
     PACE,
     PERIOD_DAYS,
     *SHARD_SETTINGS,
     TIER,
+    TIME_ZONE,
     VERSION_MAX,
 )
 CATALOGUE = {setting.name: setting for setting in sorted(_DECLARED, key=lambda setting: setting.name)}

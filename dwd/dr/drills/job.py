@@ -36,6 +36,8 @@ from dwd.observability.metrics import Audience
 from dwd.runtime.abreast import first_of
 from dwd.runtime.clock import SystemRng
 from dwd.s3client.server import Server
+from dwd.slo.core.objectives import Indicator
+from dwd.slo.drills import burning, count_drill
 
 BEAT_SECONDS = 0.2
 LOOK_SECONDS = 2.0
@@ -189,7 +191,7 @@ class DrillKind:
         for look in range(BAD_LOOKS_MAX):
             await asyncio.sleep(LOOK_SECONDS if look else 0)
             try:
-                found = list(await self._troubles())
+                found = [*await self._troubles(), *await burning(self._parts.meta, self._parts.clock)]
                 if (await self._canaries.notes()).overdue(self._parts.clock.unix_ms()):
                     found.append("canary writes fail")
             except DwError as error:
@@ -210,6 +212,9 @@ class DrillKind:
         report = replace(report, ended_unix_ms=parts.clock.unix_ms())
         if report.scenario == "full-restore" and report.result in _OUTCOMES:
             await verdicts(parts, report.repo).put(Depth.RESTORE, _verdict(job, report), fence=job.fence)
+        if report.result is not Result.STOPPED:
+            figures = {Indicator.DRILL_RTO: report.rto, Indicator.DRILL_RPO: report.rpo}
+            await count_drill(parts.meta, parts.clock, job=report.job, scenario=report.scenario, figures=figures)
         await self._archive.file(job, report)
         _ENDED.add(scenario=report.scenario, result=report.result.name.lower())
         log = _log.info if report.result is Result.PASSED else _log.warning

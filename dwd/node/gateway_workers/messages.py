@@ -21,6 +21,8 @@ from dwd.meta.core.tally import Traffic
 from dwd.observability.increments import Increments
 from dwd.rpc.bulk.tickets import BulkMode
 from dwd.security.credentials import Credential
+from dwd.slo.core.meter import Count
+from dwd.slo.core.objectives import Objective
 
 ROUND = struct.Struct(">QQ")
 """The answer to READ_ROUND: the index to read at, and the number of the live database."""
@@ -63,6 +65,7 @@ class News(_Message):
     addresses: dict[NodeId, str]
     groups: dict[GroupId, tuple[int, int]]
     """The number of the live database and the active version, for each sound replica on this node."""
+    objectives: tuple[Objective, ...] = ()
 
 
 class Findings(_Message):
@@ -74,6 +77,8 @@ class Findings(_Message):
     log_lines: list[tuple[str, bytes]]
     traffic: dict[GroupId, Traffic]
     """The reads of shards that the worker answered itself."""
+    counts: list[Count]
+    """What the worker's requests mean for the SLOs."""
     more: bool
     """Not everything found room in this message."""
     active: int

@@ -46,6 +46,7 @@ from dwd.pb.admin.v1 import (
     runbooks_pb2,
     settings_pb2,
     shards_pb2,
+    slos_pb2,
     tokens_pb2,
     topology_pb2,
     validation_pb2,
@@ -83,6 +84,7 @@ class Node:
     drills_pb = drills_pb2
     events_pb = events_pb2
     shards_pb = shards_pb2
+    slos_pb = slos_pb2
     tokens_pb = tokens_pb2
     topology_pb = topology_pb2
     validation_pb = validation_pb2
@@ -171,6 +173,10 @@ class Node:
 
     @property
     def shards(self) -> Node:
+        return self
+
+    @property
+    def slos(self) -> Node:
         return self
 
     @property

@@ -137,6 +137,7 @@ class Gateway:
             leftovers=[(device, key.block, key.index) for device, key in store.leftovers.take(FINDINGS_MAX)],
             log_lines=lines,
             traffic=traffic,
+            counts=self._server.meter.take(),
             more=bool(store.reports or store.leftovers) or full,
             active=self._server.active,
             leaving=self._leaving,
@@ -149,6 +150,7 @@ class Gateway:
         for node in before.addresses.keys() - news.addresses.keys():
             self._channels.forget(node)
         self._databases.follow_all(news.groups)
+        self._server.meter.follow(news.objectives)
 
     async def _drain(self, _call: Called) -> bytes:
         self._meta.leave(LEAVE_SECONDS)

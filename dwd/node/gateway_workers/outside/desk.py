@@ -51,6 +51,7 @@ class Desk:
             credential=network.certificate.identity.credential,
             addresses={node: at for node in network.membership.committed() if (at := network.channels.leads_to(node))},
             groups={group: (databases.live_number(group), databases.version(group)) for group in sound},
+            objectives=self._server.meter.objectives,
         )
 
     def take(self, found: Findings) -> None:
@@ -63,6 +64,7 @@ class Desk:
         for bucket, line in found.log_lines:
             self._server.logs.keep_line(bucket, line)
         self._databases.meter.absorb(found.traffic)
+        self._server.meter.absorb(found.counts)
 
     async def _read_round(self, call: Called) -> bytes:
         group = self._group(call)

@@ -1,0 +1,1 @@
+"""Objectives, counts and budgets as values."""

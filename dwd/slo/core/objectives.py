@@ -1,0 +1,157 @@
+"""What an objective is, and which ones a tier gives."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import NamedTuple, assert_never
+
+from dwd.base.policy import Tier, tier_name
+from dwd.base.units import format_duration
+
+APPLIED = "applied"
+APPLIED_MAX = 40
+LATENCY_TARGET = 0.95
+LIST_FACTOR = 5
+"""A listing returns up to 1,000 keys, so it may take this many times as long as a small request."""
+LAG_TARGET = 0.99
+DRILL_TARGET = 0.9
+
+
+class Unit(StrEnum):
+    """What an indicator counts."""
+
+    REQUESTS = "requests"
+    SECONDS = "seconds"
+    DRILLS = "drills"
+
+
+class Indicator(StrEnum):
+    AVAILABILITY = "availability"
+    LATENCY = "latency"
+    EXPOSURE = "exposure"
+    REPLICATION_LAG = "replication-lag"
+    DRILL_RTO = "drill-rto"
+    DRILL_RPO = "drill-rpo"
+
+    @property
+    def unit(self) -> Unit:
+        if self in {Indicator.AVAILABILITY, Indicator.LATENCY}:
+            return Unit.REQUESTS
+        return Unit.SECONDS if self in {Indicator.EXPOSURE, Indicator.REPLICATION_LAG} else Unit.DRILLS
+
+
+class RequestClass(StrEnum):
+    SMALL = "small"
+    """It reads, writes or deletes one object, and moves 1 MiB at most."""
+    LARGE = "large"
+    """It moves more. Its bound holds for each MiB."""
+    LIST = "list"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Objective:
+    """The share `target` of what the indicator counts has to be good. Without a bucket it is about the whole cluster.
+
+    A drill objective without a bound holds each drill against the objective that was agreed for that drill.
+    """
+
+    name: str
+    indicator: Indicator
+    target: float
+    bucket: str = ""
+    request_class: RequestClass | None = None
+    bound_seconds: float = 0.0
+    source: str = APPLIED
+
+    @property
+    def unit(self) -> Unit:
+        return self.indicator.unit
+
+    @property
+    def allowed(self) -> float:
+        """The share that may be bad."""
+        return round(1 - self.target, 12)
+
+    @property
+    def series(self) -> str:
+        """Names its counts in control. They outlive a change of target or bound, but not one of what is measured."""
+        return f"{self.name}:{self.indicator}:{self.request_class or ''}:{self.bucket}"
+
+    @property
+    def promise(self) -> str:
+        """The objective as a sentence."""
+        return f"{self.target * 100:.8g} % {_claim(self)}" + (f", in bucket {self.bucket}." if self.bucket else ".")
+
+
+class _Level(NamedTuple):
+    availability: float
+    latency_seconds: float
+    exposure: float
+    lag_seconds: float
+
+
+_LEVELS = {
+    Tier.INDIVIDUAL: _Level(0.99, 0.5, 0.95, 900),
+    Tier.SMB: _Level(0.995, 0.2, 0.98, 300),
+    Tier.ENTERPRISE: _Level(0.999, 0.1, 0.99, 60),
+    Tier.HIGH_STAKES: _Level(0.9995, 0.05, 0.995, 30),
+    Tier.HYPERSCALE: _Level(0.9999, 0.02, 0.995, 15),
+}
+
+
+def of_tier(tier: Tier) -> tuple[Objective, ...]:
+    """Returns the objectives that hold without any being applied."""
+    level, source = _LEVELS[tier], f"tier {tier_name(tier)}"
+
+    def plain(indicator: Indicator, target: float, bound: float = 0.0) -> Objective:
+        return Objective(name=indicator.value, indicator=indicator, target=target, bound_seconds=bound, source=source)
+
+    latencies = (
+        Objective(
+            name=f"latency-{kind}",
+            indicator=Indicator.LATENCY,
+            target=LATENCY_TARGET,
+            request_class=kind,
+            bound_seconds=level.latency_seconds * (LIST_FACTOR if kind is RequestClass.LIST else 1),
+            source=source,
+        )
+        for kind in RequestClass
+    )
+    return (
+        plain(Indicator.AVAILABILITY, level.availability),
+        *latencies,
+        plain(Indicator.EXPOSURE, level.exposure),
+        plain(Indicator.REPLICATION_LAG, LAG_TARGET, level.lag_seconds),
+        plain(Indicator.DRILL_RTO, DRILL_TARGET),
+        plain(Indicator.DRILL_RPO, DRILL_TARGET),
+    )
+
+
+def in_force(tier: Tier, applied: Iterable[Objective]) -> tuple[Objective, ...]:
+    """Returns the tier's objectives and the applied ones. An applied one replaces the tier's of the same name."""
+    return tuple({one.name: one for one in (*of_tier(tier), *applied)}.values())
+
+
+def _claim(objective: Objective) -> str:
+    bound = format_duration(objective.bound_seconds)
+    match objective.indicator:
+        case Indicator.AVAILABILITY:
+            return "of valid requests do not fail"
+        case Indicator.LATENCY:
+            each = " for each MiB" if objective.request_class is RequestClass.LARGE else ""
+            return f"of {objective.request_class} requests take at most {bound}{each}"
+        case Indicator.EXPOSURE:
+            return "of the time, all data has its full redundancy"
+        case Indicator.REPLICATION_LAG:
+            return f"of the time, other regions are at most {bound} behind"
+        case Indicator.DRILL_RTO | Indicator.DRILL_RPO:
+            figure = "RTO" if objective.indicator is Indicator.DRILL_RTO else "RPO"
+            return (
+                f"of drills meet an {figure} of {bound}"
+                if objective.bound_seconds
+                else f"of drills meet their {figure}"
+            )
+        case _:
+            assert_never(objective.indicator)

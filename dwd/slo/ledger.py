@@ -1,0 +1,95 @@
+"""Reads budgets from this node's copy of control. It needs no quorum and wakes nobody, so it works in an outage."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import ListEvents, Severity
+from dwd.meta.core.control.tallies.commands import ListTallies, SumTallies
+from dwd.meta.core.query import Query
+from dwd.meta.records import CALL_SECONDS, Records
+from dwd.slo.catalogue import Catalogue
+from dwd.slo.core.budgets import Standing, spans_of, standing
+from dwd.slo.core.explanation import CONSUMERS_MAX, EVENT_SECONDS, Episode, Explanation, explained, with_event
+from dwd.slo.core.objectives import Objective
+from dwd.slo.core.periods import ROLLING, Exclusion, Period, rolling
+from dwd.slo.core.slo_settings import TIME_ZONE
+
+A = TypeVar("A")
+
+EVENTS_MAX = 100
+EXCLUSIONS_MAX = 200
+_ONE = "log"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MaintenanceLog:
+    """The maintenance windows that have begun, by the names that they have as silences. Alerting forgets them soon."""
+
+    windows: dict[str, Exclusion]
+
+
+class Ledger:
+    """It holds no state. Every call raises Unavailable on a node without a copy of control."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._log = Records("slo.maintenance", MaintenanceLog, meta=meta, clock=clock)
+        self.catalogue = Catalogue(meta, clock)
+
+    @property
+    def now(self) -> int:
+        """Unix seconds."""
+        return self._clock.unix_ms() // 1000
+
+    @property
+    def zone(self) -> str:
+        return TIME_ZONE.of(self._meta.view.topology())
+
+    def rolling(self) -> Period:
+        return rolling(self.now, self.zone)
+
+    async def current(self) -> tuple[Standing, ...]:
+        """Returns how the objectives in force stand over the last 30 days."""
+        return await self.standings(self.catalogue.known(), self.rolling())
+
+    async def standings(self, objectives: Sequence[Objective], period: Period) -> tuple[Standing, ...]:
+        now = self._now_in(period)
+        found = await self.read(SumTallies(series=tuple(one.series for one in objectives), spans=spans_of(period, now)))
+        return tuple(standing(one, sums, period, now) for one, sums in zip(objectives, found.series, strict=True))
+
+    async def explain(self, one: Standing, period: Period) -> Explanation:
+        query = ListTallies(series=one.objective.series, start=period.start, end=period.end, causes=CONSUMERS_MAX)
+        found = explained(one, await self.read(query), period, self.now)
+        return replace(found, episodes=tuple([await self._with_event(episode) for episode in found.episodes]))
+
+    def maintenance(self, period: Period) -> tuple[Exclusion, ...]:
+        return tuple(one for one in self._windows().values() if one.start < period.end and period.start < one.end)
+
+    async def log_maintenance(self, windows: dict[str, Exclusion]) -> None:
+        """Adds the windows that have begun to the log. Writes only what is new. Raises what proposing raises."""
+        known, begun = self._windows(), {name: one for name, one in windows.items() if one.start <= self.now}
+        if any(known.get(name) != one for name, one in begun.items()):
+            latest = sorted((known | begun).items(), key=lambda item: item[1].end)[-EXCLUSIONS_MAX:]
+            if dict(latest) != known:
+                await self._log.put(_ONE, MaintenanceLog(windows=dict(latest)))
+
+    async def read(self, query: Query[A]) -> A:
+        return await self._meta.read_nearby(CONTROL_GROUP, query, deadline=self._clock.monotonic() + CALL_SECONDS)
+
+    def _now_in(self, period: Period) -> int:
+        """The last 30 days are never over, even if a quarter has ended since the period was made."""
+        return min(self.now, period.end - 1) if period.name == ROLLING else self.now
+
+    def _windows(self) -> dict[str, Exclusion]:
+        return next((kept.value.windows for kept in self._log.known(self._meta.view)), {})
+
+    async def _with_event(self, episode: Episode) -> Episode:
+        since_ms = (episode.start - EVENT_SECONDS) * 1000
+        asked = (ListEvents(since_unix_ms=since_ms, severity=least, limit=EVENTS_MAX) for least in Severity)
+        return with_event(episode, [event for query in asked for event in (await self.read(query)).events])

@@ -1,0 +1,74 @@
+"""Looks at the indicators that count time: exposure and replication lag. It reads memory, and asks nobody."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.geo.lag_watch import LagWatch
+from dwd.healing.tally import Counting
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.local import Consensus
+from dwd.slo.core.batch import CAUSES_SENT, Sample
+from dwd.slo.core.objectives import Indicator, Objective
+
+LEADERLESS_SECONDS = 10.0
+"""No election takes so long while a majority of control's voters is there."""
+LAG_AGE_SECONDS_MAX = 60.0
+
+
+class Samplers:
+    """Implements `Sampler`. `blocks` returns how the blocks of the shards led here stand."""
+
+    def __init__(
+        self, *, meta: MetaClient, host: Consensus, clock: Clock, blocks: Callable[[], Counting], lag: LagWatch
+    ) -> None:
+        self._meta, self._host, self._clock, self._blocks, self._lag = meta, host, clock, blocks, lag
+        self._led_at = clock.monotonic()
+
+    def __call__(self, objective: Objective, /) -> Sample | None:
+        return (
+            self._exposure(objective.bucket) if objective.indicator is Indicator.EXPOSURE else self._lagging(objective)
+        )
+
+    def _exposure(self, bucket: str) -> Sample:
+        """Rows are data too: small objects lie in them, and no block is found without them."""
+        host, now = self._host, self._clock.monotonic()
+        if host.leader_node(CONTROL_GROUP):
+            self._led_at = now
+        down = {row.node: row.name for row in self._meta.view.topology().nodes if row.liveness is Liveness.DOWN}
+        groups = ((CONTROL_GROUP, *self._meta.holders(bucket)) if bucket else host.groups()) if down else ()
+        voters = (
+            one.node for group in groups if host.leads(group) for one in host.status(group).configuration.voters()
+        )
+        blocks = self._blocks()
+        degraded = blocks.degraded > 0 and (not bucket or bucket in blocks.degraded_buckets)
+        found = {
+            "meta.no_quorum": now - self._led_at >= LEADERLESS_SECONDS,
+            "meta.voter_down": any(node in down for node in voters),
+            "blocks.degraded": degraded,
+        }
+        return Sample(
+            codes=tuple(code for code, holds in found.items() if holds),
+            nodes=tuple(down.values())[:CAUSES_SENT],
+            buckets=()
+            if not degraded
+            else (bucket,)
+            if bucket
+            else tuple(sorted(blocks.degraded_buckets)[:CAUSES_SENT]),
+        )
+
+    def _lagging(self, objective: Objective) -> Sample | None:
+        federation, age = self._meta.view.federation(), self._lag.age_seconds
+        if federation is None or not federation.peers() or age > LAG_AGE_SECONDS_MAX:
+            return None
+        limit_ms = self._clock.unix_ms() - (age + objective.bound_seconds) * 1000
+        backlogs = self._lag.of_bucket(objective.bucket) if objective.bucket else self._lag.backlogs
+        late = [one for one in backlogs if one.operations and stamp_ms(one.oldest) < limit_ms]
+        regions = {one.region for one in late}
+        return Sample(
+            codes=tuple(f"region {one.name}" for one in federation.peers() if one.number in regions),
+            buckets=tuple(dict.fromkeys(one.bucket for one in late))[:CAUSES_SENT],
+        )
