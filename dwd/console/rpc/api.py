@@ -15,7 +15,7 @@ from google.protobuf import descriptor_pool, message_factory
 
 from dwd.admin.access import METHODS, PREFIX, require_method
 from dwd.base.clock import Clock
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import DwError, InvalidArgument
 from dwd.meta.core.control.rows import Role
 from dwd.rpc.guard import calling
 from dwd.security.peers import Peer
@@ -51,9 +51,14 @@ class Api:
             shared = self._shared[key] = _Shared()
         async with shared.asking:
             if self._clock.monotonic() >= shared.until:
-                shared.answer = await self.call(peer, role, method, fields)
+                try:
+                    shared.answer = await self.call(peer, role, method, fields)
+                except DwError as error:  # it is shared too, or all who wait would fail one after the other
+                    shared.answer = error
                 shared.until = self._clock.monotonic() + SHARED_SECONDS
-            return shared.answer
+        if isinstance(shared.answer, DwError):
+            raise shared.answer.with_traceback(None)
+        return shared.answer
 
     def forget(self) -> None:
         """Drops the shared answers, after a change that they may not show."""

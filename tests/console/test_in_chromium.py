@@ -1,0 +1,170 @@
+"""The console in a real browser, against a real cluster that loses a node and then its quorum."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+from playwright.sync_api import Browser, expect
+
+from dwd.console.pages.table import PAGES
+from tests.console.chromium import Window, chromium, examine, wait_live
+from tests.console.staging import MARKUP_KEY, stage
+from tests.console.visitor import Visitor, crawl, page_at
+from tests.integration.clients import Load
+from tests.integration.harness import Cluster, running, until
+
+pytestmark = [pytest.mark.campaign, pytest.mark.integration]
+SEEN_FROM, VICTIM = "n1", "n3"
+
+
+@pytest.fixture(scope="module")
+def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    cluster = Cluster(tmp_path_factory.mktemp("console") / "lisbon", 3)
+    running.append(cluster)
+    try:
+        stage(cluster.up())
+        yield cluster
+    finally:
+        cluster.down()
+        running.remove(cluster)
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    with chromium() as made:
+        yield made
+
+
+def link(cluster: Cluster) -> str:
+    """Returns a link to the console of SEEN_FROM. dwctl asks that node first, as long as it answers."""
+
+    def ask() -> str:
+        found: str = cluster.dwctl("console").good().json["url"]
+        assert cluster.node(SEEN_FROM)["admin"].removeprefix("http://") in found
+        return found
+
+    return until(f"{SEEN_FROM} makes a link", ask)
+
+
+@pytest.fixture
+def window(browser: Browser, three: Cluster) -> Iterator[Window]:
+    with closing(Window(browser, link(three))) as made:
+        yield made
+
+
+def test_two_tabs_show_each_others_changes_and_sign_out_together(window: Window) -> None:
+    first, second = window.tab, window.new_tab("/ui/alerts")
+    first.goto("/ui/alerts")
+    first.get_by_label("Why").fill(MARKUP_KEY)
+    first.get_by_label("Matchers", exact=True).fill("rule=NothingLikeIt")
+    first.get_by_label("Why").press("Enter")
+    expect(first.locator("#toasts")).to_contain_text("lasts for 2 h")
+    expect(second.locator("#part-silences")).to_contain_text(MARKUP_KEY)
+    second.get_by_role("button", name="End now").click()
+    expect(first.locator("#part-silences")).to_contain_text("Nothing is silenced")
+    first.get_by_role("button", name="Sign out").click()
+    expect(first.get_by_role("heading")).to_have_text("Sign in to the console")
+    expect(second.locator("#outage")).to_contain_text("you signed out")
+    expect(second.locator(".content")).to_be_empty()
+    assert examine(first, "sign-in") == []
+    assert window.complaints == []
+
+
+def test_keyboard_reaches_the_content_and_the_theme_is_kept(window: Window) -> None:
+    tab = window.tab
+    tab.keyboard.press("Tab")
+    expect(tab.get_by_role("link", name="Skip to the content")).to_be_focused()
+    tab.keyboard.press("Enter")
+    expect(tab.locator("main")).to_be_focused()
+    for _ in ("light", "dark"):
+        tab.get_by_role("button", name="Theme").press("Enter")
+    tab.reload()
+    expect(tab.locator("html")).to_have_css("color-scheme", "dark")
+    wait_live(tab)
+    inside = tab.locator("#part-figures").get_by_role("link", name="Nodes up")
+    inside.focus()
+    tab.evaluate("document.getElementById('part-figures').firstElementChild.id = 'before'")
+    tab.evaluate("dispatchEvent(new Event('online'))")  # a new stream begins with every part
+    expect(tab.locator("#before")).to_have_count(0)
+    expect(inside).to_be_focused()
+    assert window.complaints == []
+
+
+def test_lost_network_is_shown_and_the_page_catches_up(window: Window, three: Cluster) -> None:
+    tab = window.new_tab("/ui/buckets")
+    window.context.set_offline(True)
+    expect(tab.locator("#outage")).to_contain_text("No connection to this node")
+    three.dwctl("bucket", "create", "meanwhile").good()
+    window.context.set_offline(False)
+    wait_live(tab)
+    expect(tab.locator("#outage")).to_be_empty()
+    tab.goto("/ui")
+    wait_live(tab)
+    three.act("pause", SEEN_FROM)  # the connection stays open, and nothing comes
+    try:
+        expect(tab.locator("#link")).to_have_text("Offline")
+    finally:
+        three.act("resume", SEEN_FROM)
+    wait_live(tab)
+    assert [one for one in window.complaints if "net::ERR_" not in one] == []
+    three.wait_healthy()
+
+
+def test_form_on_another_origin_does_nothing(window: Window, three: Cluster) -> None:
+    """The other origin is a port of the same host, to which SameSite makes no difference."""
+    tab = window.context.new_page()
+    other = three.document["s3"]["endpoint"] + "/trap"
+    form = f'<form method="post" action="{window.origin}/ui/sign-out"><button>Win</button></form>'
+    tab.route(other, lambda route: route.fulfill(content_type="text/html", body=form))
+    tab.goto(other)
+    with tab.expect_response("**/ui/sign-out") as answer:
+        tab.get_by_role("button").click()
+    assert answer.value.status == 403
+    window.tab.reload()
+    wait_live(window.tab)
+
+
+def test_every_page_is_sound_while_a_node_is_dead(window: Window, three: Cluster) -> None:
+    tab, visitor = window.tab, Visitor.by_link(link(three))
+    with Load(three, "photos", threads=1) as load:
+        until("the graphs have something to show", lambda: load.done() > 20 and "data-graph" in visitor.get("/ui").html)
+        problems = examine(window.new_tab("/ui?span=15m"), "healthy")
+        three.act("kill", VICTIM)
+        expect(tab.locator("#part-attention")).to_contain_text(f"Node {VICTIM} is down")
+    try:
+        expect(tab.locator("#part-attention")).to_contain_text(f"dwctl why {VICTIM}")
+        tab.locator(".steps li", has_text=f"Node {VICTIM} is down").get_by_role("button", name="Acknowledge").click()
+        expect(tab.locator("#toasts")).to_contain_text("is acknowledged")
+        assert "One more node Cluster stops" in visitor.get("/ui/topology").text.replace("Data unreadable, c", "C")
+        addresses = {page.path: address for address in reversed(crawl(visitor)) if (page := page_at(address))}
+        assert addresses.keys() == {page.path for page in PAGES}, "links lead to every page"
+        for address in addresses.values():
+            tab.goto(address)
+            wait_live(tab)
+            problems += [f"{address}: {one}" for one in tab.locator("[data-failure]").all_inner_texts()]
+            problems += examine(tab, address)
+        assert problems + window.complaints == []
+    finally:
+        three.act("start", VICTIM)
+    three.wait_healthy()
+
+
+def test_console_tells_what_to_do_without_a_quorum(browser: Browser, three: Cluster) -> None:
+    three.act("kill", "n2", "n3")
+    try:
+        with closing(Window(browser, link(three))) as window:
+            tab = window.tab
+            expect(tab.locator("#part-attention")).to_contain_text("The cluster cannot serve")
+            expect(tab.locator("#part-attention")).to_contain_text("Do this first")
+            problems = examine(tab, "no quorum")
+            tab.goto("/ui/topology")
+            expect(tab.locator("[data-node=n2]")).not_to_contain_text("If lost")
+            assert problems + examine(tab, "no quorum topology") + window.complaints == []
+            assert {
+                one for seen in crawl(Visitor.by_link(link(three)), each=1).values() for one in seen.failures
+            }.isdisjoint({"console.failed"})
+    finally:
+        three.start_all(["n2", "n3"])
+    three.wait_healthy()
