@@ -13,5 +13,5 @@ def stage(cluster: Cluster) -> None:
     cluster.dwctl("bucket", "create", "photos").good()
     for key, size in {MARKUP_KEY: 300_000, "2026/lisbon.jpg": 2_500_000, "notes.txt": 900}.items():
         s3.put("photos", key, content(key, size))
-    cluster.dwctl("bucket", "survive", "photos", "node", "--yes").good()
+    cluster.dwctl("bucket", "survive", "photos", "node").good()
     cluster.wait_whole()  # this is a job
