@@ -65,10 +65,10 @@ def shard_directory(folder: Path, node: str) -> Path:
     return DevFolder(root=folder).data(node) / "groups" / f"group-{hex_id(SHARD)}"
 
 
-def shard_of(folder: Path) -> tuple[SqliteMachine, GroupReader]:
+def shard_of(folder: Path, node: str = "n1") -> tuple[SqliteMachine, GroupReader]:
     """Open the shard of the node, which must be stopped."""
-    identity = json.loads((DevFolder(root=folder).identity("n1") / "identity.json").read_text())
-    directory = shard_directory(folder, "n1")
+    identity = json.loads((DevFolder(root=folder).identity(node) / "identity.json").read_text())
+    directory = shard_directory(folder, node)
     machine = SqliteMachine(directory, cluster=ClusterId(identity["cluster_id"]), group=SHARD, files=OsFiles())
     return machine, GroupReader(SHARD, lambda: machine.live, vfs="")
 
@@ -95,9 +95,9 @@ def fill_up(folder: Path, objects: int) -> None:
     fill_stopped(folder, objects)
 
 
-def fill_stopped(folder: Path, objects: int) -> None:
-    """Put objects like MODEL into the first node's replica, until it has so many beside it."""
-    machine, reader = shard_of(folder)
+def fill_stopped(folder: Path, objects: int, node: str = "n1") -> None:
+    """Put objects like MODEL into a node's replica, until it has so many beside it."""
+    machine, reader = shard_of(folder, node)
     with closing(machine), closing(reader):
         epoch, there = bucket_of(machine, reader)
         found = reader.answer(GetObject(bucket=BUCKET, key=MODEL), index_min=machine.position().index)

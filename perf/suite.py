@@ -33,6 +33,7 @@ QUICK = {
     "groups": "--groups 50 100",
     "top": "--seconds 10",
     "seeing": "",
+    "console": "--objects 50_000 --rounds 2 --seconds 10",
     "regions": "--quick",
     "backup": "--large 16 --small 3_000 --no-small-peers",
 }

@@ -16,7 +16,7 @@ import structlog
 
 from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from dwd.base.units import KIB
-from dwd.console import browsers, telemetry
+from dwd.console import browsers
 from dwd.console.formats import sentence, with_query
 from dwd.console.frame import CLUSTER, FRAME, Frame, loaded, presentable
 from dwd.console.live import Live
@@ -29,6 +29,7 @@ from dwd.console.sessions import SIGN_IN_AGAIN, Session, Sessions
 from dwd.console.sign_in import SignIn
 from dwd.gateway.core.head import parse_query
 from dwd.gateway.exchange import Reply
+from dwd.observability.refusals import Refusals
 from dwd.rest.core.problems import problem_of
 from dwd.rest.core.routing import Route, Template
 from dwd.rest.mounts import Visit
@@ -50,6 +51,7 @@ class Site:
         self._frame = Frame(self._renderer, pages)
         self._api = Api(means.servicers, means.ensure_fresh, means.clock)
         self._sign_in = SignIn(means.links, means.tokens, means.clock)
+        self._refusals = Refusals("console", means.clock)
         self.sessions = Sessions(means.clock, means.role_of, means.options.idle_seconds)
         self.live = Live(self._frame.part, self.sessions, means.clock)
         self._routes: list[Route[Page | Door]] = [
@@ -135,9 +137,8 @@ class Site:
         try:
             secret = self.sessions.begin(*await self._sign_in.identify(form, visit.address))
         except DwError as error:
-            telemetry.signed_in("refused")
+            self._refusals.note(error, caller=visit.address, request=visit.record.request_id)
             return _failed(visit, error, await self._frame.sign_in(_own(form), error))
-        telemetry.signed_in("accepted")
         if before is not None:
             self._end(before, "this browser signed in anew")
         return Reply(status=303, headers={"Location": _own(form), **self._cookie(visit, secret)})

@@ -143,7 +143,7 @@ def test_page_about_a_lost_quorum_works_as_it_is_written(three: Machines) -> Non
 def test_pages_about_settings_and_history_work_as_they_are_written(three: Machines) -> None:
     for name in (
         *("roll-back-a-setting", "change-a-setting", "change-the-tier"),
-        *("find-out-what-happened", "find-out-why-something-waits", "set-a-survival-goal"),
+        *("find-out-what-happened", "find-out-why-something-waits", "set-a-survival-goal", "open-the-console"),
     ):
         how_to(three, name).through()
 

@@ -28,6 +28,8 @@
   const rem = () => parseFloat(getComputedStyle(document.documentElement).fontSize);
   const sizeOf = (figure) => ({ width: figure.clientWidth, height: 10.5 * rem() });
 
+  const widthOf = (_plot, labels) => (1 + 0.45 * Math.max(...(labels ?? [""]).map((label) => label.length))) * rem();
+
   // The theme's colours are light-dark() pairs, which only an element can resolve.
   function colour(figure, name) {
     figure.style.outlineColor = `var(--${name})`;
@@ -56,7 +58,7 @@
     };
     const series = lines.map((line, at) => {
       const stroke = colour(figure, line.tone || `series-${(at % 6) + 1}`);
-      const latest = line.values.findLast((value) => value !== null);
+      const latest = line.values.slice(-2).findLast((value) => value !== null); // the last step may not be recorded yet
       return {
         label: line.label,
         stroke,
@@ -76,8 +78,8 @@
       scales: { y: { range: (_plot, low, high) => [Math.min(0, low), high > 0 ? high * 1.08 : 1] } },
       series: [time, ...series],
       axes: [
-        { ...axis, size: 1.7 * rem(), space: 4.5 * rem(), grid: { show: false }, values: (_plot, splits, _axis, _space, step) => splits.map((one) => stamp(one, step)) },
-        { ...axis, size: 4.3 * rem(), space: 2 * rem(), incrs: unit.startsWith("B") ? BINARY_STEPS : undefined, values: (_plot, splits) => splits.map(format) },
+        { ...axis, size: 1.7 * rem(), space: 3.5 * rem(), grid: { show: false }, values: (_plot, splits, _axis, _space, step) => splits.map((one) => stamp(one, step)) },
+        { ...axis, size: widthOf, space: 2 * rem(), incrs: unit.startsWith("B") ? BINARY_STEPS : undefined, values: (_plot, splits) => splits.map(format) },
       ],
     };
     plots.set(figure, new uPlot(options, [times, ...lines.map((line) => line.values)], figure));

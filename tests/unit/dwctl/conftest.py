@@ -25,6 +25,7 @@ from dwd.pb.admin.v1 import (
     bulk_pb2,
     conflicts_pb2,
     consensus_pb2,
+    console_pb2,
     devices_pb2,
     diagnosis_pb2,
     drills_pb2,
@@ -67,6 +68,7 @@ class Node:
     alert_channels_pb = alert_channels_pb2
     raft_pb = consensus_pb2
     conflicts_pb = conflicts_pb2
+    console_pb = console_pb2
     bulk_pb = bulk_pb2
     layout_pb = layout_pb2
     placement_pb = placement_pb2
@@ -121,6 +123,10 @@ class Node:
 
     @property
     def healing(self) -> Node:
+        return self
+
+    @property
+    def console(self) -> Node:
         return self
 
     @property
