@@ -67,6 +67,15 @@ INSTEAD = (
     Line("cluster tier show", {"SettingValue.name": TIER_SETTING}),
     Line("cluster verify", {"JobInfo.result": json.dumps(COUNTS)}),
     Line("config show n2"),
+    Line(
+        "console",
+        {
+            "SignInLink.origin": "https://n1:7490",
+            "SignInLink.path": "/ui/sign-in#CODE",
+            "SignInLink.seconds": 120,
+            "SignInLink.role": "admin",
+        },
+    ),
     Line("context find 10.0.0.7:7400"),
     Line("context trust a.pem"),
     Line(f"device show {ID}"),
