@@ -16,6 +16,7 @@ if TYPE_CHECKING:
         alert_channels_pb2_grpc,
         alerts_pb2_grpc,
         backups_pb2_grpc,
+        browsing_pb2_grpc,
         bucket_regions_pb2_grpc,
         bulk_pb2_grpc,
         conflicts_pb2_grpc,
@@ -80,6 +81,8 @@ class Services:
     console: cached_property[console_pb2_grpc.ConsoleStub] = _stub("console", "ConsoleStub")
     geo_pb = _messages("geo")
     geo: cached_property[geo_pb2_grpc.GeoStub] = _stub("geo", "GeoStub")
+    browsing_pb = _messages("browsing")
+    browsing: cached_property[browsing_pb2_grpc.BrowsingStub] = _stub("browsing", "BrowsingStub")
     bulk_pb = _messages("bulk")
     bulk: cached_property[bulk_pb2_grpc.BulkStub] = _stub("bulk", "BulkStub")
     conflicts_pb = _messages("conflicts")

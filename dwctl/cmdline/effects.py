@@ -29,6 +29,7 @@ READING = frozenset(
         "metrics query",
         "object locate",
         "object neighbours",
+        "object versions",
         "region accounts",
         "region health",
         "shard forecast",

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.commands import object_copy
+from dwctl.commands import object_copy, object_versions
 from dwctl.jobs import DryRunFlag, PaceOption, WaitFlag, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
@@ -298,3 +298,4 @@ def delete(
 
 
 app.command(epilog=object_copy.EXAMPLE)(object_copy.cp)
+app.add_typer(object_versions.app)

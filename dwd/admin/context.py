@@ -108,6 +108,15 @@ class CertificateStanding:
     """Why it was not renewed when it should have been; empty when nothing is wrong."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class S3Listener:
+    """How clients call S3 on this node, but for the port, which control has. `region` is that of signatures."""
+
+    scheme: str
+    host: str
+    region: str
+
+
 class Setting(Protocol):
     """One key of this node's settings, as people read it; secrets are left out of `value`."""
 
@@ -200,6 +209,7 @@ class AdminContext:
     keyring: Callable[[], Keyring]
     loop_lag: Callable[[], float]
     installation: Installation
+    s3: S3Listener
     settings: Callable[[], Iterable[Setting]]
     recovery: Execution
     certificate: Callable[[], CertificateStanding]

@@ -20,7 +20,16 @@ _TONES = {
     "unavailable unreachable",
     "info": "acknowledged advice info maintenance rebuilding running snapshot",
 }
-_TONE_OF = {word.replace("_", " "): tone for tone, words in _TONES.items() for word in words.split()}
+_TONES_OF_WORK = {
+    "good": "current successful whole",
+    "warn": "cancelling different doubtful lagging overdue parked retrying throttled unaware unsure waiting",
+    "bad": "abandoned exposed fenced refused timed_out unhealthy unreadable",
+    "info": "move planned predicting queued sending",
+}
+_TONE_OF = {
+    word.replace("_", " "): tone for tone, words in (*_TONES.items(), *_TONES_OF_WORK.items()) for word in words.split()
+}
+_STRONG = re.compile(r"\*\*(.+?)\*\*")
 _QUOTED = re.compile(r"`([^`]+)`")
 
 
@@ -79,6 +88,24 @@ def prose(text: str) -> Markup:
     return Markup().join(Markup("<code>{}</code>").format(one) if at % 2 else one for at, one in enumerate(pieces))
 
 
+def marked(text: str) -> Markup:
+    """Renders the little Markdown that runbooks need: code and bold. Anything else stays as it was written."""
+    pieces = _STRONG.split(text)
+    return Markup().join(Markup("<b>{}</b>").format(one) if at % 2 else prose(one) for at, one in enumerate(pieces))
+
+
+def tame(text: str, keep: str = "") -> str:
+    """Escapes what a client stored and a browser would hide, or obey by turning the text around."""
+    if text.isprintable():
+        return text
+    return "".join(one if one.isprintable() or one in keep else ascii(one)[1:-1] for one in text)
+
+
+def natural(name: str) -> tuple[int, str]:
+    """Sorts n2 before n10."""
+    return len(name), name
+
+
 def sentence(text: str) -> str:
     """Begins a message with a capital, unless its first word is a name, and ends it with a full stop."""
     first = text.partition(" ")[0]
@@ -98,12 +125,14 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "fill_tone": fill_tone,
     "first_few": first_few,
     "left": _or_unknown(time_left),
+    "marked": marked,
     "moment": moment,
     "number": _or_unknown("{:,.0f}".format),
     "optional": optional,
     "percent": percent,
     "prose": prose,
     "sentence": sentence,
+    "tame": tame,
     "target": lambda share: f"{share * 100:.6g}\N{NO-BREAK SPACE}%",
     "tone": tone,
 }

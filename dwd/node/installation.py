@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from dwd.admin.context import S3Listener
+from dwd.config.settings import Settings
 from dwd.config.values import Address
 from dwd.diagnosis.core.machine import Listener
 from dwd.diagnosis.installation import Installation
@@ -24,6 +26,13 @@ def installation_of(essentials: Essentials) -> Installation:
         descriptors_needed=essentials.descriptors.needed,
         gateway_workers=settings.gateway.workers,
     )
+
+
+def s3_listener(settings: Settings) -> S3Listener:
+    """Names the host by its domain, or else by an address of the node that is no wildcard."""
+    address = settings.advertise if settings.listen.s3.is_wildcard else settings.listen.s3
+    host = settings.s3.domain or str(address).rpartition(":")[0]
+    return S3Listener(scheme="https" if settings.tls.s3_certificate else "http", host=host, region=settings.s3.region)
 
 
 def _listener(name: str, address: Address, certificate: Path | None, *, proxied: bool = False) -> Listener:

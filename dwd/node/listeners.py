@@ -29,7 +29,7 @@ from dwd.node.gateway_options import gateway_options
 from dwd.node.gateway_workers.outside.crew import Crew
 from dwd.node.gateway_workers.outside.desk import Desk
 from dwd.node.history import NodeHistory
-from dwd.node.installation import installation_of
+from dwd.node.installation import installation_of, s3_listener
 from dwd.node.keyring import KeyringKeeper
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
@@ -180,6 +180,7 @@ def _admin_context(
         keyring=lambda: essentials.keyring,
         loop_lag=lag.seconds,
         installation=installation_of(essentials),
+        s3=s3_listener(essentials.settings),
         settings=lambda: listing(essentials.settings),
         recovery=metadata.recovery,
         certificate=network.certificate.standing,

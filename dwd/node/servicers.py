@@ -9,6 +9,7 @@ import grpc
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.alerts.channels import AlertChannelsServicer
 from dwd.admin.rpc.alerts.servicer import AlertsServicer
+from dwd.admin.rpc.browsing import BrowsingServicer
 from dwd.admin.rpc.bucket_access import BucketAccessServicer
 from dwd.admin.rpc.bucket_regions import BucketRegionsServicer
 from dwd.admin.rpc.bulk import BulkServicer
@@ -56,6 +57,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         AdminServicer(context),
         AlertChannelsServicer(context),
         AlertsServicer(context),
+        BrowsingServicer(context),
         BucketAccessServicer(context),
         BulkServicer(context),
         ClusterSettingsServicer(context),

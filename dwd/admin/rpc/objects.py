@@ -75,7 +75,8 @@ async def _chunks_of(requests: AsyncIterator[pb.PutObjectRequest]) -> AsyncItera
 
 async def get(context: AdminContext, request: pb.GetObjectRequest) -> AsyncIterator[pb.GetObjectReply]:
     """Raises NotFound."""
-    reader = await context.objects.open(OPERATOR, request.bucket, request.key, deadline=context.deadline())
+    bucket, key = request.bucket, request.key
+    reader = await context.objects.open(OPERATOR, bucket, key, version=request.version, deadline=context.deadline())
     async for reply in streamed(reader):
         yield reply
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import replace
 from typing import Any
 
@@ -14,10 +14,13 @@ from dwd.admin.newcomer import Newcomer
 from dwd.admin.rpc import objects, settings, status, workers
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.ids import NodeId, parse_hex_id, stamp_ms
+from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.policy import Goal, tier_name
+from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import AccessKeyRow, Domain, NodeAddresses, Standing
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.usage import usage
+from dwd.objects.context import bucket_info
 from dwd.objects.values import BucketInfo, Caller
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
@@ -102,9 +105,9 @@ class AdminServicer(admin_pb2_grpc.AdminServicer):
 
     async def ListBuckets(self, request: pb.ListBucketsRequest, context: Context) -> pb.ListBucketsReply:
         deadline = self._context.deadline()
-        found = {
-            b.name: _bucket(b, self._context) for b in await self._context.objects.buckets(OPERATOR, deadline=deadline)
-        }
+        found = {one.name: _bucket(one, self._context) for one in await self._buckets(request, deadline)}
+        if request.without_usage:
+            return pb.ListBucketsReply(buckets=found.values())
         async for held in usage(self._context.meta, found, deadline=deadline):
             bucket = found[held.bucket]
             bucket.objects += held.objects
@@ -112,6 +115,13 @@ class AdminServicer(admin_pb2_grpc.AdminServicer):
             bucket.packed_bytes += held.packed
             bucket.stored_bytes += held.stored
         return pb.ListBucketsReply(buckets=found.values())
+
+    async def _buckets(self, request: pb.ListBucketsRequest, deadline: float) -> Iterable[BucketInfo]:
+        if request.limit:
+            query = ListBuckets(after=request.after, limit=min(request.limit, LIST_PAGE_MAX))
+            return map(bucket_info, (await self._context.meta.read(query, deadline=deadline)).buckets)
+        every = await self._context.objects.buckets(OPERATOR, deadline=deadline)
+        return (one for one in every if one.name > request.after)
 
     async def PutObject(self, request_iterator: AsyncIterator[pb.PutObjectRequest], context: Context) -> pb.Object:
         return await objects.put(self._context, request_iterator)

@@ -3,11 +3,42 @@
 from __future__ import annotations
 
 from dwd.console.page import Page
-from dwd.console.pages import alerts, overview, slos, topology
+from dwd.console.pages import (
+    alerts,
+    backups,
+    buckets,
+    conflicts,
+    consensus,
+    events,
+    healing,
+    jobs,
+    objects,
+    overview,
+    placement,
+    regions,
+    runbooks,
+    settings,
+    shards,
+    slos,
+    topology,
+)
 
 PAGES: tuple[Page, ...] = (
     *overview.PAGES,
     *topology.PAGES,
     *alerts.PAGES,
     *slos.PAGES,
+    *events.PAGES,
+    *buckets.PAGES,
+    *objects.PAGES,
+    *placement.PAGES,
+    *conflicts.PAGES,
+    *healing.PAGES,
+    *consensus.PAGES,
+    *shards.PAGES,
+    *regions.PAGES,
+    *jobs.PAGES,
+    *backups.PAGES,
+    *runbooks.PAGES,
+    *settings.PAGES,
 )

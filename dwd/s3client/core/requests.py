@@ -108,4 +108,6 @@ class Signer:
         canonical = f"{request.method}\n{path}\n{query}\nhost:{base.partition('://')[2]}\n\nhost\n{UNSIGNED_PAYLOAD}"
         text = string_to_sign(canonical, stamp=stamp, scope=scope)
         made = signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
+        if not {".", ".."}.isdisjoint(request.key.split("/")):  # browsers would take such segments out of the path
+            path = start + encode(request.key)
         return f"{base}{path}?{query}&X-Amz-Signature={made}"

@@ -21,6 +21,7 @@ from dwd.pb.admin.v1 import (
     alert_channels_pb2,
     alerts_pb2,
     backups_pb2,
+    browsing_pb2,
     bucket_regions_pb2,
     bulk_pb2,
     conflicts_pb2,
@@ -69,6 +70,7 @@ class Node:
     raft_pb = consensus_pb2
     conflicts_pb = conflicts_pb2
     console_pb = console_pb2
+    browsing_pb = browsing_pb2
     bulk_pb = bulk_pb2
     layout_pb = layout_pb2
     placement_pb = placement_pb2
@@ -115,6 +117,10 @@ class Node:
 
     @property
     def alert_channels(self) -> Node:
+        return self
+
+    @property
+    def browsing(self) -> Node:
         return self
 
     @property

@@ -45,7 +45,7 @@ READ = """
     backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
     cluster tier show; settings explain; settings get; settings history; settings list;
-    bucket mirrors; object neighbours; object locate
+    bucket mirrors; object neighbours; object locate; object versions
 """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
 ADD_OR_TUNE = """
@@ -59,7 +59,8 @@ ADD_OR_TUNE = """
     dev link cut; dev link delay; dev link heal; dev link one-way; dev link rate;
     failover auto; geo bandwidth; geo consistency; geo sync; region invite; region resume; region set; region undrain;
     heal retry; job pause; job resume; key create; key enable; keyring create; keyring defaults; keyring enable;
-    layout auto; layout drop; node join-token; object put; operator add; operator renew; raft compact;
+    layout auto; layout drop; node join-token; object put; object share;
+    operator add; operator renew; raft compact;
     bucket survive; node maintenance off; node maintenance on;
     runbook answer; runbook test;
     raft transfer; remote add; scrub period; storage-class set; token create; user create; user enable; user quota;

@@ -21,7 +21,7 @@ from dwd.dr.runbooks.library import source_of
 from dwd.pb.admin import v1
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
-WITHHELD = ("Runbooks/", "Console/", "Jobs/StartJob", "Operators/RenewOperator")
+WITHHELD = ("Runbooks/", "Console/", "Jobs/StartJob", "Operators/RenewOperator", "Browsing/ShareObject")
 """A run neither starts nor approves runs, starts jobs only so that it finds them again, and holds nobody's secret."""
 READING = frozenset(
     {
@@ -29,6 +29,7 @@ READING = frozenset(
         "Admin/ListNeighbours",
         "Admin/ListObjects",
         "Admin/StatObject",
+        "Browsing/ListObjectVersions",
         "BucketAccess/ExplainAccess",
         "Consensus/PlanRecovery",
         "Jobs/PlanJob",

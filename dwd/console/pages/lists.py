@@ -1,0 +1,44 @@
+"""Keeps lists short: pages of what the admin API tells at once, and what it does not have."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from dwd.base.errors import NotFound
+from dwd.console.formats import with_query
+from dwd.console.page import View
+
+ROWS = 50
+"""So many rows make a page of a table."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Window:
+    """Some rows of a list. `earlier` and `later` are the addresses of its neighbours, and empty at the ends."""
+
+    rows: Sequence[Any]
+    told: str
+    earlier: str
+    later: str
+
+
+def window(view: View, rows: Sequence[Any], *kept: str) -> Window:
+    """Cuts out the page that the variable `skip` names. The addresses keep the variables `kept`."""
+    skip = min(view.arguments.number("skip"), max(0, len(rows) - 1) // ROWS * ROWS)
+    shown, query = rows[skip : skip + ROWS], {name: view.arguments[name] for name in kept}
+    return Window(
+        rows=shown,
+        told=f"{skip + 1:,} to {skip + len(shown):,} of {len(rows):,}",
+        earlier=with_query(view.path, **query, skip=max(0, skip - ROWS) or "") if skip else "",
+        later=with_query(view.path, **query, skip=skip + ROWS) if skip + ROWS < len(rows) else "",
+    )
+
+
+async def if_there(looking: Awaitable[Any]) -> Any:
+    """Returns None where what is asked for does not exist, such as the federation of a cluster that is in none."""
+    try:
+        return await looking
+    except NotFound:
+        return None

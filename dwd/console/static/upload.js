@@ -1,0 +1,87 @@
+// Uploads files into the folder that the page shows, a few at a time, each with its progress.
+// The browser reads a file while it sends it, so its size costs no memory.
+"use strict";
+{
+  const AT_ONCE = 2; // a browser has six connections to a node, and the live parts need one
+  const zone = document.getElementById("upload");
+  const queue = [];
+  let running = 0;
+
+  function element(tag, properties) {
+    return Object.assign(document.createElement(tag), properties);
+  }
+
+  function add(file) {
+    const bar = element("progress", { className: "bar", max: 1, value: 0, ariaLabel: `Upload of ${file.name}` });
+    const note = element("span", { className: "muted", textContent: "waiting" });
+    const cancel = element("button", { type: "button", textContent: "Cancel" });
+    const row = element("li");
+    row.append(element("bdi", { textContent: file.name }), bar, note, cancel);
+    zone.querySelector("ul").append(row);
+
+    const request = new XMLHttpRequest();
+    const replace = zone.querySelector("[name=replace]").checked ? "&replace=yes" : "";
+    function end(tone, text) {
+      row.dataset.state = tone;
+      bar.classList.add(tone);
+      note.className = `toned ${tone}`;
+      note.textContent = text;
+      cancel.remove();
+    }
+    function send() {
+      running += 1;
+      request.open("PUT", `${zone.dataset.address}?key=${zone.dataset.folder}${encodeURIComponent(file.name)}${replace}`);
+      request.setRequestHeader("X-CSRF-Token", dwd.csrfToken);
+      request.send(file);
+    }
+    request.upload.onprogress = ({ loaded, total }) => {
+      bar.value = total ? loaded / total : 1;
+      note.textContent = loaded < total ? `${Math.floor((100 * loaded) / total)} %` : "storing";
+    };
+    request.onload = () => {
+      if (request.status !== 204) return end("bad", refusal(request));
+      bar.value = 1;
+      end("good", "stored");
+    };
+    request.onerror = () => end("bad", "It broke off, or is a folder. Look whether it was stored.");
+    request.onabort = () => end("plain", bar.value < 1 ? "cancelled" : "Cancelled late. Look whether it was stored.");
+    request.onloadend = () => {
+      running -= 1;
+      next();
+    };
+    cancel.onclick = () => {
+      if (!queue.includes(send)) return request.abort();
+      queue.splice(queue.indexOf(send), 1);
+      end("plain", "cancelled");
+    };
+    queue.push(send);
+    next();
+  }
+
+  function refusal(request) {
+    const isOurs = request.getResponseHeader("Content-Type") === "application/json";
+    return isOurs ? JSON.parse(request.responseText).message.replaceAll("`", "") : `It was refused with ${request.status}.`;
+  }
+
+  function next() {
+    while (running < AT_ONCE && queue.length) queue.shift()();
+  }
+
+  if (zone) {
+    zone.querySelector("[type=file]").onchange = ({ target }) => {
+      [...target.files].forEach(add);
+      target.value = "";
+    };
+    zone.ondragover = (event) => {
+      event.preventDefault();
+      zone.classList.add("over");
+    };
+    zone.ondragleave = () => zone.classList.remove("over");
+    zone.ondrop = (event) => {
+      event.preventDefault();
+      zone.classList.remove("over");
+      [...event.dataTransfer.files].forEach(add);
+    };
+    addEventListener("beforeunload", (event) => running && event.preventDefault());
+  }
+}
