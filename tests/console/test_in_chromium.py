@@ -134,7 +134,7 @@ def test_every_page_is_sound_while_a_node_is_dead(window: Window, three: Cluster
         three.act("kill", VICTIM)
         expect(tab.locator("#part-attention")).to_contain_text(f"Node {VICTIM} is down")
     try:
-        expect(tab.locator("#part-attention")).to_contain_text(f"dwctl why {VICTIM}")
+        expect(tab.locator("#part-attention")).to_contain_text(f"dwctl why node/{VICTIM}")
         tab.locator(".steps li", has_text=f"Node {VICTIM} is down").get_by_role("button", name="Acknowledge").click()
         expect(tab.locator("#toasts")).to_contain_text("is acknowledged")
         assert "One more node Cluster stops" in visitor.get("/ui/topology").text.replace("Data unreadable, c", "C")

@@ -131,7 +131,7 @@ async def _exposure(view: View) -> Values:
 async def _budgets(view: View) -> Values:
     status = await view.look("Slos/GetSloStatus")
     known = sorted((one for one in status.objectives if one.HasField("budget_left")), key=lambda one: one.budget_left)
-    return {"objectives": known[:LISTED_MAX], "others": len(status.objectives) - len(known[:LISTED_MAX])}
+    return {"objectives": known[:LISTED_MAX]}
 
 
 async def _events(view: View) -> Values:

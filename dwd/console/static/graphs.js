@@ -62,10 +62,10 @@
       return {
         label: line.label,
         stroke,
-        width: 1.5,
+        width: rem() / 10,
         dash: line.dashed ? [5, 4] : [],
         fill: at === 0 && !dots ? stroke.replace("rgb(", "rgba(").replace(")", ", 0.08)") : undefined,
-        points: { show: true, size: 4, fill: stroke, filter: dots ? null : lonely },
+        points: { show: true, size: rem() / 3, fill: stroke, filter: dots && !line.dashed ? null : lonely },
         value: (_plot, value, _series, index) => ((index === null ? latest : value) == null ? "–" : format(index === null ? latest : value)),
       };
     });
@@ -78,7 +78,7 @@
       scales: { y: { range: (_plot, low, high) => [Math.min(0, low), high > 0 ? high * 1.08 : 1] } },
       series: [time, ...series],
       axes: [
-        { ...axis, size: 1.7 * rem(), space: 3.5 * rem(), grid: { show: false }, values: (_plot, splits, _axis, _space, step) => splits.map((one) => stamp(one, step)) },
+        { ...axis, size: 1.7 * rem(), gap: 0.55 * rem(), space: 3.5 * rem(), grid: { show: false }, values: (_plot, splits, _axis, _space, step) => splits.map((one) => stamp(one, step)) },
         { ...axis, size: widthOf, space: 2 * rem(), incrs: unit.startsWith("B") ? BINARY_STEPS : undefined, values: (_plot, splits) => splits.map(format) },
       ],
     };

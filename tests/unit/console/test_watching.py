@@ -98,7 +98,7 @@ async def test_map_names_the_worst_loss_among_what_still_stands() -> None:
     text = await shown(topology.PAGES[0], "domains", answers)
     assert "One more zone Data unreadable, 2 shards down if it is z1" in text
     assert "One more node Safe, no margin left if it is n3" in text
-    assert re.search(r"Rack r1 .* n1 up If lost: safe, 1 to spare .* n2 down dwctl why n2 .* Zone z2 n3 up", text)
+    assert re.search(r"Rack r1 .* n1 up If lost: safe, 1 to spare .* n2 down dwctl why node/n2 .* Zone z2 n3 up", text)
 
 
 def test_share_is_never_rounded_up_to_all() -> None:
