@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
 #   users        setup run demo demo-regions demo-recovery tour test
-#   developers   proto fmt lint type unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-cost scale docs man check lock clean
+#   developers   proto fmt lint type unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs man check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -25,7 +25,7 @@ unexport PYTHONDONTWRITEBYTECODE
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery tour test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-cost scale docs man check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery tour test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs man check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -176,6 +176,9 @@ fuzz-rest: $(S3_READY) ## schemathesis against a node's REST API, from its own O
 
 perf: $(READY) ## all benchmarks, beside SeaweedFS, Ceph and etcd (QUICK=1: short forms; ONLY="store consensus": some)
 	$(PY) -m perf.suite $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
+
+perf-gate: $(READY) ## fail on a loss of speed since the kept run (KEEP=1 keeps this one; KEPT=file; WAIT=seconds for quiet)
+	$(PY) -m perf.gate $(if $(KEEP),--keep) $(if $(KEPT),--kept "$(KEPT)") $(if $(WAIT),--wait $(WAIT))
 
 perf-cost: $(READY) ## what a request costs, beside its budget (AGAINST=tree compares; FLAME=folder draws flame graphs)
 	$(PY) perf/cost.py $(if $(AGAINST),--against $(AGAINST)) $(if $(FLAME),--flame $(FLAME))

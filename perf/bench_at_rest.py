@@ -1,8 +1,8 @@
 """What compression and encryption at rest save and cost: `python -m perf.bench_at_rest [FILE...]`.
 
-Each stage on one core, in milliseconds of processor a MiB of plain bytes, beside the raw library on the same bytes in
-the same run: one zstd frame, one AES-GCM message of a whole block. Blocks of 4 MiB, as uploads cut them. Given files
-are measured too.
+Each stage runs on one core. Its cost is in milliseconds of processor a MiB of plain bytes, and in MB/s. The raw library
+stands beside it, on the same bytes in the same run: one zstd frame, one AES-GCM message of a whole block. Blocks have
+4 MiB, as uploads cut them. Given files are measured too.
 """
 
 from __future__ import annotations
@@ -77,6 +77,10 @@ def cost(work: Callable[[], Any], size: int) -> float:
     return best * 1_000 / (size / MIB)
 
 
+def shown(ms_a_mib: float) -> str:
+    return f"{ms_a_mib:.2f} ({MIB / 1e3 / ms_a_mib:,.0f})"
+
+
 def measured(name: str, data: bytes, level: int, *, sealed: bool) -> tuple[str, ...]:
     packer = Packer(level=level, cipher=CIPHER if sealed else None)
     packed = packer.pack(data, 0)
@@ -102,8 +106,8 @@ def measured(name: str, data: bytes, level: int, *, sealed: bool) -> tuple[str, 
         name,
         what,
         f"{len(stored) / len(data):.3f}",
-        f"{cost(lambda: packer.pack(data, 0), len(data)):.2f}",
-        f"{back:.2f}" if packed.packing else "-",
+        shown(cost(lambda: packer.pack(data, 0), len(data))),
+        shown(back) if packed.packing else "-",
         f"{part * 1_000:.0f}" if packed.packing else "-",
     )
 
@@ -118,8 +122,8 @@ def raw(name: str, data: bytes) -> list[tuple[str, ...]]:
                 name,
                 f"raw zstd:{level}",
                 f"{len(made) / len(data):.3f}",
-                f"{cost(lambda level=level: zstandard.ZstdCompressor(level=level).compress(data), len(data)):.2f}",
-                f"{cost(lambda made=made: zstandard.ZstdDecompressor().decompress(made), len(data)):.2f}",
+                shown(cost(lambda level=level: zstandard.ZstdCompressor(level=level).compress(data), len(data))),
+                shown(cost(lambda made=made: zstandard.ZstdDecompressor().decompress(made), len(data))),
                 "",
             )
         )
@@ -129,8 +133,8 @@ def raw(name: str, data: bytes) -> list[tuple[str, ...]]:
             name,
             "raw AES-256-GCM",
             f"{len(sealed) / len(data):.3f}",
-            f"{cost(lambda: CIPHER.encrypt(nonce, data, b''), len(data)):.2f}",
-            f"{cost(lambda: CIPHER.decrypt(nonce, sealed, b''), len(data)):.2f}",
+            shown(cost(lambda: CIPHER.encrypt(nonce, data, b""), len(data))),
+            shown(cost(lambda: CIPHER.decrypt(nonce, sealed, b""), len(data))),
             "",
         )
     )
@@ -152,13 +156,13 @@ def frame_sizes(name: str, data: bytes) -> list[tuple[str, ...]]:
 
 def main() -> None:
     found = bodies() | {Path(name).name: Path(name).read_bytes()[:BLOCK_BYTES] for name in sys.argv[1:]}
-    console = Console(width=110)
+    console = Console(width=120)
     table = Table(
         "bytes",
         "what",
         "stored",
-        "write ms/MiB",
-        "read ms/MiB",
+        "write ms/MiB (MB/s)",
+        "read ms/MiB (MB/s)",
         "4 KiB range us",
         title="At rest: one core, blocks of 4 MiB",
     )

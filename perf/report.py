@@ -19,6 +19,7 @@ from perf.aims import CEPH, CROWD, HEALTHY, MIB, SEAWEEDFS, Case, State, judged
 from perf.cluster import Memory
 from perf.disk import Disk
 from perf.limits import DATA, PARITY, Limits
+from perf.percentiles import percentiles_ms, written
 from perf.s3_load import Result
 
 OURS = "dwd"
@@ -50,8 +51,7 @@ class Cell:
         cls, system: str, case: Case, result: Result, *, spread: bool, server_seconds: float, memory: Memory
     ) -> Cell:
         count = len(result.latencies)
-        ordered = sorted(result.latencies) or [0.0]
-        p50, p95, p99 = (ordered[int(len(ordered) * share)] * 1e3 for share in (0.5, 0.95, 0.99))
+        p50, p95, p99 = percentiles_ms(result.latencies)
         return cls(
             system=system,
             case=case,
@@ -124,7 +124,7 @@ class Report:
         for cell in self._ours():
             if cell.spread and cell.case.size != aims.LARGE:
                 table.add_row(*self._row(cell))
-        console.print(table)
+        console.print(table, self._latencies())
         limits, idle = self.limits, judged(self.idle_cpu_percent, most=aims.IDLE_PERCENT_MAX, digits=1)
         for line in (
             *self._memory(),
@@ -147,6 +147,18 @@ class Report:
             if before is not None and before.operations:
                 ratios = (getattr(cell, of) / getattr(before, of) for of in ("ops_s", "p50_ms", "p99_ms", "server_ms"))
                 table.add_row(case_name(cell.case), *(f"{ratio:.2f}" for ratio in ratios))
+        return table
+
+    def _latencies(self) -> Table:
+        title = "p50 / p95 / p99 in ms, client on all nodes. Of fewer than 100 requests, p99 is the slowest"
+        table = Table("", title=title, title_justify="left", box=box.SIMPLE_HEAD)
+        for head in ("requests", OURS, SEAWEEDFS, CEPH):
+            table.add_column(head, justify="right")
+        for cell in self._ours():
+            if cell.spread and cell.case.size != aims.LARGE:
+                each = (cell, self._cell(SEAWEEDFS, cell.case), self._cell(CEPH, cell.case))
+                texts = (written(one.p50_ms, one.p95_ms, one.p99_ms) if one else "" for one in each)
+                table.add_row(case_name(cell.case), f"{cell.operations:,}", *texts)
         return table
 
     def _row(self, cell: Cell) -> Iterator[str]:

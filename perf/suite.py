@@ -12,6 +12,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 QUICK = {
     "store": "--quick",
+    "coding": "--blocks 24",
+    "at_rest": "",
+    "nodes": "--seconds 3 --simulated 1 10 100",
     "consensus": "--quick",
     "rebuild": "--quick",
     "start": "--runs 2",

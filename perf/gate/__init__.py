@@ -1,0 +1,1 @@
+"""The gate against losses of speed: `make perf-gate`."""
