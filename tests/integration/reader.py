@@ -62,6 +62,8 @@ def steps(page: str) -> list[Step]:
 
 
 def _is_whole(command: str) -> bool:
+    if command.endswith("\\"):
+        return False
     return not subprocess.run(["bash", "-nc", command], capture_output=True, check=False).stderr
 
 

@@ -15,6 +15,8 @@ import pytest
 
 from tests.integration.harness import until
 from tests.integration.reader import Machines, Reader
+from tests.twins.mail_server import MailServer
+from tests.twins.vendors import Hook, OpsGenie, PagerDuty, Slack
 
 pytestmark = pytest.mark.campaign
 PICTURES = "mkdir -p pictures/a && for n in 1 2 3 4; do head -c 300000 /dev/urandom > pictures/a/$n.jpg; done"
@@ -125,6 +127,32 @@ def test_pages_about_nodes_work_as_they_are_written(three: Machines) -> None:
     three.add(5)
     page.through()
     require_pictures(three)
+
+
+def test_pages_about_channels_work_as_they_are_written(machines: Machines, tmp_path: Path) -> None:
+    machines.found(1)
+    local = "--allow-network 127.0.0.1"
+    with PagerDuty() as pager, OpsGenie() as genie, Slack() as slack, Hook() as hook, MailServer(tmp_path) as mail:
+        secrets = {"pagerduty.key": pager.key, "opsgenie.key": genie.key, "chat.url": slack.url}
+        for name, secret in {**secrets, "hook.url": hook.url, "hook.key": hook.key, "mail.password": mail.key}.items():
+            machines.run(f"echo '{secret}' > {name}")
+        until(
+            "control keeps records",
+            lambda: (
+                "sends to" in machines.run(f"dwctl alert channels add chat slack --url-file chat.url {local} || true")
+            ),
+        )
+        machines.run("dwctl alert channels remove chat --yes")
+        for name in ("send-alerts-to-a-pager", "send-alerts-to-chat-or-mail"):
+            page = how_to(machines, name)
+            page.values = {
+                "pagerduty.key": f"pagerduty.key --endpoint {pager.endpoint} {local}",
+                "opsgenie.key": f"opsgenie.key --endpoint {genie.endpoint} {local}",
+                "chat.url": f"chat.url {local}",
+                "smtp://mail.example.com:587": f"{mail.endpoint} --ca {mail.certificate} {local}",
+                "10.1.0.0/16": "127.0.0.1",
+            }
+            page.through()
 
 
 def test_page_about_a_lost_quorum_works_as_it_is_written(three: Machines) -> None:
