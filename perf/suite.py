@@ -35,6 +35,7 @@ QUICK = {
     "topology": "",
     "groups": "--groups 50 100",
     "top": "--seconds 10",
+    "history": "--quick",
     "seeing": "",
     "console": "--objects 50_000 --rounds 2 --seconds 10",
     "regions": "--quick",

@@ -36,8 +36,8 @@ _LEFT_OUT = metrics.gauge(
 )
 _EVICTED = metrics.counter(
     "dwd.history.evicted",
-    "Blocks of the history that went before their time, for want of room",
-    "{block}",
+    "Chunks of the history that went before their time, for want of room",
+    "{chunk}",
     needed_by=Audience.PLANNERS,
 )
 

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 
 from dwd.base.clock import Clock
 from dwd.base.work import finish
-from dwd.observability.history.columns import COUNT, MEAN, SUM, Block, bucket_parts
+from dwd.observability.history.columns import COUNT, MEAN, SUM, Chunk, bucket_parts
 from dwd.observability.history.evaluation import Evaluation, Partial, merge
 from dwd.observability.history.query import Answer, Labels, Query, Read, Span
 from dwd.observability.metrics import SECONDS_BOUNDS
 
 STEP = 10
-BLOCK_SECONDS = 86_400
+CHUNK_SECONDS = 86_400
 
 
 class MemoryHistory:
@@ -26,7 +26,7 @@ class MemoryHistory:
         self.unreachable: set[str] = set()
         self.asked: list[tuple[tuple[Query, ...], Span]] = []
         self._clock = clock
-        self._blocks: dict[str, dict[str, dict[int, Block]]] = {}
+        self._chunks: dict[str, dict[str, dict[int, Chunk]]] = {}
         self._standing: dict[tuple[str, str], dict[Labels, float]] = {}
 
     def set(self, metric: str, value: float, /, *, on: str = "n1", ago: float = 0, **labels: str) -> None:
@@ -66,25 +66,25 @@ class MemoryHistory:
         ends = [(at // 1000 // STEP + 1) * STEP for at in times_ms]
         window = span.step if query.read is Read.VALUE else query.window_seconds or span.step
         found = []
-        for node, blocks in self._blocks.get(query.metric, {}).items():
+        for node, chunks in self._chunks.get(query.metric, {}).items():
             if node in self.unreachable:
                 continue
             evaluation = Evaluation(query=query, node=node, windows=[(end - window, end) for end in ends])
             if query.read is Read.VALUE and span == Span():
-                standing = Block(start=ends[0] - STEP, step=STEP)
+                standing = Chunk(start=ends[0] - STEP, step=STEP)
                 values = self._standing.get((query.metric, node), {})
                 standing.put(standing.start, {labels: {MEAN: value} for labels, value in values.items()})
                 finish(evaluation.take(standing))
             else:
-                for start in sorted(blocks):
-                    finish(evaluation.take(blocks[start]))
+                for start in sorted(chunks):
+                    finish(evaluation.take(chunks[start]))
             found.append(finish(evaluation.partial()))
         return found
 
     def _put(self, metric: str, node: str, ago: float, labels: dict[str, str], parts: dict[str, float]) -> None:
         at = int(self._clock.unix_ms() / 1000 - ago)
-        start = at - at % BLOCK_SECONDS
-        block = (
-            self._blocks.setdefault(metric, {}).setdefault(node, {}).setdefault(start, Block(start=start, step=STEP))
+        start = at - at % CHUNK_SECONDS
+        chunk = (
+            self._chunks.setdefault(metric, {}).setdefault(node, {}).setdefault(start, Chunk(start=start, step=STEP))
         )
-        block.put(at, {tuple(sorted(labels.items())): parts})
+        chunk.put(at, {tuple(sorted(labels.items())): parts})

@@ -1,23 +1,24 @@
 """The history on disk: one SQLite file of bounded size. One thread at a time uses it.
 
-Each sample is appended to `journal`. When a stretch closes, its blocks go to `blocks` and its samples are deleted.
-Samples that a process left behind become blocks at the next start.
+Each sample is appended to `journal`. When a stretch closes, its chunks go to `chunks` and its samples are deleted.
+Samples that a process left behind become chunks at the next start.
 
 Invariants:
 * the file and its write-ahead log together stay below `bytes_max`;
-* every gain is in the blocks of exactly one tier that are not `folded`, until the coarsest tier lets it go;
+* every gain is in the chunks of exactly one resolution that are not `folded`, until the coarsest resolution lets it go;
 * age is counted in stretches that were recorded, so no step of the clock deletes anything.
 
-Hazard: the history is no authority. A damaged block is a gap, and a damaged file is begun anew.
+Hazard: the history is no authority. A damaged chunk is a gap, and a damaged file is begun anew.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
 import apsw
 import structlog
@@ -25,16 +26,16 @@ import structlog
 from dwd.base.errors import Corrupt, StorageFailed
 from dwd.base.units import MIB
 from dwd.base.work import finish
-from dwd.observability.history.columns import Block, Sample
-from dwd.observability.history.packing import pack_block, pack_samples, unpack_block, unpack_samples
+from dwd.observability.history.columns import Chunk, Sample
+from dwd.observability.history.packing import pack_chunk, pack_samples, unpack_chunk, unpack_samples
 from dwd.observability.history.recent import Stretch
-from dwd.observability.history.tiers import FINEST, TIERS, Tier, downsample
+from dwd.observability.history.resolutions import FINEST, RESOLUTIONS, Resolution, downsample
 
 BYTES_MAX = 64 * MIB
 PAGE_BYTES = 1_024
-"""Most blocks are small, and larger pages would be half empty."""
+"""Most chunks are small, and larger pages would be half empty."""
 FILE_SHARE, FULL_SHARE, LOG_SHARE = 0.9, 0.82, 0.015
-"""Of `bytes_max`: what the file may reach, from where on old blocks are let go, and when the log is checkpointed."""
+"""Of `bytes_max`: what the file may reach, from where on old chunks are let go, and when the log is checkpointed."""
 FOLDS_A_ROUND = 25
 EVICTIONS_A_ROUND = 25
 APPLICATION_ID = 0x64776448
@@ -42,17 +43,23 @@ SCHEMA_VERSION = 1
 _SCHEMA = """
 CREATE TABLE journal (at INTEGER NOT NULL, samples BLOB NOT NULL) STRICT;
 CREATE TABLE timeline (one INTEGER PRIMARY KEY, last REAL NOT NULL, ahead REAL NOT NULL) STRICT;
-CREATE TABLE blocks (
+CREATE TABLE chunks (
     step INTEGER NOT NULL,
     metric TEXT NOT NULL,
     start INTEGER NOT NULL,
     bytes INTEGER NOT NULL,
-    folded INTEGER NOT NULL DEFAULT 0,  -- the next tier holds what this block holds
-    block BLOB NOT NULL
+    folded INTEGER NOT NULL DEFAULT 0,  -- the next resolution holds what this chunk holds
+    chunk BLOB NOT NULL
 ) STRICT;
-CREATE INDEX blocks_by_metric ON blocks (step, metric, start, bytes);
-CREATE INDEX blocks_to_fold ON blocks (step, start) WHERE NOT folded;
+CREATE INDEX chunks_by_metric ON chunks (step, metric, start, bytes);
+CREATE INDEX chunks_to_fold ON chunks (step, start) WHERE NOT folded;
 """
+_INSERT = "INSERT INTO chunks (step, metric, start, bytes, chunk) VALUES (?, ?, ?, ?, ?)"
+_DUE = """
+SELECT start - start % ?1 AS stretch, metric FROM chunks INDEXED BY chunks_to_fold
+WHERE step = ?2 AND NOT folded AND start < ?3 GROUP BY stretch, metric ORDER BY stretch LIMIT ?4
+"""
+_UNFOLDED = "WHERE step = ? AND metric = ? AND start >= ? AND start < ? AND NOT folded"
 
 _log = structlog.get_logger("dwd.observability")
 
@@ -60,7 +67,7 @@ _log = structlog.get_logger("dwd.observability")
 class Archive:
     """The file is opened at its first use. Every method raises StorageFailed, and may be called again after that.
 
-    `on_evicted` is told how many blocks went before their time, for want of room.
+    `on_evicted` is told how many chunks went before their time, for want of room.
     """
 
     def __init__(
@@ -83,67 +90,73 @@ class Archive:
         return last, ahead
 
     def recover(self) -> None:
-        """Makes blocks of the samples that an earlier process left in the journal."""
+        """Makes chunks of the samples that an earlier process left in the journal."""
         if self._recovered:
             return
-        with self._using() as db, db:
+        with self._using() as db:
             stretches: list[Stretch] = []
             for at, packed in db.execute("SELECT at, samples FROM journal ORDER BY at, rowid"):
                 if not stretches or at >= stretches[-1].end:
                     stretches.append(Stretch(start=at))
                 with suppress(Corrupt):
                     finish(stretches[-1].put(at, unpack_samples(packed)))
-            db.execute("DELETE FROM journal")
             for stretch in stretches:
-                _insert(db, stretch.blocks.items())
+                self._keep(db, stretch)
         self._recovered = True
 
-    def save(self, at: int, samples: Mapping[str, Sample], closed: Sequence[Stretch], ahead: float) -> None:
-        """Keeps a sample and the stretches that are not kept yet. Then it does a bounded piece of the upkeep."""
+    def keep(self, stretches: Iterable[Stretch]) -> None:
+        """Keeps those of the closed stretches that are not kept yet, in place of their samples."""
         self.recover()
         with self._using() as db:
-            self._evict(db)
-            for stretch in closed:
+            for stretch in stretches:
                 if stretch.end > self.saved_until:
-                    with db:
-                        db.execute("DELETE FROM journal WHERE at < ?", (stretch.end,))
-                        _insert(db, stretch.blocks.items())
+                    self._keep(db, stretch)
                     self.saved_until = stretch.end
-            with db:
-                db.execute("INSERT INTO journal VALUES (?, ?)", (at, pack_samples(samples)))
+
+    def append(self, at: int, samples: Mapping[str, Sample], ahead: float) -> None:
+        """Keeps a sample. Then it does a bounded piece of folding and expiring."""
+        with self._using() as db:
+            packed = pack_samples(samples)
+            self._make_room(db, len(packed))
+            with _transaction(db):
+                db.execute("INSERT INTO journal VALUES (?, ?)", (at, packed))
                 db.execute("REPLACE INTO timeline VALUES (1, ?, ?)", (at, ahead))
-            if _fold(db, at):
+            if self._fold(db, at):
                 _expire(db)
 
     def drop_after(self, at: int) -> None:
         """Forgets what was recorded under a clock that was ahead."""
-        with self._using() as db, db:
-            db.execute("DELETE FROM journal WHERE at > ?1; DELETE FROM blocks WHERE start > ?1", (at,))
+        with self._using() as db, _transaction(db):
+            db.execute("DELETE FROM journal WHERE at > ?; DELETE FROM chunks WHERE start > ?", (at, at))
+            for finer, coarser in pairwise(RESOLUTIONS):  # these stretches seemed to have passed, and have not
+                start = at - at % coarser.stretch
+                db.execute("DELETE FROM chunks WHERE step = ? AND start >= ?", (coarser.step, start))
+                db.execute("UPDATE chunks SET folded = 0 WHERE step = ? AND start >= ?", (finer.step, start))
         self.saved_until, self._recovered = 0, False
 
-    def blocks(self, metric: str, tier: Tier, since: float, until: float) -> Iterator[tuple[Block, float]]:
-        """Yields the blocks between two times, the oldest first, each with the time up to which it counts.
+    def chunks(self, metric: str, resolution: Resolution, since: float, until: float) -> Iterator[tuple[Chunk, float]]:
+        """Yields the chunks between two times, the oldest first, each with the time up to which it counts.
 
-        Coarser tiers stand in where `tier` does not reach back, and finer ones where it has not been made yet.
+        Coarser ones stand in where `resolution` does not reach back, and finer ones where it is not made yet.
         """
         with self._using() as db:
             chosen: list[tuple[int, int, float]] = []
             oldest = math.inf
-            for one in TIERS:
+            for one in RESOLUTIONS:
                 rows = db.execute(
-                    "SELECT start, rowid FROM blocks WHERE step = ? AND metric = ? AND start > ? AND start < ?"
+                    "SELECT start, rowid FROM chunks WHERE step = ? AND metric = ? AND start > ? AND start < ?"
                     " AND (? OR NOT folded)",
-                    (one.step, metric, since - one.stretch, min(until, oldest), one.step >= tier.step),
+                    (one.step, metric, since - one.stretch, min(until, oldest), one.step >= resolution.step),
                 )
                 chosen += [(start, row, oldest) for start, row in rows]
-                if one.step >= tier.step:
+                if one.step >= resolution.step:
                     first = db.execute(
-                        "SELECT min(start) FROM blocks WHERE step = ? AND metric = ?", (one.step, metric)
+                        "SELECT min(start) FROM chunks WHERE step = ? AND metric = ?", (one.step, metric)
                     )
                     oldest = min(oldest, first.get or math.inf)
             for _, row, counts_until in sorted(chosen):
-                for block in _unpacked(db, [row]):
-                    yield block, counts_until
+                for chunk in _unpacked(db, [row]):
+                    yield chunk, counts_until
 
     def close(self) -> None:
         connection, self._connection = self._connection, None
@@ -151,19 +164,46 @@ class Archive:
             with suppress(apsw.Error):
                 connection.close()
 
-    def _evict(self, db: apsw.Connection) -> None:
-        """Makes room at the cost of the largest metric in the tier that is furthest over its share."""
+    def _keep(self, db: apsw.Connection, stretch: Stretch) -> None:
+        rows = [_row(metric, chunk) for metric, chunk in stretch.chunks.items()]
+        self._make_room(db, sum(row[3] for row in rows))
+        with _transaction(db):
+            db.execute("DELETE FROM journal WHERE at < ?", (stretch.end,))
+            db.executemany(_INSERT, rows)
+
+    def _fold(self, db: apsw.Connection, now: int) -> bool:
+        """Makes some of the coarser chunks whose stretch has passed. Tells whether it is time to expire chunks."""
+        left = FOLDS_A_ROUND
+        for finer, coarser in pairwise(RESOLUTIONS):
+            due: list[Any] = db.execute(
+                _DUE, (coarser.stretch, finer.step, now - now % coarser.stretch, left)
+            ).fetchall()
+            for start, metric in due:
+                inside = (finer.step, metric, start, start + coarser.stretch)
+                rows = [row for (row,) in db.execute(f"SELECT rowid FROM chunks {_UNFOLDED}", inside)]  # noqa: S608 - constants
+                made = _row(metric, downsample(_unpacked(db, rows), coarser, start))
+                self._make_room(db, made[3])
+                with _transaction(db):
+                    db.execute(f"UPDATE chunks SET folded = 1 {_UNFOLDED}", inside)  # noqa: S608 - constants
+                    db.execute(_INSERT, made)
+            left -= len(due)
+            if not left:
+                return False
+        return left < FOLDS_A_ROUND or now % FINEST.stretch == 0
+
+    def _make_room(self, db: apsw.Connection, needed_bytes: int) -> None:
+        """Lets the oldest chunks go of the largest metric, in the resolution that is furthest over its share."""
         for _ in range(EVICTIONS_A_ROUND):
             self.used_bytes = (db.pragma("page_count") - db.pragma("freelist_count")) * PAGE_BYTES
-            if self.used_bytes <= self._bytes_max * FULL_SHARE:
+            if self.used_bytes + needed_bytes <= self._bytes_max * FULL_SHARE:
                 return
-            sizes = dict(db.execute("SELECT step, sum(bytes) FROM blocks GROUP BY step"))
-            step = max(TIERS, key=lambda tier: sizes.get(tier.step, 0) / tier.share).step
-            largest = "SELECT metric, count(*) FROM blocks WHERE step = ? GROUP BY metric ORDER BY sum(bytes) DESC"
+            sizes = dict(db.execute("SELECT step, sum(bytes) FROM chunks GROUP BY step"))
+            step = max(RESOLUTIONS, key=lambda resolution: sizes.get(resolution.step, 0) / resolution.share).step
+            largest = "SELECT metric, count(*) FROM chunks WHERE step = ? GROUP BY metric ORDER BY sum(bytes) DESC"
             metric, count = db.execute(f"{largest} LIMIT 1", (step,)).fetchone() or ("", 0)
             db.execute(
-                "DELETE FROM blocks WHERE rowid IN"
-                " (SELECT rowid FROM blocks WHERE step = ? AND metric = ? ORDER BY start LIMIT ?)",
+                "DELETE FROM chunks WHERE rowid IN"
+                " (SELECT rowid FROM chunks WHERE step = ? AND metric = ? ORDER BY start LIMIT ?)",
                 (step, metric, count // 20 + 1),
             )
             self._on_evicted(db.changes())
@@ -179,7 +219,7 @@ class Archive:
                     self.close()
                     raise
             yield self._connection
-        except (apsw.CorruptError, apsw.NotADBError, apsw.SQLError, UnicodeError) as error:
+        except (apsw.CorruptError, apsw.NotADBError, UnicodeError) as error:
             self._begin_anew(error)
             raise _failed(self._path, error) from error
         except apsw.Error as error:
@@ -198,7 +238,7 @@ class Archive:
         db.pragma("journal_size_limit", int(self._bytes_max * LOG_SHARE))
         version = db.pragma("user_version")
         if version == 0:
-            with db:
+            with _transaction(db):
                 db.execute(_SCHEMA)
                 db.pragma("application_id", APPLICATION_ID)
                 db.pragma("user_version", SCHEMA_VERSION)
@@ -214,54 +254,42 @@ class Archive:
                 Path(f"{self._path}{suffix}").unlink()
 
 
-def _insert(db: apsw.Connection, blocks: Iterable[tuple[str, Block]]) -> None:
-    for metric, block in blocks:
-        packed = pack_block(block)
-        db.execute(
-            "INSERT INTO blocks (step, metric, start, bytes, block) VALUES (?, ?, ?, ?, ?)",
-            (block.step, metric, block.start, len(packed), packed),
-        )
+@contextmanager
+def _transaction(db: apsw.Connection) -> Iterator[None]:
+    """SQLite rolls back by itself when the disk is full, and a second rollback would hide that error."""
+    db.execute("BEGIN")
+    try:
+        yield
+        db.execute("COMMIT")
+    finally:
+        if db.in_transaction:
+            db.execute("ROLLBACK")
 
 
-def _unpacked(db: apsw.Connection, rows: Iterable[int]) -> Iterator[Block]:
+def _row(metric: str, chunk: Chunk) -> tuple[int, str, int, int, bytes]:
+    packed = pack_chunk(chunk)
+    return chunk.step, metric, chunk.start, len(packed), packed
+
+
+def _unpacked(db: apsw.Connection, rows: Iterable[int]) -> Iterator[Chunk]:
     for row in rows:
         try:
-            yield unpack_block(db.execute("SELECT block FROM blocks WHERE rowid = ?", (row,)).get or b"")
+            yield unpack_chunk(db.execute("SELECT chunk FROM chunks WHERE rowid = ?", (row,)).get or b"")
         except Corrupt as error:
-            _log.warning("a block of the history of metrics is dropped", error=error.message)
-            db.execute("DELETE FROM blocks WHERE rowid = ?", (row,))
-
-
-def _fold(db: apsw.Connection, now: int) -> bool:
-    """Makes some of the coarser blocks whose stretch has passed. Tells whether it has just made the last of them."""
-    left = FOLDS_A_ROUND
-    for finer, coarser in pairwise(TIERS):
-        due = db.execute(
-            "SELECT start - start % ?1 AS stretch, metric, group_concat(rowid) FROM blocks INDEXED BY blocks_to_fold"
-            " WHERE step = ?2 AND NOT folded AND start < ?3 GROUP BY stretch, metric ORDER BY stretch LIMIT ?4",
-            (coarser.stretch, finer.step, now - now % coarser.stretch, left),
-        ).fetchall()
-        for start, metric, listed in due:
-            rows = [int(row) for row in str(listed).split(",")]
-            with db:
-                _insert(db, [(str(metric), downsample(_unpacked(db, rows), coarser, int(str(start))))])
-                db.executemany("UPDATE blocks SET folded = 1 WHERE rowid = ?", [(row,) for row in rows])
-        left -= len(due)
-        if not left:
-            return False
-    return left < FOLDS_A_ROUND or now % FINEST.stretch == 0
+            _log.warning("a chunk of the history of metrics is dropped", error=error.message)
+            db.execute("DELETE FROM chunks WHERE rowid = ?", (row,))
 
 
 def _expire(db: apsw.Connection) -> None:
-    for tier in TIERS:
+    for resolution in RESOLUTIONS:
         first_kept = db.execute(
-            "SELECT DISTINCT start - start % ? AS stretch FROM blocks WHERE step = ? ORDER BY stretch DESC"
+            "SELECT DISTINCT start - start % ? AS stretch FROM chunks WHERE step = ? ORDER BY stretch DESC"
             " LIMIT 1 OFFSET ?",
-            (tier.stretch, tier.step, math.ceil(tier.kept / tier.stretch) - 1),
+            (resolution.stretch, resolution.step, math.ceil(resolution.kept / resolution.stretch) - 1),
         ).get
         db.execute(
-            "DELETE FROM blocks WHERE step = ? AND start < ? AND (folded OR ?)",
-            (tier.step, first_kept or 0, tier is TIERS[-1]),
+            "DELETE FROM chunks WHERE step = ? AND start < ? AND (folded OR ?)",
+            (resolution.step, first_kept or 0, resolution is RESOLUTIONS[-1]),
         )
 
 

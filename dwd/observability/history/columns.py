@@ -32,10 +32,10 @@ Sample = dict[Labels, dict[str, float]]
 
 
 @dataclass(slots=True, kw_only=True)
-class Block:
+class Chunk:
     """The series of one metric over a stretch of time. Slot i begins at `start + i * step`, in seconds since 1970.
 
-    A column may be shorter than the block: the slots that it lacks are gaps.
+    A column may be shorter than the chunk: the slots that it lacks are gaps.
     """
 
     start: int

@@ -1,4 +1,4 @@
-"""Answers a query: each node reduces its own blocks to a partial answer, and whoever asked merges those.
+"""Answers a query: each node reduces its own chunks to a partial answer, and whoever asked merges those.
 
 A partial answer holds what can be merged without error: sums and counts for means, buckets for quantiles.
 
@@ -22,7 +22,7 @@ from dwd.observability.history.columns import (
     MEAN,
     MIN,
     SUM,
-    Block,
+    Chunk,
     Column,
     Parts,
     bucket_bounds,
@@ -46,7 +46,7 @@ _Range = tuple[int, int, int, float, float]
 
 @dataclass(slots=True, kw_only=True)
 class Evaluation:
-    """Reduces the blocks of one node, which are given one after the other, the oldest first.
+    """Reduces the chunks of one node, which are given one after the other, the oldest first.
 
     Each window is a pair of seconds since 1970. A slot that lies partly in a window gives that share of its gains.
     """
@@ -58,14 +58,14 @@ class Evaluation:
     _values: int = 0
     _effort: int = 0
 
-    def take(self, block: Block, until: float = math.inf) -> Work[None]:
-        """Reads the block up to a time. Raises InvalidArgument when the answer grows too large."""
-        ranges = list(self._ranges(block, min(until, block.end)))
+    def take(self, chunk: Chunk, until: float = math.inf) -> Work[None]:
+        """Reads the chunk up to a time. Raises InvalidArgument when the answer grows too large."""
+        ranges = list(self._ranges(chunk, min(until, chunk.end)))
         if not ranges:
             return
-        for labels, parts in list(block.series.items()):
+        for labels, parts in list(chunk.series.items()):
             if labels in self._read or self._matches(labels):
-                self._take_series(labels, parts, ranges, block.step)
+                self._take_series(labels, parts, ranges, chunk.step)
             if self._is_tired(len(ranges) * len(parts)):
                 yield
 
@@ -91,10 +91,10 @@ class Evaluation:
         named = {**dict(labels), NODE: self.node}
         return all(matcher.holds(named.get(matcher.label, "")) for matcher in self.query.where)
 
-    def _ranges(self, block: Block, until: float) -> Iterator[_Range]:
+    def _ranges(self, chunk: Chunk, until: float) -> Iterator[_Range]:
         for point, (begin, end) in enumerate(self.windows):
-            if end > block.start and begin < until:
-                first, last = max(0, begin - block.start) / block.step, (min(end, until) - block.start) / block.step
+            if end > chunk.start and begin < until:
+                first, last = max(0, begin - chunk.start) / chunk.step, (min(end, until) - chunk.start) / chunk.step
                 low, high = math.floor(first), math.ceil(last)
                 yield point, low, high, first - low, high - last
 
@@ -111,7 +111,7 @@ class Evaluation:
         elif read is Read.MAX:
             _fold(self._column(labels, MEAN), parts.get(MAX, parts[MEAN]), ranges, max, max)
         elif read is Read.MEAN:
-            # Slots weigh by their length, for a window may span tiers.
+            # Slots weigh by their length, for a window may span resolutions.
             _fold(self._column(labels, MEAN), parts[MEAN], ranges, lambda values: step * sum(values), operator.add)
             _fold(self._column(labels, COUNT), parts[MEAN], ranges, lambda values: step * len(values), operator.add)
 

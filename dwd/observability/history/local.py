@@ -19,12 +19,12 @@ from dwd.base.errors import Busy, DeadlineExceeded, StorageFailed
 from dwd.base.work import Work
 from dwd.observability import metrics
 from dwd.observability.history.archive import Archive
-from dwd.observability.history.columns import Block
+from dwd.observability.history.columns import Chunk
 from dwd.observability.history.evaluation import VALUES_MAX, Evaluation, Partial, size, too_large
 from dwd.observability.history.query import Query, Read, Span
 from dwd.observability.history.recent import Recent
+from dwd.observability.history.resolutions import FINEST, resolution_for
 from dwd.observability.history.sampling import Sampler, gauge_sample
-from dwd.observability.history.tiers import FINEST, tier_for
 from dwd.observability.history.timeline import Timeline
 
 STEP = FINEST.step
@@ -35,7 +35,7 @@ READS_MAX = 32
 SKEW_SECONDS_MIN = 5.0
 """A smaller difference to the asker's clock may be the time that its call took."""
 SLOTS_A_WINDOW = 60
-"""A single window is read from a tier that has at least so many slots in it."""
+"""A single window is read from a resolution that has at least so many slots in it."""
 
 T = TypeVar("T")
 _log = structlog.get_logger("dwd.observability")
@@ -94,11 +94,11 @@ class LocalHistory:
 
     async def sample(self) -> None:
         """Records the slot that has just ended."""
-        await self._record(slots_back=1)
+        await self._record(last=False)
 
     async def end(self) -> None:
         """Records the slot that has begun, so that a stop loses nothing."""
-        await self._record(slots_back=0)
+        await self._record(last=True)
 
     async def tell(
         self, node: str, queries: Sequence[Query], span: Span, asker_unix_ms: int, deadline: float
@@ -117,20 +117,23 @@ class LocalHistory:
         since = [(saved_until or 0) if number in old else 0 for number in range(len(queries))]
         return await self._turns(self._finish(evaluations, since, span))
 
-    async def _record(self, *, slots_back: int) -> None:
+    async def _record(self, *, last: bool) -> None:
         samples = await self._turns(self.sampler.take())
-        at = (int(self._timeline.now()) // STEP - slots_back) * STEP
+        at = (int(self._timeline.now()) // STEP - (not last)) * STEP
         if self._timeline.has_returned():
             self._recent, self._drop_after = Recent(), at
         at = max(at, self._recent.end - STEP)
         await self._turns(self._recent.put(at, samples))
-        closed, ahead = self._recent.closed(), self._timeline.ahead
+        stretches, ahead = self._recent.stretches(), self._timeline.ahead
 
         def save() -> None:
             if self._drop_after is not None:
                 self._archive.drop_after(self._drop_after)
                 self._drop_after = None
-            self._archive.save(at, samples, closed, ahead)
+            self._archive.keep(stretches[:-1])
+            self._archive.append(at, samples, ahead)
+            if last:  # the journal lacks the samples that the disk refused
+                self._archive.keep(stretches)
 
         await self._write(save)
 
@@ -182,10 +185,10 @@ class LocalHistory:
             for one in evaluations:
                 (since, first_end), until = one.windows[0], one.windows[-1][1]
                 window = first_end - since
-                tier = tier_for(min(window, span.step) if span.points > 1 else window / SLOTS_A_WINDOW)
-                for block, counts_until in self._archive.blocks(one.query.metric, tier, since, until):
+                resolution = resolution_for(min(window, span.step) if span.points > 1 else window / SLOTS_A_WINDOW)
+                for chunk, counts_until in self._archive.chunks(one.query.metric, resolution, since, until):
                     self._require_time(deadline)
-                    for _ in one.take(block, counts_until):
+                    for _ in one.take(chunk, counts_until):
                         self._require_time(deadline)
         except StorageFailed:
             return None
@@ -198,15 +201,15 @@ class LocalHistory:
     def _finish(self, evaluations: list[Evaluation], since: list[int], span: Span) -> Work[list[Partial]]:
         found, values = [], 0
         gauges = {one.name: one for one in self._instruments() if isinstance(one, metrics.Gauge)}
-        live: dict[str, Block] = {}
+        live: dict[str, Chunk] = {}
         for number, one in enumerate(evaluations, 1):
             metric = one.query.metric
             if not _is_live(one.query, span):
-                for block in self._recent.blocks(metric, since[number - 1]):
-                    yield from one.take(block)
+                for chunk in self._recent.chunks(metric, since[number - 1]):
+                    yield from one.take(chunk)
             elif metric in gauges:
                 if metric not in live:
-                    live[metric] = Block(start=int(one.windows[0][1]) - STEP, step=STEP)
+                    live[metric] = Chunk(start=int(one.windows[0][1]) - STEP, step=STEP)
                     live[metric].put(live[metric].start, gauge_sample(gauges[metric]))
                 yield from one.take(live[metric])
             found.append((yield from one.partial()))

@@ -1,6 +1,6 @@
-"""Blocks and samples as bytes.
+"""Chunks and samples as bytes.
 
-block   u8 format | zstd, with checksum, of:  u32 n | n bytes of JSON | the columns
+chunk   u8 format | zstd, with checksum, of:  u32 n | n bytes of JSON | the columns
 JSON    [start, step, slots, [[[[label, value], ...], [part, ...]], ...]]
 columns little-endian doubles, `slots` for each part in the order of the JSON, shuffled: first the first byte of
 every double, then the second, and so on. Bytes of equal rank are alike, and compress well side by side.
@@ -19,7 +19,7 @@ from collections.abc import Iterable, Mapping
 import zstandard
 
 from dwd.base.errors import Corrupt
-from dwd.observability.history.columns import Block, Column, Sample, gaps
+from dwd.observability.history.columns import Chunk, Column, Sample, gaps
 from dwd.observability.history.query import Labels
 
 FORMAT = b"\x01"
@@ -27,18 +27,18 @@ _LENGTH = struct.Struct("<I")
 _WIDTH = 8
 
 
-def pack_block(block: Block) -> bytes:
-    series = [(labels, list(parts)) for labels, parts in block.series.items()]
-    head = _json([block.start, block.step, block.slots, series])
+def pack_chunk(chunk: Chunk) -> bytes:
+    series = [(labels, list(parts)) for labels, parts in chunk.series.items()]
+    head = _json([chunk.start, chunk.step, chunk.slots, series])
     numbers = gaps(0)
-    for parts in block.series.values():
+    for parts in chunk.series.values():
         for column in parts.values():
-            numbers += column + gaps(block.slots - len(column))
+            numbers += column + gaps(chunk.slots - len(column))
     raw = column_bytes(numbers)
     return _compress(b"".join([_LENGTH.pack(len(head)), head, *(raw[rank::_WIDTH] for rank in range(_WIDTH))]))
 
 
-def unpack_block(packed: bytes) -> Block:
+def unpack_chunk(packed: bytes) -> Chunk:
     """Raises Corrupt."""
     content = _decompress(packed)
     (length,) = _LENGTH.unpack_from(content)
@@ -50,7 +50,7 @@ def unpack_block(packed: bytes) -> Block:
     numbers = column_of(raw)
     columns = (numbers[at : at + slots] for at in range(0, count, slots))
     found = {_labels(labels): {part: next(columns) for part in parts} for labels, parts in series}
-    return Block(start=start, step=step, slots=slots, series=found)
+    return Chunk(start=start, step=step, slots=slots, series=found)
 
 
 def pack_samples(samples: Mapping[str, Sample]) -> bytes:

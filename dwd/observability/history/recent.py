@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from dwd.base.work import Work
-from dwd.observability.history.columns import Block, Column, Sample
+from dwd.observability.history.columns import Chunk, Column, Sample
+from dwd.observability.history.resolutions import FINEST
 from dwd.observability.history.sampling import SERIES_A_PIECE
-from dwd.observability.history.tiers import FINEST
 
 CLOSED_STRETCHES = 3
 """So many are kept beside the open one: half an hour."""
@@ -18,10 +18,10 @@ CLOSED_STRETCHES = 3
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stretch:
-    """The blocks of all metrics from `start` to `end`. It begins with its first sample, and ends on the tier's grid."""
+    """The chunks of all metrics from `start` to `end`. It begins with its first sample, and ends on the grid."""
 
     start: int
-    blocks: dict[str, Block] = field(default_factory=dict)
+    chunks: dict[str, Chunk] = field(default_factory=dict)
 
     @property
     def end(self) -> int:
@@ -30,9 +30,9 @@ class Stretch:
     def put(self, at: int, samples: Mapping[str, Sample]) -> Work[None]:
         effort = 0
         for metric, sample in samples.items():
-            if metric not in self.blocks:
-                self.blocks[metric] = Block(start=self.start, step=FINEST.step)
-            self.blocks[metric].put(at, sample)
+            if metric not in self.chunks:
+                self.chunks[metric] = Chunk(start=self.start, step=FINEST.step)
+            self.chunks[metric].put(at, sample)
             if (effort := effort + len(sample)) >= SERIES_A_PIECE:
                 effort = 0
                 yield
@@ -59,22 +59,23 @@ class Recent:
         yield from self._stretches[-1].put(at, samples)
         self.end = at + FINEST.step
 
-    def closed(self) -> list[Stretch]:
-        return list(self._stretches)[:-1]
+    def stretches(self) -> list[Stretch]:
+        """Returns them, the oldest first. All but the last are closed."""
+        return list(self._stretches)
 
-    def blocks(self, metric: str, since: float) -> list[Block]:
-        """Returns the metric's blocks that begin at `since` or later, the oldest first."""
-        return [one.blocks[metric] for one in self._stretches if one.start >= since and metric in one.blocks]
+    def chunks(self, metric: str, since: float) -> list[Chunk]:
+        """Returns the metric's chunks that begin at `since` or later, the oldest first."""
+        return [one.chunks[metric] for one in self._stretches if one.start >= since and metric in one.chunks]
 
 
 def _share_columns(stretch: Stretch) -> Work[None]:
     """Lets equal columns be one. Most series of a node stand still, and then cost next to nothing."""
     seen: dict[bytes, Column] = {}
     effort = 0
-    for block in stretch.blocks.values():
-        for parts in block.series.values():
+    for chunk in stretch.chunks.values():
+        for parts in chunk.series.values():
             for part, column in parts.items():
                 parts[part] = seen.setdefault(column.tobytes(), column)
-        if (effort := effort + len(block.series)) >= SERIES_A_PIECE:
+        if (effort := effort + len(chunk.series)) >= SERIES_A_PIECE:
             effort = 0
             yield

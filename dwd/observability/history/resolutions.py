@@ -1,7 +1,7 @@
 """The resolutions of the history, and how a finer one becomes a coarser one.
 
-A tier is cut into stretches of time. Once a stretch of the next tier has passed, its blocks are made from the finer
-ones. So nothing coarse is held in memory, and a crash loses none of it.
+Each is cut into stretches of time. Once a coarser stretch has passed, its chunks are made from the finer ones.
+So nothing coarse is held in memory, and a crash loses none of it.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from dwd.base.errors import InvariantViolation
-from dwd.observability.history.columns import COUNT, MAX, MEAN, MIN, SUM, Block, Column, Parts, gaps, known
+from dwd.observability.history.columns import COUNT, MAX, MEAN, MIN, SUM, Chunk, Column, Parts, gaps, known
 
 HOUR, DAY = 3_600, 86_400
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Tier:
-    """Times are in seconds. `share` is the part of the file that the tier may keep when room is short."""
+class Resolution:
+    """Times are in seconds. `share` is the part of the file that the resolution may keep when room is short."""
 
     step: int
     stretch: int
@@ -29,29 +29,29 @@ class Tier:
     share: float
 
 
-TIERS = (
-    Tier(step=10, stretch=600, kept=3 * HOUR, share=0.15),
-    Tier(step=60, stretch=2 * HOUR, kept=15 * DAY, share=0.55),
-    Tier(step=HOUR, stretch=2 * DAY, kept=400 * DAY, share=0.30),
+RESOLUTIONS = (
+    Resolution(step=10, stretch=600, kept=3 * HOUR, share=0.15),
+    Resolution(step=60, stretch=2 * HOUR, kept=15 * DAY, share=0.55),
+    Resolution(step=HOUR, stretch=2 * DAY, kept=400 * DAY, share=0.30),
 )
-FINEST = TIERS[0]
+FINEST = RESOLUTIONS[0]
 
-for _finer, _coarser in pairwise(TIERS):
+for _finer, _coarser in pairwise(RESOLUTIONS):
     if _coarser.stretch % _finer.stretch or _finer.stretch % _coarser.step or _coarser.stretch > _finer.kept:
-        raise InvariantViolation("a tier's stretches must be made of whole finer ones that are still kept")
+        raise InvariantViolation("a resolution's stretches must be made of whole finer ones that are still kept")
 
 
-def tier_for(resolution_seconds: float) -> Tier:
-    """Returns the coarsest tier that is fine enough."""
-    return next((tier for tier in reversed(TIERS) if tier.step <= resolution_seconds), FINEST)
+def resolution_for(step_seconds: float) -> Resolution:
+    """Returns the coarsest resolution that is fine enough."""
+    return next((resolution for resolution in reversed(RESOLUTIONS) if resolution.step <= step_seconds), FINEST)
 
 
-def downsample(blocks: Iterable[Block], tier: Tier, start: int) -> Block:
-    """Makes the block of a stretch from the finer blocks in it. Gains are added; gauges keep min, mean and max."""
-    made = Block(start=start, step=tier.step, slots=tier.stretch // tier.step)
-    for block in blocks:
-        slices = _slices(block, made)
-        for labels, parts in block.series.items():
+def downsample(chunks: Iterable[Chunk], resolution: Resolution, start: int) -> Chunk:
+    """Makes the chunk of a stretch from the finer chunks in it. Gains are added; gauges keep min, mean and max."""
+    made = Chunk(start=start, step=resolution.step, slots=resolution.stretch // resolution.step)
+    for chunk in chunks:
+        slices = _slices(chunk, made)
+        for labels, parts in chunk.series.items():
             into = made.series.setdefault(labels, {})
             for part, column, reduce, fold in _reductions(parts):
                 _reduce(into.setdefault(part, gaps(made.slots)), column, slices, reduce, fold)
@@ -64,8 +64,8 @@ _Reduce = Callable[[Sequence[float]], float]
 _Fold = Callable[[float, float], float]
 
 
-def _slices(fine: Block, coarse: Block) -> list[tuple[int, slice]]:
-    """Returns each coarse slot that the fine block touches, with the fine slots in it."""
+def _slices(fine: Chunk, coarse: Chunk) -> list[tuple[int, slice]]:
+    """Returns each coarse slot that the fine chunk touches, with the fine slots in it."""
     factor, offset = coarse.step // fine.step, (fine.start - coarse.start) // fine.step
     touched = range(offset // factor, min(coarse.slots, -(-(offset + fine.slots) // factor)))
     return [(slot, slice(max(0, slot * factor - offset), (slot + 1) * factor - offset)) for slot in touched]
