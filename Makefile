@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
 #   users        setup run demo demo-regions demo-recovery tour test
-#   developers   proto fmt lint type unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs man check lock clean
+#   developers   proto fmt lint type unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -25,7 +25,7 @@ unexport PYTHONDONTWRITEBYTECODE
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery tour test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs man check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery tour test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -70,6 +70,10 @@ proto: $(READY) ## generate dwd/pb from proto/
 generated: $(READY)
 	$(PY) tools/protos.py --check
 	$(PY) tools/docs.py --check
+	$(PY) -m tools.dashboards --check
+
+dashboards: $(READY) ## write deploy/grafana from the code; with Grafana and Prometheus installed, show the current cluster
+	$(PY) -m tools.dashboards --show
 
 fmt: $(READY) ## format
 	$(PY) -m ruff format $(SOURCES)

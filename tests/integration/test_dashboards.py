@@ -1,0 +1,180 @@
+"""A real Prometheus watches real clusters under load and faults. Every query of every dashboard must find data in it,
+and the built-in history must give the answers that Prometheus gives.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+from urllib.request import urlopen
+
+import pytest
+from botocore.exceptions import BotoCoreError, ClientError
+
+from tests.integration.clients import Load, catch_up, client_at
+from tests.integration.federation import Federation, federation
+from tests.integration.harness import Cluster, until
+from tools.dashboards.showing import prometheus, targets_of
+
+pytestmark = [pytest.mark.campaign, pytest.mark.skipif(not shutil.which("prometheus"), reason="needs Prometheus")]
+
+BOARDS = Path(__file__).parents[2] / "deploy" / "grafana"
+SCRAPE_SECONDS = 2
+VARIABLES = {"$__rate_interval": "30s", "$__range": "30m"}
+VARIABLES |= dict.fromkeys(("$region", "$cluster", "$node", "$bucket"), ".*")
+
+
+class Prometheus:
+    def __init__(self, url: str) -> None:
+        self._url = url
+        self._started = time.time()  # noqa: TID251 - Prometheus stamps its samples by this clock
+
+    def now(self, expression: str, at: float | None = None) -> dict[str, float]:
+        """Returns the values by node."""
+        found = self._get("query", query=expression, **({"time": at} if at else {}))["result"]
+        return {series["metric"].get("node", ""): float(series["value"][1]) for series in found}
+
+    def has_data(self, expression: str) -> bool:
+        for name, value in VARIABLES.items():
+            expression = expression.replace(name, value)
+        if variable := re.fullmatch(r"label_values\((.*), (\w+)\)", expression):
+            return bool(self._get(f"label/{variable[2]}/values", **{"match[]": variable[1]}))
+        span = {"start": self._started, "end": time.time(), "step": SCRAPE_SECONDS}  # noqa: TID251 - as above
+        found = self._get("query_range", query=expression, **span)["result"]
+        return any(value != "NaN" for series in found for _, value in series["values"])
+
+    def sees(self, expression: str) -> None:
+        until(f"Prometheus sees {expression}", lambda: self.now(expression), seconds=120)
+
+    def _get(self, path: str, **query: Any) -> Any:
+        with urlopen(f"{self._url}/api/v1/{path}?{urlencode(query)}", timeout=30) as answer:
+            return json.load(answer)["data"]
+
+
+def expressions() -> Iterator[tuple[str, str]]:
+    """Yields every query of the dashboards, and where it stands. A ratio can hide a part that finds nothing, so each
+    selector is yielded too.
+    """
+    for path in sorted(BOARDS.glob("*.json")):
+        board = json.loads(path.read_text())
+        for variable in board["templating"]["list"]:
+            if variable["type"] == "query":
+                yield f"{path.stem}: ${variable['name']}", variable["query"]
+        for panel in board["panels"]:
+            for target in panel.get("targets", ()):
+                for expression in (target["expr"], *re.findall(r"dwd_\w+\{.*?\}", target["expr"])):
+                    yield f"{path.stem}: {panel['title']}", expression
+
+
+def back_up_and_drill(cluster: Cluster, folder: Path, seen: Prometheus) -> None:
+    (vault := folder / "vault").mkdir()
+    recipient = cluster.dwctl("backup", "keygen", str(folder / "key")).good().json["recipient"]
+    cluster.dwctl("backup", "repo", "add", "vault", str(vault), "--recipient", recipient).good()
+    cluster.dwctl("backup", "policy", "set", "all", "--repo", "vault", "--continuous").good()
+    cluster.dwctl("backup", "run", "all").good()
+    cluster.dwctl("backup", "verify", "vault", "--depth", "content").good()
+    cluster.dwctl("scrub", "start", "--yes").good()
+    for _ in range(2):
+        until("the drill starts", lambda: cluster.dwctl("drill", "run", "corruption", "--yes").good(), seconds=180)
+        seen.sees("dwd_drills_ended_total")
+
+
+def lose_a_disk_and_the_quorum(cluster: Cluster, seen: Prometheus) -> None:
+    s3 = client_at(cluster.document["s3"], f"http://{cluster.node('n1')['s3']}")
+    with Load(cluster, "photos") as load:
+        until("clients write", load.more(30), seconds=120)
+        cluster.act("kill", "n3")
+        seen.sees("dwd_cluster_member_down == 1")
+        until("clients write on", load.more(20), seconds=120)
+    cluster.act("kill", "n2")
+
+    def fails() -> bool:
+        with suppress(ClientError, BotoCoreError):
+            s3.put_object(Bucket="photos", Key="refused", Body=b"x")
+        return bool(seen.now("dwd_objects_errors_total")) and bool(
+            seen.now('dwd_gateway_requests_total{status=~"5.."}')
+        )
+
+    until("requests fail", fails, seconds=120)
+    shutil.rmtree(cluster.device("n3"))
+    cluster.device("n3").mkdir()
+    cluster.start_all(["n2", "n3"])
+    until("all is read", lambda: load.check() is None, seconds=120)
+    seen.sees("dwd_blocks_repairs_total")
+    cluster.wait_healthy(seconds=180)
+    with pytest.raises(ClientError):
+        client_at(cluster.document["s3"] | {"secret_key": "wrong"}, s3.meta.endpoint_url).list_buckets()
+
+
+def replicate_and_cut(world: Federation, seen: Prometheus) -> None:
+    world.bucket("shared")
+    world.s3["eu"].put_object(Bucket="shared", Key="first", Body=(body := os.urandom(50_000)))
+    world.arrives("us", "shared", "first", body)
+    with world.apart("eu", "us", "--reset"):
+        for s3 in world.s3.values():
+            s3.put_object(Bucket="shared", Key="both", Body=os.urandom(50_000))
+        seen.sees("dwd_geo_lag_operations > 0")
+        seen.sees("dwd_geo_send_errors_total")
+    seen.sees("dwd_geo_conflicts_total")
+
+
+def compare(cluster: Cluster, seen: Prometheus) -> None:
+    """Both sample at other moments, so the burst that they are asked about has quiet before and after it."""
+    clients = [client_at(cluster.document["s3"], url) for url in cluster.document["s3"]["endpoints"]]
+    copies = ("--where", "operation=HeadBucket")
+    for s3 in clients:
+        s3.head_bucket(Bucket="photos")  # Prometheus does not count a series' first increment
+
+    def ours(metric: str, *words: str) -> tuple[dict[str, float], str, float]:
+        found = cluster.dwctl("metrics", "query", metric, *words).good().json
+        (result,) = found["results"]
+        values = {one["labels"].get("node", ""): one["points"][0]["value"] for one in result["series"]}
+        return values, result["promql"].replace("{", '{cluster="own", '), int(found["end_unix_ms"]) / 1000
+
+    def rests() -> bool:
+        values = ours("gateway.requests", "--by", "node", "--window", "20s", *copies)[0]
+        return len(values) == 3 and not any(values.values())
+
+    until("the first requests are past", rests)
+    began = time.time()  # noqa: TID251 - as above
+    for number in range(90):
+        clients[number % 5 % 3].head_bucket(Bucket="photos")
+    until("the burst is recorded", lambda: not rests())
+    until("the burst is past", rests)
+    window = ("--window", f"{int(time.time() - began) // 10 * 10 + 10}s", *copies)  # noqa: TID251 - as above
+    counted = ours("gateway.requests", "--read", "increase", "--by", "node", *window)[0]
+    assert counted == {"n1": 36, "n2": 36, "n3": 18}
+    for words, tolerance in (
+        (("gateway.requests", "--by", "node", *window), 0.2),  # Prometheus extrapolates to the window's edges
+        (("gateway.request.duration", "--read", "p90", *window), 0.1),
+        (("gateway.request.duration", "--read", "mean", "--by", "node", *window), 1e-3),
+        (("devices.capacity", "--where", "node=~n.", "--combine", "mean"), 1e-9),
+    ):
+        values, expression, at = ours(*words)
+        assert values
+        assert values == pytest.approx(seen.now(expression, at), rel=tolerance), expression
+
+
+def test_every_panel_finds_data_and_the_history_agrees(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
+    cluster = make_cluster(3)
+    with federation(tmp_path / "world") as world:
+        contexts = [one.env["DWCTL_CLUSTER"] for one in (cluster, *world.clusters.values())]
+        targets = [target for context in contexts for target in targets_of(context)]
+        with prometheus(tmp_path, targets, seconds=SCRAPE_SECONDS) as url:
+            seen = Prometheus(url)
+            seen.sees(f"sum(up) == {len(targets)}")
+            client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"]).create_bucket(Bucket="photos")
+            catch_up(cluster)
+            replicate_and_cut(world, seen)
+            lose_a_disk_and_the_quorum(cluster, seen)
+            back_up_and_drill(cluster, tmp_path, seen)
+            compare(cluster, seen)
+            assert [(where, one) for where, one in dict.fromkeys(expressions()) if not seen.has_data(one)] == []

@@ -1,0 +1,1 @@
+"""The dashboards for Grafana, as code. `python -m tools.dashboards` writes them to deploy/grafana."""
