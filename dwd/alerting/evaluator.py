@@ -18,7 +18,7 @@ from dwd.alerting.core.rule import Rule
 from dwd.alerting.rules.signals import MEMBER_DOWN, UPTIME
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
-from dwd.observability.history.query import NODE, NOW, MetricHistory, Span
+from dwd.observability.history.query import NODE, NOW, MetricHistory, Series, Span
 
 ASK_SECONDS = 3.0
 SETTLE_SECONDS = 45.0
@@ -64,7 +64,8 @@ class Evaluator:
         wanted = (need for rule in rules for need in rule.condition.needs())
         for need in dict.fromkeys((UPTIME.need(), MEMBER_DOWN.need(), *wanted)):
             needs[need.span].append(need)
-        series, silent, failures = {}, set[str](), {}
+        series: dict[Need, tuple[Series, ...]] = {}
+        silent, failures = set[str](), {}
 
         async def ask(span: Span) -> None:
             try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dwd.alerting.core.conditions.composite import Incomplete
 from dwd.alerting.core.conditions.limits import Rate, Threshold
+from dwd.alerting.core.conditions.signal import Signal
 from dwd.alerting.core.rule import Inhibition, Rule, Severity
 from dwd.alerting.rules.signals import HOUR, MINUTE, gain, level
 from dwd.observability.history.query import NODE, Combine
@@ -11,16 +12,19 @@ from dwd.observability.history.query import NODE, Combine
 _UNCOUNTED = Threshold(level("dwd.blocks.uncounted"))
 
 
-def _counted(metric: str, says: str, **where: str) -> Incomplete:
+def _counted(signal: Signal, says: str) -> Incomplete:
     """Each node counts the blocks of the shards that it leads."""
-    total = Threshold(level(metric, combine=Combine.SUM, **where), says=says)
-    return Incomplete(total, _UNCOUNTED, "the blocks of some shards have not been counted")
+    return Incomplete(Threshold(signal, says=says), _UNCOUNTED, "the blocks of some shards have not been counted")
+
+
+def _short(state: str) -> Signal:
+    return level("dwd.blocks.short", combine=Combine.SUM, state=state)
 
 
 RULES = (
     Rule(
         name="BlocksUnreadable",
-        condition=_counted("dwd.blocks.short", "Blocks with too few fragments: {value}", state="unreadable"),
+        condition=_counted(_short("unreadable"), "Blocks with too few fragments: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=MINUTE,
@@ -35,7 +39,7 @@ RULES = (
     ),
     Rule(
         name="BlocksExposed",
-        condition=_counted("dwd.blocks.short", "Blocks with no fragment to spare: {value}", state="exposed"),
+        condition=_counted(_short("exposed"), "Blocks with no fragment to spare: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=15 * MINUTE,
         clear_seconds=MINUTE,
@@ -50,7 +54,7 @@ RULES = (
     ),
     Rule(
         name="BlocksDegraded",
-        condition=_counted("dwd.blocks.short", "Blocks that are not fully redundant: {value}", state="degraded"),
+        condition=_counted(_short("degraded"), "Blocks that are not fully redundant: {value}"),
         severity=Severity.WARNING,
         for_seconds=HOUR,
         clear_seconds=MINUTE,
@@ -64,7 +68,7 @@ RULES = (
     ),
     Rule(
         name="RepairsFailing",
-        condition=_counted("dwd.blocks.heal.parked", "Blocks whose repair failed: {value}"),
+        condition=_counted(level("dwd.blocks.heal.parked", combine=Combine.SUM), "Blocks whose repair failed: {value}"),
         severity=Severity.WARNING,
         for_seconds=15 * MINUTE,
         clear_seconds=10 * MINUTE,
