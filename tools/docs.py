@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from dwd.config.document import document
-from tools import metrics, settings
+from tools import alerts, metrics, prometheus_rules, settings
 from tools.commands import reference
 from tools.pages import found
 
@@ -20,6 +20,8 @@ def documents() -> dict[Path, str]:
     """Every generated document with its text."""
     return {
         ROOT / "deploy" / "dwd.toml": document(),
+        ROOT / "deploy" / "prometheus" / "rules.yaml": prometheus_rules.document(),
+        ROOT / "docs" / "alerts.md": alerts.reference(),
         ROOT / "docs" / "commands.md": reference(),
         ROOT / "docs" / "metrics.md": metrics.reference(),
         ROOT / "docs" / "settings.md": settings.reference(),

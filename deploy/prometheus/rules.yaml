@@ -1,0 +1,735 @@
+# `make docs` writes this file from dwd/alerting/rules. docs/alerts.md explains each alert.
+# It needs Prometheus 2.42 or later, and the labels `cluster` and `node` on every target, as in prometheus.yml.
+groups:
+- name: 'dwd: nodes'
+  rules:
+  - alert: NodeDown
+    expr: (max without (member) (label_replace(max by (cluster, member) (dwd_cluster_member_down), "node", "$1", "member", "(.+)")) > 0) and on (cluster, node) (max without (member) (label_replace(max by (cluster, member) (dwd_cluster_member_maintenance), "node", "$1", "member", "(.+)")) < 1)
+    for: 4s
+    keep_firing_for: 10s
+    labels:
+      severity: critical
+    annotations:
+      summary: Node {{ $labels.node }} is down
+      description: The node has been silent for more than five seconds, and it is not in maintenance. Its copies and votes are missing, so the cluster survives one loss less.
+      command: dwctl why node/{{ $labels.node }}
+      runbook: docs/how-to/replace-a-dead-node.md
+  - alert: NodeFull
+    expr: max by (cluster, node) (dwd_node_full) > 0
+    for: 10s
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The data disk of {{ $labels.node }} is full
+      description: The file system of the node's `data_dir` has no space left. The node takes part in nothing new. Groups that need its vote cannot commit.
+      command: dwctl why node/{{ $labels.node }}
+      runbook: docs/how-to/size-a-cluster.md
+  - alert: NodeRestarting
+    expr: max by (cluster, node) (dwd_process_uptime_seconds) < 300
+    for: 15m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Node {{ $labels.node }} restarts again and again
+      description: For a quarter of an hour no daemon of this node has run for five minutes. Each restart breaks off requests and causes elections.
+      command: dwctl events --node {{ $labels.node }} --since 1h
+      runbook: docs/how-to/collect-a-support-bundle.md
+  - alert: NodeNotReturned
+    expr: (max without (member) (label_replace(max by (cluster, member) (dwd_cluster_member_failed_over), "node", "$1", "member", "(.+)")) > 0) and on (cluster, node) ((max without (member) (label_replace(max by (cluster, member) (dwd_cluster_member_down), "node", "$1", "member", "(.+)")) < 1) and on (cluster, node) (max without (member) (label_replace(max by (cluster, member) (dwd_cluster_member_maintenance), "node", "$1", "member", "(.+)")) < 1))
+    for: 1h
+    keep_firing_for: 1m
+    labels:
+      severity: info
+    annotations:
+      summary: Node {{ $labels.node }} runs, but has not been returned
+      description: An operator failed the node over. It has been running for an hour, and nobody took it back. It serves no clients and leads no group, so the others carry its share.
+      command: dwctl failover node {{ $labels.node }} --return
+      runbook: docs/how-to/take-a-node-down-for-maintenance.md
+  - alert: MetricsMissing
+    expr: (max without (member) (label_replace(max by (cluster, member) (dwd_cluster_member_down), "node", "$1", "member", "(.+)")) < 1) unless on (cluster, node) max by (cluster, node) (dwd_process_uptime_seconds)
+    for: 2m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: No metrics come from {{ $labels.node }}
+      description: Control hears the node, but whoever evaluates the rules gets no numbers from it. No alert about this node can fire or be resolved.
+      command: dwctl doctor
+      runbook: docs/how-to/check-a-set-up.md
+  - alert: HistoryNotKept
+    expr: max by (cluster, node) (dwd_history_disk_failing) > 0
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Node {{ $labels.node }} cannot write the history of its metrics
+      description: The file of the history is on a disk that is full, fails or hangs. Its graphs get gaps, and forecasts and anomalies lack their past.
+      command: dwctl doctor
+      runbook: docs/how-to/check-a-set-up.md
+  - alert: ClockOff
+    expr: max by (cluster, node) (dwd_raft_clock_off) > 0
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The clock of {{ $labels.node }} is off
+      description: The node's clock differs so much from those of a quorum that it does not trust it. The node leads no group. Beyond 15 minutes it also refuses S3 signatures.
+      command: dwctl why node/{{ $labels.node }}
+      runbook: docs/how-to/check-a-set-up.md
+  - alert: VersionMix
+    expr: max by (cluster) (dwd_cluster_versions) > 1
+    for: 6h
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Nodes run different versions
+      description: For six hours some nodes have known a newer version of the metadata than others. What the newer release adds stays off until the last node has it.
+      command: dwctl node list
+      runbook: docs/how-to/upgrade-a-cluster.md
+  - alert: DescriptorsRunningOut
+    expr: max by (cluster, node) (dwd_process_descriptors_open) / (max by (cluster, node) (dwd_process_descriptors_limit) >= 1) > 0.9
+    for: 5m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Node {{ $labels.node }} runs out of file descriptors
+      description: The daemon has nearly as many files and connections open as it may. At the limit it turns connections away, and cannot open volumes.
+      command: dwctl doctor
+      runbook: docs/how-to/check-a-set-up.md
+  - alert: EventLoopSlow
+    expr: histogram_quantile(0.99, sum by (cluster, node, le) (rate(dwd_runtime_loop_lag_seconds_bucket[5m]))) > 0.5
+    for: 10m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: The event loop of {{ $labels.node }} is slow
+      description: The daemon gets too little processor time for its work. Every request at this node waits. Late heartbeats can cause elections.
+      command: dwctl top --filter {{ $labels.node }}
+      runbook: docs/how-to/find-what-is-slow.md
+  - alert: GatewayWorkersDying
+    expr: sum by (cluster, node) (((dwd_gateway_workers_replaced_total unless dwd_gateway_workers_replaced_total offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_gateway_workers_replaced_total[15m])) >= 3
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Gateway workers of {{ $labels.node }} keep ending
+      description: Processes that serve S3 beside the daemon crash, hang or are killed. The requests that each was serving are broken off.
+      command: dwctl worker gateways
+      runbook: docs/how-to/many-cores.md
+  - alert: WorkerFailing
+    expr: max by (cluster, node, worker) (dwd_runtime_worker_failures) >= 5
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The worker {{ $labels.worker }} fails on {{ $labels.node }}
+      description: A piece of background work fails each time that it is tried. What the worker repairs, collects or watches stays undone.
+      command: dwctl worker list --node {{ $labels.node }}
+      runbook: docs/how-to/find-out-why-something-waits.md
+  - alert: WorkerPaused
+    expr: max by (cluster, node, worker) (dwd_runtime_worker_paused) > 0
+    for: 1h
+    keep_firing_for: 10s
+    labels:
+      severity: warning
+    annotations:
+      summary: The worker {{ $labels.worker }} is still paused on {{ $labels.node }}
+      description: A worker was paused an hour ago or more, and may have been forgotten. What the worker repairs, collects or watches piles up.
+      command: dwctl worker set {{ $labels.worker }} --resume --node {{ $labels.node }}
+      runbook: docs/how-to/check-a-set-up.md
+- name: 'dwd: consensus'
+  rules:
+  - alert: ControlQuorumLost
+    expr: min by (cluster) (dwd_raft_control_leaderless) > 0
+    for: 15s
+    keep_firing_for: 30s
+    labels:
+      severity: critical
+    annotations:
+      summary: Control has lost its quorum
+      description: Most voters of control are down or cut off. The nodes that are left send this alert themselves. Requests are refused, nothing can be changed, and no other alert is raised or resolved.
+      command: dwctl status
+      runbook: docs/how-to/recover-a-lost-quorum.md
+  - alert: GroupsWithoutLeader
+    expr: max by (cluster, node) (dwd_raft_leaderless) > 0
+    for: 30s
+    keep_firing_for: 30s
+    labels:
+      severity: critical
+    annotations:
+      summary: Groups on {{ $labels.node }} have no leader
+      description: Some groups with a replica on this node have lost their quorum, or the node is cut off from them. Every request for a key of those shards is refused.
+      command: dwctl raft status
+      runbook: docs/how-to/recover-a-lost-quorum.md
+  - alert: QuorumAtRisk
+    expr: sum by (cluster) (dwd_raft_at_risk) > 0
+    for: 5m
+    keep_firing_for: 30s
+    labels:
+      severity: warning
+    annotations:
+      summary: Some groups have no vote to spare
+      description: Voters are down, and some groups are left with a bare majority. The loss or the restart of one more node stops those groups.
+      command: dwctl topology tree
+      runbook: docs/how-to/replace-a-dead-node.md
+  - alert: LeaderFlapping
+    expr: max by (cluster, group) (((dwd_raft_leader_changes_total unless dwd_raft_leader_changes_total offset 10m) and on (cluster, node) dwd_process_uptime_seconds offset 10m) or increase(dwd_raft_leader_changes_total[10m])) >= 20
+    for: 2m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: The leader of group {{ $labels.group }} keeps changing
+      description: The group holds one election after another. A lossy link or an overloaded node is the usual cause. Requests to the group wait during each election, and some fail.
+      command: dwctl events --shard {{ $labels.group }} --since 30m
+      runbook: docs/how-to/find-what-is-slow.md
+  - alert: FollowerLagging
+    expr: max by (cluster, node) (dwd_raft_follower_lag) > 10000
+    for: 10m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: A follower of a group that {{ $labels.node }} leads is far behind
+      description: A replica does not keep up with its leader. It cannot take over, and commits would wait for it if another voter were lost.
+      command: dwctl raft status
+      runbook: docs/how-to/move-a-shard.md
+  - alert: LogDiskSlow
+    expr: max by (cluster, node) (dwd_raft_disk_slow) > 0
+    for: 5m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: The log disk of {{ $labels.node }} is slow
+      description: The disk of `data_dir` syncs slowly, and the disk of another node is at least twice as fast. The node gives away what it leads. Commits slow down when they need its vote.
+      command: dwctl debug perf --node {{ $labels.node }} --only disk
+      runbook: docs/how-to/find-what-is-slow.md
+  - alert: ReplicaBroken
+    expr: max by (cluster, node) (dwd_raft_broken) > 0
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: A replica on {{ $labels.node }} is broken
+      description: A replica stopped serving or is not trusted, and ten minutes have not been enough to fill it anew. Its group has one good copy less.
+      command: dwctl raft status
+      runbook: docs/how-to/replace-a-disk.md
+  - alert: MetadataRot
+    expr: sum by (cluster, node, group) (((dwd_meta_rot_total unless dwd_meta_rot_total offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_meta_rot_total[1h])) >= 1
+    keep_firing_for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: Metadata of group {{ $labels.group }} has rotted on {{ $labels.node }}
+      description: A scan read other rows than were written. The node's disk or memory changes data. The replica is filled anew from the others. A group with one voter has nowhere to get it from.
+      command: dwctl raft status {{ $labels.group }}
+      runbook: docs/how-to/replace-a-disk.md
+- name: 'dwd: devices'
+  rules:
+  - alert: DeviceFailed
+    expr: max by (cluster, node, device) (dwd_devices_state{state="failed"}) > 0
+    for: 30s
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: Device {{ $labels.device }} of {{ $labels.node }} has failed
+      description: The device gave too many I/O errors, or its directory is gone. Its fragments are missing until they are rebuilt on other devices.
+      command: dwctl device show {{ $labels.device }}
+      runbook: docs/how-to/replace-a-disk.md
+  - alert: DeviceReadOnly
+    expr: max by (cluster, node, device) (dwd_devices_state{state="read_only"}) > 0
+    for: 30s
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Device {{ $labels.device }} of {{ $labels.node }} is read-only
+      description: The device's file system refuses writes. The kernel usually does that after an error. It is still read, and what it holds is moved to other devices.
+      command: dwctl device show {{ $labels.device }}
+      runbook: docs/how-to/replace-a-disk.md
+  - alert: DeviceHung
+    expr: max by (cluster, node, device) (dwd_devices_state{state="hung"}) > 0
+    for: 2m
+    keep_firing_for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: Device {{ $labels.device }} of {{ $labels.node }} hangs
+      description: Calls to the device's disk neither return nor fail. Reads and writes go around it, which takes longer and leaves fragments on loan.
+      command: dwctl device show {{ $labels.device }}
+      runbook: docs/how-to/replace-a-disk.md
+  - alert: DeviceErrors
+    expr: sum by (cluster, node, device) (((dwd_blocks_device_errors_total unless dwd_blocks_device_errors_total offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_blocks_device_errors_total[15m])) >= 1
+    for: 1m
+    keep_firing_for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: Device {{ $labels.device }} of {{ $labels.node }} gives I/O errors
+      description: The disk failed to read or to write. Such errors often come before its end. Other fragments stand in for now. More errors take the device out of service.
+      command: dwctl device show {{ $labels.device }}
+      runbook: docs/how-to/replace-a-disk.md
+  - alert: DeviceSlow
+    expr: max by (cluster, device) (dwd_blocks_device_sluggish) > 0
+    for: 10m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Device {{ $labels.device }} is slow
+      description: For some node, the device answers several times as slowly as the others do. Reads decode from other fragments, which costs processor time. Writes wait for it.
+      command: dwctl device show {{ $labels.device }}
+      runbook: docs/how-to/find-what-is-slow.md
+  - alert: DeviceFull
+    expr: max by (cluster, node, device) (dwd_devices_state{state="full"}) > 0
+    for: 30s
+    keep_firing_for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: Device {{ $labels.device }} of {{ $labels.node }} is full
+      description: Only the reserve is left on the device. New fragments go to other devices. Writes fail once too few of those have space.
+      command: dwctl device list
+      runbook: docs/how-to/add-a-disk.md
+  - alert: DeviceFilling
+    expr: max by (cluster, node, device) (dwd_devices_available_bytes) / (max by (cluster, node, device) (dwd_devices_capacity_bytes) >= 1) < 0.1
+    for: 10m
+    keep_firing_for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: Device {{ $labels.device }} of {{ $labels.node }} is nearly full
+      description: Little space is left on the device. There may be no room to rebuild what another device held.
+      command: dwctl device list
+      runbook: docs/how-to/add-a-disk.md
+  - alert: DeviceFullSoon
+    expr: max by (cluster, node, device) (dwd_devices_available_bytes) / (-deriv((max by (cluster, node, device) (dwd_devices_available_bytes))[3d:1h]) > 0) <= 1209600 and count_over_time((max by (cluster, node, device) (dwd_devices_available_bytes))[3d:1h]) >= 24
+    for: 1h
+    keep_firing_for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: Device {{ $labels.device }} of {{ $labels.node }} will be full soon
+      description: At the pace of the last three days, the device is full within two weeks. The alert names the day. There is none yet. This is the time that is left to get disks.
+      command: dwctl device show {{ $labels.device }}
+      runbook: docs/how-to/add-a-disk.md
+- name: 'dwd: blocks'
+  rules:
+  - alert: BlocksUnreadable
+    expr: sum by (cluster) (dwd_blocks_short{state="unreadable"}) > 0
+    for: 30s
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: Some objects cannot be read
+      description: More devices are down than the profiles of some blocks survive. Reads of those objects fail. They are lost unless one of those devices comes back.
+      command: dwctl why cluster
+      runbook: docs/how-to/restore.md
+  - alert: BlocksExposed
+    expr: sum by (cluster) (dwd_blocks_short{state="exposed"}) > 0
+    for: 15m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: Some objects are one loss from unreadable
+      description: Blocks lack fragments, and would not survive one more loss. Healing has not caught up. The loss of one more node or device makes those objects unreadable.
+      command: dwctl heal status
+      runbook: docs/how-to/replace-a-dead-node.md
+  - alert: BlocksDegraded
+    expr: sum by (cluster) (dwd_blocks_short{state="degraded"}) > 0
+    for: 1h
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Some objects have less redundancy than they should
+      description: For an hour, blocks have lacked a fragment or had one on loan. They survive fewer losses than their profile promises.
+      command: dwctl heal status
+      runbook: docs/how-to/find-out-why-something-waits.md
+  - alert: RepairsFailing
+    expr: sum by (cluster) (dwd_blocks_heal_parked) > 0
+    for: 15m
+    keep_firing_for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: Some blocks cannot be repaired
+      description: Repairs failed several times, and their blocks were parked to be tried later. Those blocks stay short of fragments.
+      command: dwctl heal list --state parked
+      runbook: docs/how-to/find-out-why-something-waits.md
+  - alert: FragmentsCorrupt
+    expr: sum by (cluster, node) (((dwd_blocks_bad_on_device_total unless dwd_blocks_bad_on_device_total offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_blocks_bad_on_device_total[1h])) >= 1
+    keep_firing_for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: Fragments have rotted on a device of {{ $labels.node }}
+      description: A scrub or a compaction found fragments that do not match their checksums. They are rebuilt from the others, and no client gets wrong bytes. The disk may be failing.
+      command: dwctl scrub status
+      runbook: docs/how-to/scrub.md
+  - alert: WritesWeakened
+    expr: sum by (cluster, wanted) (((dwd_blocks_writes_fallback_total unless dwd_blocks_writes_fallback_total offset 10m) and on (cluster, node) dwd_process_uptime_seconds offset 10m) or increase(dwd_blocks_writes_fallback_total[10m])) >= 1
+    for: 5m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: New objects do not get the profile {{ $labels.wanted }}
+      description: Too few devices are up for the profile, and the bucket allows another one to stand in. Those objects may survive less until they are encoded anew.
+      command: dwctl device list
+      runbook: docs/how-to/choose-a-profile.md
+- name: 'dwd: requests'
+  rules:
+  - alert: RequestsFailing
+    expr: sum by (cluster, node) (increase(dwd_gateway_requests_total{status=~"500|503"}[5m])) / (sum by (cluster, node) (increase(dwd_gateway_requests_total[5m])) >= 20) > 0.05
+    for: 5m
+    keep_firing_for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: S3 requests fail at {{ $labels.node }}
+      description: The node answers many requests with a server error, or tells their senders to slow down. Its clients wait and try again. The rules on error budgets say when that gets urgent.
+      command: dwctl why cluster
+      runbook: docs/how-to/find-out-what-happened.md
+  - alert: RequestsShed
+    expr: sum by (cluster, node) (((dwd_gateway_shed_total unless dwd_gateway_shed_total offset 5m) and on (cluster, node) dwd_process_uptime_seconds offset 5m) or increase(dwd_gateway_shed_total[5m])) >= 30
+    for: 10m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Node {{ $labels.node }} sheds requests
+      description: More requests come than the node may serve at once, and some find no place in time. Clients get `SlowDown` and try again later.
+      command: dwctl top
+      runbook: docs/how-to/find-what-is-slow.md
+  - alert: ConnectionsRefused
+    expr: sum by (cluster, node, listener) (((dwd_connections_refused_total unless dwd_connections_refused_total offset 5m) and on (cluster, node) dwd_process_uptime_seconds offset 5m) or increase(dwd_connections_refused_total[5m])) >= 30
+    for: 10m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: The {{ $labels.listener }} port of {{ $labels.node }} turns connections away
+      description: The listener is at its limit of connections, in all or from one address. Some clients cannot connect.
+      command: dwctl config show {{ $labels.node }}
+      runbook: docs/how-to/put-behind-a-load-balancer.md
+  - record: dwd:traffic_unusual:seen
+    expr: sum by (cluster) (rate(dwd_gateway_requests_total[1h])) >= 0
+  - record: dwd:traffic_unusual:expected
+    expr: quantile without (season) (0.5, label_replace(dwd:traffic_unusual:seen offset 7d, "season", "1", "", "") or label_replace(dwd:traffic_unusual:seen offset 14d, "season", "2", "", "") or label_replace(dwd:traffic_unusual:seen offset 21d, "season", "3", "", "") or label_replace(dwd:traffic_unusual:seen offset 28d, "season", "4", "", "")) and count without (season) (label_replace(dwd:traffic_unusual:seen offset 7d, "season", "1", "", "") or label_replace(dwd:traffic_unusual:seen offset 14d, "season", "2", "", "") or label_replace(dwd:traffic_unusual:seen offset 21d, "season", "3", "", "") or label_replace(dwd:traffic_unusual:seen offset 28d, "season", "4", "", "")) >= 3
+  - record: dwd:traffic_unusual:residual
+    expr: dwd:traffic_unusual:seen - dwd:traffic_unusual:expected
+  - record: dwd:traffic_unusual:spread
+    expr: clamp_min(1.4826 * quantile_over_time(0.5, abs(dwd:traffic_unusual:residual)[28d:1h]) > 0.1 * abs(dwd:traffic_unusual:expected) or 0.1 * abs(dwd:traffic_unusual:expected), 2) and count_over_time(abs(dwd:traffic_unusual:residual)[28d:1h]) >= 100
+  - alert: TrafficUnusual
+    expr: abs(dwd:traffic_unusual:residual / dwd:traffic_unusual:spread) > 6
+    for: 30m
+    keep_firing_for: 30m
+    labels:
+      severity: info
+    annotations:
+      summary: S3 traffic is unusual for this hour of the week
+      description: The last hour had far more or far fewer requests than the same hour of the last four weeks. A fall can mean that clients do not reach the cluster. A rise can be a client that runs wild.
+      command: dwctl top
+      runbook: docs/how-to/watch-a-cluster.md
+  - record: dwd:commits_unusually_slow:seen
+    expr: (sum by (cluster) (rate(dwd_raft_commit_duration_seconds_sum[15m])) / sum by (cluster) (rate(dwd_raft_commit_duration_seconds_count[15m]))) >= 0
+  - record: dwd:commits_unusually_slow:expected
+    expr: quantile without (season) (0.5, label_replace(dwd:commits_unusually_slow:seen offset 1d, "season", "1", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 2d, "season", "2", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 3d, "season", "3", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 4d, "season", "4", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 5d, "season", "5", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 6d, "season", "6", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 7d, "season", "7", "", "")) and count without (season) (label_replace(dwd:commits_unusually_slow:seen offset 1d, "season", "1", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 2d, "season", "2", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 3d, "season", "3", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 4d, "season", "4", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 5d, "season", "5", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 6d, "season", "6", "", "") or label_replace(dwd:commits_unusually_slow:seen offset 7d, "season", "7", "", "")) >= 3
+  - record: dwd:commits_unusually_slow:residual
+    expr: dwd:commits_unusually_slow:seen - dwd:commits_unusually_slow:expected
+  - record: dwd:commits_unusually_slow:spread
+    expr: clamp_min(1.4826 * quantile_over_time(0.5, abs(dwd:commits_unusually_slow:residual)[7d:15m]) > 0.1 * abs(dwd:commits_unusually_slow:expected) or 0.1 * abs(dwd:commits_unusually_slow:expected), 0.005) and count_over_time(abs(dwd:commits_unusually_slow:residual)[7d:15m]) >= 100
+  - alert: CommitsUnusuallySlow
+    expr: dwd:commits_unusually_slow:residual / dwd:commits_unusually_slow:spread > 6
+    for: 30m
+    keep_firing_for: 30m
+    labels:
+      severity: info
+    annotations:
+      summary: Commits are unusually slow for this time of day
+      description: Changes of metadata take far longer than at the same time on the last seven days. Every write waits for a commit, whatever its size.
+      command: dwctl debug perf
+      runbook: docs/how-to/find-what-is-slow.md
+- name: 'dwd: security'
+  rules:
+  - alert: CertificateEnding
+    expr: (min by (cluster, node) (dwd_node_certificate_left_seconds) <= 1814400) and on (cluster, node) (max by (cluster, node) (dwd_node_certificate_overdue{urgency="soon"}) > 0)
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The certificate of {{ $labels.node }} is not being renewed
+      description: A node renews its certificate when a third of its life is left. This one has not. When it ends, the other nodes refuse this one.
+      command: dwctl node show {{ $labels.node }}
+      runbook: docs/how-to/recover-expired-certificates.md
+  - alert: CertificateAboutToEnd
+    expr: (min by (cluster, node) (dwd_node_certificate_left_seconds) <= 604800) and on (cluster, node) (max by (cluster, node) (dwd_node_certificate_overdue{urgency="urgent"}) > 0)
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The certificate of {{ $labels.node }} is about to end
+      description: Renewing has been failing for most of the time that there was for it. When it ends, the other nodes refuse this one. Nodes that joined together end together.
+      command: dwctl node show {{ $labels.node }}
+      runbook: docs/how-to/recover-expired-certificates.md
+  - alert: AuthorityEnding
+    expr: min by (cluster, authority) (dwd_node_authority_left_seconds) < 15552000
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The certificate authority {{ $labels.authority }} ends soon
+      description: An authority that the nodes trust ends within half a year. It does not renew itself. Every certificate that it signed ends with it, and the cluster stops.
+      command: dwctl cluster authority show
+      runbook: docs/how-to/rotate-the-authority.md
+  - alert: OperatorCertificateEnding
+    expr: (max by (cluster, operator) (dwd_operators_certificate_left_seconds) <= 1814400) and on (cluster, operator) (max by (cluster, operator) (dwd_operators_certificate_overdue) > 0)
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: info
+    annotations:
+      summary: The certificate of the operator {{ $labels.operator }} is ending
+      description: Any use of dwctl renews an operator's certificate. This operator has not used it for a long time. After the end, the operator and any script that acts as them are locked out.
+      command: dwctl operator show {{ $labels.operator }}
+      runbook: docs/how-to/add-an-operator.md
+  - alert: SignInsRefused
+    expr: sum by (cluster, door) (((dwd_authentication_refused_total unless dwd_authentication_refused_total offset 5m) and on (cluster, node) dwd_process_uptime_seconds offset 5m) or increase(dwd_authentication_refused_total[5m])) >= 100
+    for: 2m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Many callers fail to authenticate at the {{ $labels.door }} door
+      description: Somebody guesses keys or tokens, or an application goes on with one that was revoked. They were all refused. If it is an application of yours, it does not work.
+      command: dwctl metrics query dwd.authentication.refused --by node
+      runbook: docs/how-to/rotate-keys.md
+- name: 'dwd: regions and webhooks'
+  rules:
+  - alert: RegionDown
+    expr: max by (cluster, region) (dwd_region_health{health="unhealthy"}) > 0
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: Region {{ $labels.region }} is out of reach
+      description: The region is down or cut off. From here the two look alike. Its clients may be without service, and changes for it pile up here.
+      command: dwctl region health
+      runbook: docs/how-to/regions.md
+  - alert: ReplicationLagging
+    expr: max by (cluster, region) (dwd_geo_lag_age_seconds) > 300
+    for: 5m
+    keep_firing_for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: Replication to {{ $labels.region }} is behind
+      description: The other region lacks changes that were made here some time ago. Those changes would be lost with this region. Readers there see older objects.
+      command: dwctl geo lag
+      runbook: docs/how-to/regions.md
+  - alert: RpoGuardRefusing
+    expr: sum by (cluster) (((dwd_geo_rpo_guarded_total{outcome="refused"} unless dwd_geo_rpo_guarded_total{outcome="refused"} offset 5m) and on (cluster, node) dwd_process_uptime_seconds offset 5m) or increase(dwd_geo_rpo_guarded_total{outcome="refused"}[5m])) >= 1
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: Writes are refused to keep a bucket's RPO
+      description: Replication is further behind than a bucket allows. Clients cannot write to that bucket.
+      command: dwctl geo lag
+      runbook: docs/how-to/regions.md
+  - alert: ReplicationRefused
+    expr: max by (cluster, region) (dwd_geo_lag_dead_letters) > 0
+    for: 15m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Region {{ $labels.region }} refuses some changes
+      description: The other region answers, but does not take some changes. They are kept and tried again. Those objects exist only here.
+      command: dwctl geo dead-letters list --region {{ $labels.region }}
+      runbook: docs/how-to/regions.md
+  - alert: ConflictsWaiting
+    expr: sum by (cluster) (dwd_conflicts_open) > 0
+    for: 1h
+    keep_firing_for: 5m
+    labels:
+      severity: info
+    annotations:
+      summary: Conflicts wait for a decision
+      description: Two regions wrote the same keys at once, and the bucket leaves the choice to people. The writes that lost are kept, but readers do not see them.
+      command: dwctl geo conflict list
+      runbook: docs/how-to/regions.md
+  - alert: WebhooksFailing
+    expr: sum by (cluster) (((dwd_notifying_failed_total unless dwd_notifying_failed_total offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_notifying_failed_total[15m])) >= 3
+    for: 15m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Notifications of buckets do not arrive
+      description: A webhook that is to be told of changes does not take its messages. The application behind it does not learn of new objects, and the events pile up.
+      command: dwctl metrics query dwd.notifying.failed --by node
+      runbook: docs/s3.md
+- name: 'dwd: jobs, backups and drills'
+  rules:
+  - alert: JobStuck
+    expr: max by (cluster, job_id, kind) (dwd_jobs_stalled_seconds) > 3600
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Job {{ $labels.job_id }} ({{ $labels.kind }}) is stuck
+      description: The job has not advanced for a long time. It is paused, or waits for something. What it began stays half done, and jobs that need the same things wait.
+      command: dwctl why {{ $labels.job_id }}
+      runbook: docs/how-to/find-out-why-something-waits.md
+  - alert: JobFailed
+    expr: sum by (cluster, kind) (((dwd_jobs_ended_total{state="failed"} unless dwd_jobs_ended_total{state="failed"} offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_jobs_ended_total{state="failed"}[1h])) >= 1
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: A job of the kind {{ $labels.kind }} has failed
+      description: A job met an error that trying again cannot mend. Its aim was not reached.
+      command: dwctl job list --all --kind {{ $labels.kind }}
+      runbook: docs/how-to/find-out-what-happened.md
+  - alert: BackupLate
+    expr: max by (cluster, policy) (dwd_backup_policy_alarms) > 0
+    for: 30m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The backup policy {{ $labels.policy }} does not keep up
+      description: A backup is overdue, the last one failed, there is none yet, or the policy misses its RPO. A restore would lose more than the policy promises.
+      command: dwctl backup status {{ $labels.policy }}
+      runbook: docs/how-to/backups.md
+  - alert: BackupDamaged
+    expr: max by (cluster, repo, depth) (dwd_backup_verification_failed{depth=~"catalogue|content|restore"}) > 0
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The repository {{ $labels.repo }} failed its {{ $labels.depth }} verification
+      description: Something in the repository is missing or wrong, or it could not be read in time. Some of its backups may not restore.
+      command: dwctl backup repo show {{ $labels.repo }}
+      runbook: docs/how-to/backups.md
+  - alert: BackupUnverified
+    expr: max by (cluster, repo, depth) (dwd_backup_verification_overdue{depth=~"catalogue|content|restore"}) > 0
+    for: 1h
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The {{ $labels.depth }} verification of the repository {{ $labels.repo }} is overdue
+      description: The repository has not been verified as often as its schedule says. Damage would go unnoticed until a restore is needed.
+      command: dwctl backup verify {{ $labels.repo }} --depth {{ $labels.depth }}
+      runbook: docs/how-to/backups.md
+  - alert: DrillFailed
+    expr: max by (cluster, scenario) (dwd_drills_failed) > 0
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The drill {{ $labels.scenario }} has failed
+      description: The last rehearsal of this recovery did not work, or missed its RTO or RPO. The real recovery would probably go the same way.
+      command: dwctl drill report {{ $labels.scenario }}
+      runbook: docs/how-to/drills.md
+  - alert: DrillOverdue
+    expr: max by (cluster, scenario) (dwd_drills_overdue_seconds) > 43200
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The drill {{ $labels.scenario }} is overdue
+      description: The drill has a schedule, and has not run to its end since it was due. Nobody knows whether this recovery still works.
+      command: dwctl drill list
+      runbook: docs/how-to/drills.md
+- name: 'dwd: objectives and alerts'
+  rules:
+  - alert: SloFastBurn
+    expr: max by (cluster, objective) (dwd_slo_burn_sustained{pair="fast"}) > 14.4
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The error budget of {{ $labels.objective }} burns fast
+      description: The last hour used more than 2 % of the 30-day budget, and it goes on. At this pace a whole budget is gone in two days.
+      command: dwctl slo explain {{ $labels.objective }}
+      runbook: docs/how-to/find-out-what-happened.md
+  - alert: SloMediumBurn
+    expr: max by (cluster, objective) (dwd_slo_burn_sustained{pair="medium"}) > 6
+    for: 5m
+    keep_firing_for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: The error budget of {{ $labels.objective }} has been burning for hours
+      description: The last six hours used more than 5 % of the 30-day budget, and it goes on. At this pace a whole budget is gone in five days.
+      command: dwctl slo explain {{ $labels.objective }}
+      runbook: docs/how-to/find-out-what-happened.md
+  - alert: SloSlowBurn
+    expr: max by (cluster, objective) (dwd_slo_burn_sustained{pair="slow"}) > 1
+    for: 1h
+    keep_firing_for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: The error budget of {{ $labels.objective }} will not last
+      description: The last three days used more than 10 % of the 30-day budget, and it goes on. At this pace the objective is missed.
+      command: dwctl slo explain {{ $labels.objective }}
+      runbook: docs/how-to/find-out-what-happened.md
+  - alert: ErrorBudgetLow
+    expr: min by (cluster, objective) (dwd_slo_budget_left) < 0.1
+    for: 5m
+    keep_firing_for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: The error budget of {{ $labels.objective }} is nearly spent
+      description: The last 30 days have used nearly all that the objective allows to go wrong. One more incident misses the objective. Risky jobs wait, where admission is bound to the budget.
+      command: dwctl slo explain {{ $labels.objective }}
+      runbook: docs/how-to/find-out-what-happened.md
+  - alert: ErrorBudgetExhausted
+    expr: min by (cluster, objective) (dwd_slo_budget_left) <= 0
+    for: 5m
+    keep_firing_for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: The objective {{ $labels.objective }} is missed
+      description: More went wrong in the last 30 days than the objective allows. Users got less than they were promised.
+      command: dwctl slo explain {{ $labels.objective }}
+      runbook: docs/how-to/find-out-what-happened.md
+  - alert: AlertDeliveryFailed
+    expr: max by (cluster, channel) (dwd_alerting_dead_letters) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: Alerts do not reach the channel {{ $labels.channel }}
+      description: The channel refused a message, or did not take it however often it was tried. Whoever relies on that channel has missed an alert.
+      command: dwctl alert outbox list --channel {{ $labels.channel }}
+      runbook: docs/how-to/send-alerts-to-a-pager.md

@@ -1,0 +1,57 @@
+"""Writes the reference of the alerts from the table of rules."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from textwrap import fill
+
+from dwd.alerting.core.conditions.signal import Unit
+from dwd.alerting.core.rule import Rule, filled
+from dwd.alerting.rules.table import RULES, SECTIONS
+
+COLUMNS = 120
+HEAD = f"""\
+# Alerts
+
+`make docs` writes this page from the table of {len(RULES)} rules. The cluster evaluates them itself
+([how](design/alert-rules.md)), and [Prometheus can](../deploy/prometheus/rules.yaml) too.
+
+Critical means that somebody must act now, Warning on the next working day, and Info not at all. An alert carries its
+command with the words in capitals filled in.
+"""
+
+
+def reference() -> str:
+    """Returns the text of docs/alerts.md."""
+    lines = [HEAD, "| alert | severity | says |", "| --- | --- | --- |"]
+    lines += (f"| {_link(rule.name)} | {rule.severity.title} | {rule.summary_of(())} |" for rule in RULES)
+    for title, rules in SECTIONS.items():
+        lines += ("", f"## {title}")
+        lines += (line for rule in rules for paragraph in _paragraphs(rule) for line in ("", paragraph))
+    return "\n".join(lines) + "\n"
+
+
+def _paragraphs(rule: Rule) -> Iterator[str]:
+    yield f"### {rule.name}"
+    fires, ends = (_after(seconds) for seconds in (rule.for_seconds, rule.clear_seconds))
+    yield _wrapped(f"{rule.severity.title}. Condition: {rule.condition}. It fires {fires}, and is resolved {ends}.")
+    yield _wrapped(f"**Meaning.** {rule.meaning}")
+    yield _wrapped(f"**Impact.** {rule.impact}")
+    yield _wrapped(f"**Diagnosis.** {rule.diagnosis}")
+    yield f"```console\n$ {filled(rule.command, str.upper)}\n```"
+    yield _wrapped(f"**Mitigation.** {rule.mitigation} See [the runbook]({rule.runbook.removeprefix('docs/')}).")
+    for equal in dict.fromkeys(one.equal for one in rule.inhibits):
+        muted = ", ".join(_link(one.rule) for one in rule.inhibits if one.equal == equal)
+        yield _wrapped(f"It mutes{' for the same ' + ' and '.join(equal) if equal else ''}: {muted}.")
+
+
+def _after(seconds: int) -> str:
+    return f"after {Unit.SECONDS.show(seconds)}" if seconds else "at once"
+
+
+def _link(name: str) -> str:
+    return f"[{name}](#{name.lower()})"
+
+
+def _wrapped(text: str) -> str:
+    return fill(text, COLUMNS, break_on_hyphens=False, break_long_words=False)
