@@ -19,7 +19,6 @@ from dwd.alerting.engine.lookout import Lookout
 from dwd.alerting.engine.quorum import ControlQuorum, MemoFile
 from dwd.alerting.engine.store import LedgerStore
 from dwd.alerting.evaluator import Evaluator
-from dwd.alerting.rules.table import RULES
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.records.table import TOGETHER_VERSION
 from dwd.meta.core.control.state import Part
@@ -37,7 +36,7 @@ def alerting(
     essentials: Essentials, network: Network, metadata: Metadata, background: Background, history: MetricHistory
 ) -> Iterator[AlertDesk]:
     meta, host, clock, rng = metadata.client, metadata.host, essentials.clock, essentials.rng
-    cluster_id, rules = essentials.identity.cluster_id, {rule.name: rule for rule in RULES}
+    cluster_id, rules = essentials.identity.cluster_id, {rule.name: rule for rule in essentials.ports.alert_rules}
     kept = ChannelStore(meta=meta, clock=clock, ring=essentials.keyring)
     channels, store = ChannelSender(kept, clock), LedgerStore(meta, clock, host.unix_ms)
 

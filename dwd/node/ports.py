@@ -10,6 +10,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
 
+from dwd.alerting.core.rule import Rule
+from dwd.alerting.rules.table import RULES
 from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
 from dwd.devices.service import LocalFragments
@@ -52,3 +54,4 @@ class Ports:
     """Does for bulk lanes what `ways` does for gRPC."""
     fragments: Callable[[Clock], LocalFragments] = LocalFragments
     """Makes what serves the fragments on this node's own devices."""
+    alert_rules: tuple[Rule, ...] = RULES

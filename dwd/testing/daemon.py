@@ -1,6 +1,7 @@
 """The daemon on ports that fail on order or record what was not synced: for test clusters and drills.
 
-    python -m dwd.testing.daemon run --config FILE [--faults RULES] [--record-unsynced DIR [--ignore-syncs PATH]]
+    python -m dwd.testing.daemon run --config FILE [--faults RULES] [--hurry-alerts]
+        [--record-unsynced DIR [--ignore-syncs PATH]]
 
 It is the product's node (`dwd.node`) in all else. Faults are refused beyond loopback (`dwd.testing.faults`). What was
 recorded is taken back by `dwd.runtime.undo_log`, once the daemon was killed: so a test cuts its power.
@@ -10,6 +11,7 @@ from __future__ import annotations
 
 import os
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -36,12 +38,14 @@ def run(
         list[Path] | None, typer.Option(help="With --record-unsynced: a directory whose syncs do nothing.")
     ] = None,
     faults: Annotated[Path | None, typer.Option(help="On loopback only: rules of faults to inject.")] = None,
+    hurry_alerts: Annotated[bool, typer.Option(help="Cut the waits and windows of the alert rules short.")] = False,
 ) -> None:
     """Run the daemon in the foreground until SIGTERM or SIGINT."""
     with importing():
         from dwd.config.load import load
         from dwd.node.main import run_daemon
         from dwd.node.ports import Ports
+        from dwd.testing.hurried_rules import hurried_rules
         from dwd.testing.ports import faulty_ports, recording_disk
 
     settings = load(config, os.environ)
@@ -50,6 +54,8 @@ def run(
         ports = Ports(disk=recording_disk(settings, record_unsynced, ignoring=ignore_syncs or ()))
     if faults is not None:
         ports = faulty_ports(settings, faults, ports.disk)
+    if hurry_alerts:
+        ports = replace(ports, alert_rules=hurried_rules())
     sys.exit(run_daemon(settings, ports))
 
 

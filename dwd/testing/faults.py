@@ -8,6 +8,7 @@ FILE is JSON and is read again whenever it changes; all nodes of a cluster may s
      "delay_ms": [[SOURCE, TARGET, MILLISECONDS]]   it passes later
      "clock_ms": {NODE: MILLISECONDS}               the node's wall clock is so far ahead (or, negative, behind)
      "full":     [NODE, ...]                        the node's files cannot grow, its databases neither
+     "sync_ms":  {NODE: MILLISECONDS}               each sync of the node's files takes so much longer
      "slow_ms":  {NODE: MILLISECONDS}}              the node's devices answer so much later
 
 Nodes are named by their ids in hex. A write in progress is never seen: replace the file by renaming.
@@ -17,9 +18,11 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -50,6 +53,7 @@ class Rules:
     delay_ms: Mapping[Link, float] = field(default_factory=dict)
     clock_ms: Mapping[NodeId, int] = field(default_factory=dict)
     full: frozenset[NodeId] = frozenset()
+    sync_ms: Mapping[NodeId, float] = field(default_factory=dict)
     slow_ms: Mapping[NodeId, float] = field(default_factory=dict)
 
 
@@ -139,6 +143,8 @@ class Faults:
         self.clock.offset_ms = self._rules.clock_ms.get(self._node, 0)
         if self._files is not None:
             self._files.space_bytes = 0 if self._node in self._rules.full else None
+            delay_ms = self._rules.sync_ms.get(self._node)
+            self._files.before_sync = partial(time.sleep, delay_ms / 1000) if delay_ms else None
 
 
 def load_rules(path: Path) -> Rules:
@@ -150,6 +156,7 @@ def load_rules(path: Path) -> Rules:
             delay_ms={(_node(a), _node(b)): float(ms) for a, b, ms in document.pop("delay_ms", ())},
             clock_ms={_node(node): int(ms) for node, ms in document.pop("clock_ms", {}).items()},
             full=frozenset(_node(node) for node in document.pop("full", ())),
+            sync_ms={_node(node): float(ms) for node, ms in document.pop("sync_ms", {}).items()},
             slow_ms={_node(node): float(ms) for node, ms in document.pop("slow_ms", {}).items()},
             **document,
         )

@@ -19,6 +19,9 @@ from tests.testing_daemon import faulty_daemon
 class Faulty(Cluster):
     """A development cluster whose daemons obey a file of fault rules."""
 
+    options: tuple[str, ...] = ()
+    """Further options of its daemons."""
+
     @property
     def rules(self) -> Path:
         return self.root / "faults.json"
@@ -31,7 +34,7 @@ class Faulty(Cluster):
             nodes=self.size,
             profile=self.profile,
             report=lambda _: None,
-            command=faulty_daemon("--faults", str(self.rules)),
+            command=faulty_daemon("--faults", str(self.rules), *self.options),
         )
         return self
 
@@ -53,4 +56,4 @@ class Faulty(Cluster):
     def begin(self, *names: str) -> None:
         """Start daemons and wait for nothing."""
         for name in names:
-            processes.start(DevFolder(root=self.root), name, faulty_daemon("--faults", str(self.rules)))
+            processes.start(DevFolder(root=self.root), name, faulty_daemon("--faults", str(self.rules), *self.options))

@@ -1,0 +1,29 @@
+"""The alert rules with their times cut short, so that a test sees an alert fire and resolve within a minute."""
+
+from __future__ import annotations
+
+from dataclasses import fields, is_dataclass, replace
+from typing import TypeVar
+
+from dwd.alerting.core.conditions.anomaly import Anomaly
+from dwd.alerting.core.rule import Rule
+from dwd.alerting.rules.table import RULES
+from dwd.observability.history.query import Query
+
+T = TypeVar("T")
+
+WINDOW_SECONDS = 30
+
+
+def hurried_rules() -> tuple[Rule, ...]:
+    """Returns rules that do not wait. Their signals, thresholds and all else are as shipped."""
+    return tuple(replace(rule, condition=_short(rule.condition), for_seconds=0, clear_seconds=0) for rule in RULES)
+
+
+def _short(part: T) -> T:
+    """Cuts the window of every query in a condition. An anomaly's window is the step of its past, and stays."""
+    if isinstance(part, Query):
+        return replace(part, window_seconds=min(part.window_seconds, WINDOW_SECONDS))
+    if not is_dataclass(part) or isinstance(part, Anomaly | type):
+        return part
+    return replace(part, **{one.name: _short(getattr(part, one.name)) for one in fields(part)})
