@@ -25,7 +25,18 @@ FINE = frozenset({"leader", "replicate", "unknown"})
 def head(found: admin_pb2.ClusterStatusReply) -> list[str]:
     """What the whole holds and how redundant it is, after the line that names its health."""
     regions = f"regions: {found.regions}" if found.regions else ""
-    return [line for line in (usage_line(found), blocks_line(found), certificates_line(found), regions) if line]
+    lines = (usage_line(found), blocks_line(found), certificates_line(found), regions, alerts_line(found))
+    return [line for line in lines if line]
+
+
+def alerts_line(found: admin_pb2.ClusterStatusReply) -> str:
+    """Counts the alerts. It is empty while there are none, and nothing is undelivered."""
+    alerts, headings = found.alerts, ("critical", "warning", "info", "acknowledged", "muted")
+    counts = ", ".join(f"{count:,} {heading}" for heading in headings if (count := getattr(alerts, heading)))
+    parts = [f"{counts} (dwctl alert list)"] if counts else []
+    parts += ["no channel tells anybody"] if counts and not alerts.channels else []
+    parts += [f"{alerts.dead_letters:,} not delivered (dwctl alert outbox list)"] if alerts.dead_letters else []
+    return f"alerts: {'; '.join(parts)}" if parts else ""
 
 
 def usage_line(found: admin_pb2.ClusterStatusReply) -> str:

@@ -11,7 +11,7 @@ from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, admin, as_doc
 
 EXAMPLE = "Example: dwctl why j142; dwctl why n2; dwctl why shard/3; dwctl why photos/cat.jpg; dwctl why cluster"
 _THINGS = (
-    "A node, device, group, shard, job, bucket, BUCKET/KEY or block; or: cluster. "
+    "A node, device, group, shard, job, alert, bucket, BUCKET/KEY or block; or: cluster. "
     "Where a name could mean two things, put its kind in front, like bucket/n2."
 )
 WHY_SECONDS = 2 * STATUS_SECONDS

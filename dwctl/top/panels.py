@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from dwctl import job_display
 from dwctl.status_page import group_state
-from dwctl.tables import ID_CHARS, Column, Table, table
+from dwctl.tables import COLOURS, ID_CHARS, Column, Table, table
 from dwctl.text import natural, when
 from dwctl.top import cells
 from dwctl.top.cells import UNKNOWN, Cell
@@ -19,7 +19,7 @@ from dwctl.top.rates import Flow, Rates
 from dwd.base.units import format_bytes, format_duration
 
 if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2, events_pb2, jobs_pb2, shards_pb2
+    from dwd.pb.admin.v1 import admin_pb2, alerts_pb2, diagnosis_pb2, events_pb2, jobs_pb2, shards_pb2
 
 HISTORY_CELLS = 24
 SLOW_LOOP_SECONDS = 0.1
@@ -106,6 +106,10 @@ JOB_COLUMNS = (
     *(Column(name="job"), Column(name="kind"), Column(name="progress", rank=2), figure_column("done", 1)),
     *(figure_column("age", 3), Column(name="runner", rank=4), Column(name="step")),
 )
+ALERT_COLUMNS = (
+    *(Column(name="severity"), Column(name="alert", rank=1), Column(name="state"), figure_column("age", 2)),
+    Column(name="what"),
+)
 EVENT_COLUMNS = (
     figure_column("time", 0),
     Column(name="event", rank=2),
@@ -118,11 +122,13 @@ def panels(found: diagnosis_pb2.Overview, rates: Rates) -> tuple[Panel, ...]:
     names = {node.id: node.name or node.id for node in found.status.nodes}
     loads = {shard.group: shard for shard in found.shards}
     shards = tuple(_shard(group, loads.get(group.group), names) for group in found.status.groups)
+    alerts = tuple(_alert(place, one, found.status.now_unix_ms) for place, one in enumerate(found.alerts))
     return (
         Panel(name="nodes", columns=NODE_COLUMNS, rows=tuple(_nodes(found.status, rates))),
         Panel(name="shards", columns=SHARD_COLUMNS, rows=shards, order=3),
         Panel(name="traffic", columns=TRAFFIC_COLUMNS, rows=tuple(_operations(rates)), order=1),
         Panel(name="jobs", columns=JOB_COLUMNS, rows=tuple(map(_job, found.jobs)), headed=False),
+        Panel(name="alerts", columns=ALERT_COLUMNS, rows=alerts, headed=False),
         Panel(
             name="events", columns=EVENT_COLUMNS, rows=tuple(starmap(event_row, enumerate(found.events))), headed=False
         ),
@@ -274,6 +280,19 @@ def _job_details(job: jobs_pb2.JobInfo) -> Facts:
     yield "asked by", job.asked_by
     yield from (("plan", line) for line in job.lines)
     yield "see", f"dwctl job watch {job.job}"
+
+
+def _alert(place: int, alert: alerts_pb2.AlertInfo, now_unix_ms: int) -> Row:
+    """The first column sorts as the node did: the worst first."""
+    name, loud = alert.id or alert.rule, alert.state == "firing" and not alert.muted_by
+    row = (
+        Cell(alert.severity, COLOURS.get(alert.severity, "") if loud else "dim", place),
+        *(Cell(alert.id or "-", "bold"), cells.state("muted" if alert.muted_by else alert.state)),
+        *(cells.seconds(max(0, now_unix_ms - alert.fired_unix_ms) / 1000), Cell(alert.summary)),
+    )
+    facts = {"seen": alert.explanation, "rule": alert.rule, "muted by": alert.muted_by, "what helps": alert.command}
+    told = (*((fact, text) for fact, text in facts.items() if text), ("see", f"dwctl why alert/{name}"))
+    return Row(key=name, cells=row, details=lambda: told)
 
 
 def event_row(number: int, event: events_pb2.Event) -> Row:

@@ -12,7 +12,7 @@ PAGE_ROWS = 10
 FAR = 1 << 30
 MOVES = {"up": -1, "k": -1, "down": 1, "j": 1, "page up": -PAGE_ROWS, "page down": PAGE_ROWS, "home": -FAR, "end": FAR}
 KEYS = (
-    ("tab, 1 to 5", "Choose a panel."),
+    ("tab, 1 to 6", "Choose a panel."),
     ("↑ ↓, j k", "Choose a row, or scroll an open one. Page keys, Home and End move further."),
     ("enter", "Open the row, and close it again."),
     ("← →, s", "Sort by another column."),

@@ -128,14 +128,14 @@ def see_the_doctor(record: Record) -> None:
     folder = DevFolder(root=record.folder / LAB)
     misconfigure.plant(folder)
     record.do("dwctl wait node/n2=up node/n3=up cluster=serving")
-    record.say("This cluster also has no backups, which the doctor is told to pass over.")
-    told = record.show("dwctl doctor --skip no-backup", code=1)
+    record.say("This cluster also has no backups and no channel for alerts, which the doctor is told to pass over.")
+    told = record.show("dwctl doctor --skip no-backup --skip no-alert-channel", code=1)
     if missed := [check for check in misconfigure.PLANTED if check not in told]:
         sys.exit(f"the doctor did not find: {', '.join(missed)}")
     misconfigure.mend(folder)
     record.do("dwctl wait cluster=healthy")
     record.say("Once they are mended:")
-    record.show("dwctl doctor --skip no-backup")
+    record.show("dwctl doctor --skip no-backup --skip no-alert-channel")
 
 
 def end(record: Record, visitors: Visitors, objects: int) -> None:

@@ -34,7 +34,7 @@ def top(
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Watch nodes, shards, traffic, healing, jobs and events. Press ? for the keys."""
+    """Watch nodes, shards, traffic, healing, jobs, alerts and events. Press ? for the keys."""
     from dwctl.top import live
     from dwctl.top.view import View
 

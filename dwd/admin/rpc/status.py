@@ -6,12 +6,14 @@ import asyncio
 import resource
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from dwd.admin.access import role_name
 from dwd.admin.context import PEER_SECONDS, AdminContext
 from dwd.admin.operators import operator_alarms
 from dwd.admin.regions import summary
+from dwd.admin.rpc.alerts.reading import count_alerts
 from dwd.admin.rpc.certificates import authority_infos, certificate_alarms, certificate_info, is_urgent
 from dwd.admin.rpc.device_state import full_since_unix_ms, state_of
 from dwd.admin.rpc.figures import add_figures, add_figures_here, buckets_known
@@ -93,6 +95,8 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     if topology.layout is not None:
         reply.layout_epoch = topology.layout.epoch
     reply.regions = await summary(context)
+    with suppress(DwError):  # then it is not known
+        reply.alerts.CopyFrom(await count_alerts(context.alerts))
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
     add_answers(reply, topology, context.meta.shards(), heard, buckets=buckets_known(context))

@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from dwd.admin.context import AdminContext
 from dwd.admin.events.reading import read_history
-from dwd.admin.why import bucket, cluster, device, goal, group, job, node, shard, stored
+from dwd.admin.why import alert, bucket, cluster, device, goal, group, job, node, shard, stored
 from dwd.admin.why.explanation import Explanation
 from dwd.admin.why.seen import Seen
 from dwd.base.errors import InvalidArgument, NotFound
@@ -55,9 +55,9 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
     raise NotFound(
         "why.not_found",
         f"nothing is called {wanted[:63]!r}",
-        hint="jobs look like j142, groups and shards are numbers (`dwctl raft status`) or control; nodes and devices "
-        "have names and ids (`dwctl node list`, `dwctl device list`), blocks ids (`dwctl heal status`), buckets names, "
-        "objects are BUCKET/KEY; or cluster",
+        hint="jobs look like j142, alerts like a17, groups and shards are numbers (`dwctl raft status`) or control; "
+        "nodes and devices have names and ids (`dwctl node list`, `dwctl device list`), blocks ids "
+        "(`dwctl heal status`), buckets names, objects are BUCKET/KEY; or cluster",
     )
 
 
@@ -139,6 +139,7 @@ _FINDERS: Mapping[str, Finder] = {
     "bucket": _bucket,
     "block": _block,
     "object": _object,
+    "alert": alert.explain,
 }
 """The keys are the kinds that may stand in front of a name. A name without one is tried in this order."""
 _REMEMBERED = {"job": "job", "node": "node", "shard": "group", "group": "group", "device": "device", "bucket": "bucket"}

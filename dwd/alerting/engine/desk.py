@@ -7,10 +7,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from dwd.alerting.channels.core.notification import Notification
-from dwd.alerting.engine.core import outbox
+from dwd.alerting.core.rule import Severity
+from dwd.alerting.engine.core import outbox, policies
 from dwd.alerting.engine.core.incidents import Scene
 from dwd.alerting.engine.core.ledger import Ledger
 from dwd.alerting.engine.core.muting import Muting
+from dwd.alerting.engine.core.tuning import in_force
 from dwd.alerting.engine.core.values import Alert, Incident, State, number_of
 from dwd.alerting.engine.evaluation import Evaluation
 from dwd.alerting.engine.lookout import Lookout, Quorum
@@ -35,6 +37,18 @@ class Look:
     def incident_of(self, alert: Alert) -> Incident | None:
         return next((one for one in self.ledger.incidents.values() if alert.number in one.alerts), None)
 
+    def unheard_rules(self) -> tuple[str, ...]:
+        """Returns the critical rules whose alerts go to no channel, unless a route asks for some label's value."""
+        ordered = policies.in_order(self.ledger.policies)
+        rules = in_force(self.scene.rules, self.ledger.tunings).values()
+        samples = (Alert(rule=rule.name, labels=(), severity=rule.severity, since_unix_ms=0) for rule in rules)
+        return tuple(
+            alert.rule
+            for alert in samples
+            if alert.severity is Severity.CRITICAL
+            and not policies.route(policies.policy_for(alert, ordered), alert, self.scene.channels)
+        )
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AlertDesk:
@@ -47,13 +61,12 @@ class AlertDesk:
     evaluation: Evaluation
     lookout: Lookout
 
-    async def look(self) -> Look:
-        """Needs no quorum: alerts are wanted most while the cluster is broken."""
-        ledger = None
+    async def look(self, *, nearby: bool = False) -> Look:
+        """Needs no quorum: alerts are wanted most while the cluster is broken. With `nearby` it waits for none."""
         if self.quorum.is_led():
             with suppress(Unavailable, DeadlineExceeded, Busy):
-                ledger = await self.store.read()
-        return self.look_at(ledger or await self.store.read(nearby=True), stale=ledger is None)
+                return self.look_at(await self.store.read(nearby=nearby))
+        return self.look_at(await self.store.read(nearby=True), stale=True)
 
     def look_at(self, ledger: Ledger, *, stale: bool = False) -> Look:
         scene, unix_ms, outage = self.scene(), self.unix_ms(), self.lookout.outage

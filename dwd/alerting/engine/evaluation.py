@@ -26,6 +26,8 @@ ROUND_SECONDS = 2.0
 FOLLOWER_SECONDS = 30.0
 """Other nodes only wait to be woken by an election."""
 WATCHING_SECONDS = 30.0
+JUDGEMENT_SECONDS = 20.0
+"""Older judgements are not acted on: the process has stood still since it made them."""
 OWN_RULES = frozenset({QUORUM_RULE, FAILED_RULE})
 """The engine judges these itself."""
 
@@ -49,7 +51,7 @@ class Evaluation:
         self._clock, self._rng = clock, rng
         self._tenure: Tenure | None = None
         self._unfinished: Sequence[Judgement] = ()
-        self._played = float("-inf")
+        self._played = self._judged_at = float("-inf")
         self.on_round: Callable[[], None] = lambda: None
         self.unjudged: dict[str, str] = {}
         """Why a rule could not be judged when it was tried last."""
@@ -77,7 +79,8 @@ class Evaluation:
         def play(draft: Draft) -> Work[bool | None]:
             if not tenure.holds(draft.head):
                 return None
-            return (yield from rounds.play(draft, self._scene(), judgements))
+            recent = self._clock.monotonic() - self._judged_at <= JUDGEMENT_SECONDS
+            return (yield from rounds.play(draft, self._scene(), judgements if recent else ()))
 
         finished = await self._store.change_in_pieces(play, tenure=tenure, nearby=True)
         if finished is None:
@@ -93,6 +96,7 @@ class Evaluation:
         return Tenure(token=token, ahead_ms=draft.steady_ms - int(self._clock.monotonic() * 1000), clock=self._clock)
 
     async def _judged(self) -> list[Judgement]:
+        self._judged_at = self._clock.monotonic()
         rules = in_force(self._scene().rules, self._store.last.tunings)
         judgements = await self._judge.evaluate([rule for name, rule in rules.items() if name not in OWN_RULES])
         self.unjudged |= {judgement.rule.name: judgement.unjudged for judgement in judgements}

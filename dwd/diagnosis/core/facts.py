@@ -20,6 +20,7 @@ class Source(StrEnum):
     CONTROL = "control"
     BACKUPS = "backups"
     GOALS = "goals"
+    ALERTS = "alerts"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,6 +130,17 @@ class ClosedPort:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Alerting:
+    """Who would hear of an alert."""
+
+    channels: int = 0
+    unheard: tuple[str, ...] = ()
+    """The critical rules whose alerts no channel would be sent."""
+    dead_letters: Mapping[str, int] = field(default_factory=dict)
+    """By channel."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Facts:
     """What was found. `missing` says of each source what it did not tell."""
 
@@ -150,4 +162,5 @@ class Facts:
     staged_layout_ms: int = 0
     """Since when a layout waits for an operator; 0 where none does."""
     backups: tuple[Backup, ...] = ()
+    alerting: Alerting | None = None
     missing: Mapping[Source, str] = field(default_factory=dict)

@@ -11,6 +11,7 @@ import pytest
 from dwd.base.units import DAY_MS, GIB, MIB
 from dwd.diagnosis.core.doctor import CHECKS, FINDINGS_MAX, examine
 from dwd.diagnosis.core.facts import (
+    Alerting,
     Backup,
     Bucket,
     Certificate,
@@ -169,8 +170,14 @@ FIRING = [
     ("certificate", "warning", "operator x", certificate("operator", 1)),
     ("certificate", "warning", "s3 listener of n2", listener(**SOON)),
     ("plain-http", "warning", "0.0.0.0:443 has no TLS", listener(encrypted=False)),
+    ("no-alert-channel", "warning", "there is no channel", sound(alerting=Alerting())),
+    ("no-alert-channel", "advice", "there is no channel", sound(alerting=Alerting(), objects=0)),
+    ("no-alert-channel", "warning", "of NodeDown", sound(alerting=Alerting(channels=1, unheard=("NodeDown",)))),
+    ("undelivered-alerts", "warning", "2 dead letters", sound(alerting=Alerting(channels=1, dead_letters={"a": 2}))),
 ]
 QUIET = [
+    ("no-alert-channel", sound(alerting=Alerting(channels=1))),
+    ("undelivered-alerts", sound(alerting=Alerting(channels=1))),
     ("failed-over", second("nodes", failed_over=True, in_maintenance=True)),
     ("failed-over", second("nodes", failed_over=True, up=False)),
     ("survival-goal", sound(buckets=NONE)),

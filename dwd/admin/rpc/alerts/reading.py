@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from contextlib import suppress
 
 from dwd.admin.context import PEER_SECONDS, AdminContext
@@ -11,13 +11,13 @@ from dwd.alerting.core.matchers import all_match, parse_matchers
 from dwd.alerting.engine.core import incidents, policies
 from dwd.alerting.engine.core.response import ResponseTimes
 from dwd.alerting.engine.core.tuning import rule_named
-from dwd.alerting.engine.core.values import Alert
+from dwd.alerting.engine.core.values import Alert, State
 from dwd.alerting.engine.desk import AlertDesk
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
+from dwd.pb.admin.v1 import admin_pb2, alerts_pb2_grpc
 from dwd.pb.admin.v1 import alerts_pb2 as pb
-from dwd.pb.admin.v1 import alerts_pb2_grpc
 from dwd.rpc.calls import call
 from dwd.runtime.turns import in_turns
 
@@ -38,6 +38,26 @@ async def list_alerts(desk: AlertDesk, request: pb.ListAlertsRequest) -> pb.List
         waiting_deliveries=len(look.ledger.deliveries) - dead,
         dead_letters=dead,
     )
+
+
+async def worst_alerts(desk: AlertDesk, most: int) -> list[pb.AlertInfo]:
+    """Returns those that have fired, by this node's copy."""
+    look = await desk.look(nearby=True)
+    return await in_turns(alert_infos(look, [one for one in look.alerts if one.state is not State.PENDING][:most]))
+
+
+async def count_alerts(desk: AlertDesk) -> admin_pb2.AlertCounts:
+    """Goes by this node's copy."""
+    look = await desk.look(nearby=True)
+
+    def heading(alert: Alert) -> str:
+        if alert.state is State.ACKNOWLEDGED:
+            return "acknowledged"
+        return "muted" if look.muting.reason(alert) else alert.severity.name.lower()
+
+    headings = await in_turns(collect((heading(one) for one in look.alerts if one.state is not State.PENDING), PIECE))
+    dead = sum(one.dead for one in look.ledger.deliveries.values())
+    return admin_pb2.AlertCounts(**Counter(headings), channels=len(look.scene.channels), dead_letters=dead)
 
 
 async def get_alert(desk: AlertDesk, name: str) -> pb.GetAlertReply:

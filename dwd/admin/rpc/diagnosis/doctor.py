@@ -24,6 +24,7 @@ _SOURCES: Mapping[Source, Callable[[AdminContext], Awaitable[sources.Addition]]]
     Source.CONTROL: sources.control,
     Source.BACKUPS: sources.backups,
     Source.GOALS: sources.goals,
+    Source.ALERTS: sources.alerts,
 }
 
 

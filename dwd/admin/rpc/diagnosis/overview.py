@@ -7,6 +7,7 @@ from collections import defaultdict
 
 from dwd.admin.context import PEER_SECONDS, AdminContext
 from dwd.admin.events.reading import read_history
+from dwd.admin.rpc.alerts.reading import worst_alerts
 from dwd.admin.rpc.diagnosis.peers import stub_of
 from dwd.admin.rpc.events import event_message
 from dwd.admin.rpc.healing import cluster_healing
@@ -22,6 +23,7 @@ from dwd.rpc.calls import call
 
 JOBS_MAX = 100
 EVENTS_MAX = 50
+ALERTS_MAX = 100
 
 
 async def overview(context: AdminContext) -> pb.Overview:
@@ -41,6 +43,7 @@ async def overview(context: AdminContext) -> pb.Overview:
         jobs=[job_info(context, row) for row in context.jobs.live()[:JOBS_MAX]],
         shards=shards.shards,
         events=map(event_message, history.events),
+        alerts=await worst_alerts(context.alerts, ALERTS_MAX),
     )
 
 

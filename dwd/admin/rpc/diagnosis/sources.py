@@ -15,11 +15,13 @@ from dwd.admin.rpc.diagnosis.pieces import MACHINE, piece
 from dwd.admin.rpc.dr.backups import policy_infos
 from dwd.admin.rpc.status import cluster_status
 from dwd.admin.rpc.workers import list_workers
+from dwd.alerting.engine.core.outbox import dead_letters
 from dwd.base.errors import DwError
 from dwd.base.ids import hex_id, job_name, stamp_ms
 from dwd.base.json_form import from_json
 from dwd.base.units import DAY_MS, first_few
 from dwd.diagnosis.core.facts import (
+    Alerting,
     Backup,
     Bucket,
     Certificate,
@@ -246,6 +248,13 @@ async def backups(context: AdminContext) -> Addition:
         for one in await policy_infos(context.dr)
     )
     return lambda facts: replace(facts, backups=told)
+
+
+async def alerts(context: AdminContext) -> Addition:
+    look = await context.alerts.look(nearby=True)
+    dead = dead_letters(look.ledger.deliveries.values())
+    told = Alerting(channels=len(look.scene.channels), unheard=look.unheard_rules(), dead_letters=dead)
+    return lambda facts: replace(facts, alerting=told)
 
 
 def _with_silent(context: AdminContext, facts: Facts, source: Source, heard: set[str]) -> Mapping[Source, str]:

@@ -41,6 +41,12 @@ def summary(alert: Alert, rules: Mapping[str, Rule]) -> str:
     return " ".join((alert.rule, *(f"{name}={value}" for name, value in alert.labels)))
 
 
+def things(alert: Alert) -> Iterator[str]:
+    """Yields the subjects of events that its labels name."""
+    labels = dict(alert.labels)
+    return filter(is_subject, (f"{name}/{labels[name]}" for name in _SUBJECT_LABELS if labels.get(name)))
+
+
 def _event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> events.RecordEvent:
     first, firing = alerts[0], alerts[0].state is State.FIRING
     if len(alerts) > 1:
@@ -50,21 +56,16 @@ def _event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> event
         lasted = f" after {format_duration(first.resolved_after_ms / 1000)}" if first.state is State.RESOLVED else ""
         text = f"Alert {first.name} {'fires' if firing else f'is {first.state}{lasted}'}: {summary(first, rules)}"
     own = [subjects.alert(alert.name) for alert in alerts]
-    things = dict.fromkeys(thing for alert in alerts for thing in _things(alert))
+    others = dict.fromkeys(thing for alert in alerts for thing in things(alert))
     if firing:
-        causes = tuple(events.Cause(about=thing, kinds=_TROUBLES, within_ms=CAUSE_MS) for thing in _things(first))
+        causes = tuple(events.Cause(about=thing, kinds=_TROUBLES, within_ms=CAUSE_MS) for thing in things(first))
     else:
         causes = (events.Cause(about=own[0], kinds=("alert.firing",)),)
     return events.RecordEvent(
         kind=f"alert.{first.state}",
         text=text,
-        about=(*own, *things)[:SUBJECTS_MAX],
+        about=(*own, *others)[:SUBJECTS_MAX],
         severity=events.Severity(firing and first.severity > Severity.INFO),
         causes=causes,
         by=by,
     )
-
-
-def _things(alert: Alert) -> Iterator[str]:
-    labels = dict(alert.labels)
-    return filter(is_subject, (f"{name}/{labels[name]}" for name in _SUBJECT_LABELS if labels.get(name)))

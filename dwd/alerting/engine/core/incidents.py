@@ -60,7 +60,7 @@ def dispatch(draft: Draft, scene: Scene) -> Work[None]:
     yield from _group(draft, scene, [fired[number] for number in sorted(audible - grouped)])
     for incident in sorted(draft.incidents.values(), key=lambda one: -one.group.severity):
         members = [fired[number] for number in incident.alerts if number in audible]
-        if members and (not incident.told or not draft.is_full()):
+        if members and not draft.is_full(urgent=not incident.told):
             _tell(draft, scene, incident, members)
             yield
 
@@ -113,6 +113,8 @@ def _group(draft: Draft, scene: Scene, newcomers: Sequence[Alert]) -> Work[None]
         if not count % PIECE:
             yield
     for group, numbers in joining.items():
+        if draft.is_full(urgent=True):
+            break
         incident = joinable.get(group) or _opened(draft, scene, group)
         _keep(draft, replace(incident, alerts=(*incident.alerts, *numbers), grown=bool(incident.told)))
 

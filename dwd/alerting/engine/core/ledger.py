@@ -14,6 +14,8 @@ JUMP_MS = 2_000
 """A wall clock that differs by more than this from the time that has passed has jumped."""
 CHANGE_BYTES = 600 * 1024
 """A round stops once it has written about this much, and the next one goes on. A command holds 1 MiB."""
+RESERVE_BYTES = 200 * 1024
+"""It may write this much more for the first messages of new incidents."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,8 +78,8 @@ class Draft:
         self.head = replace(self.head, numbers={**self.head.numbers, kind: number})
         return number
 
-    def is_full(self) -> bool:
-        return self.spent_bytes >= CHANGE_BYTES
+    def is_full(self, *, urgent: bool = False) -> bool:
+        return self.spent_bytes >= CHANGE_BYTES + RESERVE_BYTES * urgent
 
     def ledger(self) -> Ledger:
         return Ledger(

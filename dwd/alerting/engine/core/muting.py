@@ -60,7 +60,7 @@ def maintenance_silences(topology: Topology) -> tuple[Silence, ...]:
             matchers=(Matcher(label="node", operator="=", value=row.name),),
             author=absence.notice.by,
             comment=absence.notice.reason,
-            starts_unix_ms=0,  # it holds from its announcement on, whatever the clock of that moment said
+            starts_unix_ms=absence.since_ms,
             ends_unix_ms=absence.until_ms,
             maintenance=True,
         )

@@ -64,7 +64,7 @@ def set_policy(draft: Draft, policy: Policy, channels: Iterable[str], *, by: str
     known = {ALL, *channels}
     for name in (name for step in policy.steps for name in step.channels if name not in known):
         message = f"there is no channel {name[:64]!r}"
-        raise NotFound("channel.not_found", message, hint="see `dwctl alert channels list`")
+        raise NotFound("alert.no_such_channel", message, hint="see `dwctl alert channels list`")
     if policy.name not in draft.policies and len(draft.policies) >= POLICIES_MAX:
         hint = "see `dwctl alert escalation list`"
         raise Busy("escalation.too_many", f"there are {POLICIES_MAX} policies", hint=hint)

@@ -23,6 +23,7 @@ _sym_db = _symbol_database.Default()
 
 
 from dwd.pb.admin.v1 import admin_pb2 as dwd_dot_admin_dot_v1_dot_admin__pb2
+from dwd.pb.admin.v1 import alerts_pb2 as dwd_dot_admin_dot_v1_dot_alerts__pb2
 from dwd.pb.admin.v1 import events_pb2 as dwd_dot_admin_dot_v1_dot_events__pb2
 from dwd.pb.admin.v1 import heal_pb2 as dwd_dot_admin_dot_v1_dot_heal__pb2
 from dwd.pb.admin.v1 import jobs_pb2 as dwd_dot_admin_dot_v1_dot_jobs__pb2
@@ -30,7 +31,7 @@ from dwd.pb.admin.v1 import shards_pb2 as dwd_dot_admin_dot_v1_dot_shards__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/diagnosis.proto\x12\x0c\x64wd.admin.v1\x1a\x18\x64wd/admin/v1/admin.proto\x1a\x19\x64wd/admin/v1/events.proto\x1a\x17\x64wd/admin/v1/heal.proto\x1a\x17\x64wd/admin/v1/jobs.proto\x1a\x19\x64wd/admin/v1/shards.proto\x1a\x1cgoogle/api/annotations.proto\" \n\x10RunChecksRequest\x12\x0c\n\x04skip\x18\x01 \x03(\t\"s\n\x0eRunChecksReply\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\r\n\x05nodes\x18\x02 \x01(\r\x12\x16\n\x0enodes_examined\x18\x03 \x01(\r\x12)\n\x06\x63hecks\x18\x04 \x03(\x0b\x32\x19.dwd.admin.v1.CheckResult\"\x9b\x01\n\x0b\x43heckResult\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x66\x61ult\x18\x02 \x01(\t\x12\x13\n\x0b\x63onsequence\x18\x03 \x01(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12,\n\x08\x66indings\x18\x05 \x03(\x0b\x32\x1a.dwd.admin.v1.CheckFinding\x12\x0c\n\x04more\x18\x06 \x01(\r\x12\x0f\n\x07missing\x18\x07 \x03(\t\"T\n\x0c\x43heckFinding\x12\x10\n\x08severity\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x10\n\x08\x65vidence\x18\x03 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x04 \x01(\t\"\x14\n\x12GetOverviewRequest\"\x88\x02\n\x08Overview\x12\x30\n\x06status\x18\x01 \x01(\x0b\x32 .dwd.admin.v1.ClusterStatusReply\x12+\n\x04heal\x18\x02 \x01(\x0b\x32\x1d.dwd.admin.v1.HealStatusReply\x12*\n\x07traffic\x18\x03 \x03(\x0b\x32\x19.dwd.admin.v1.NodeTraffic\x12#\n\x04jobs\x18\x04 \x03(\x0b\x32\x15.dwd.admin.v1.JobInfo\x12\'\n\x06shards\x18\x05 \x03(\x0b\x32\x17.dwd.admin.v1.ShardInfo\x12#\n\x06\x65vents\x18\x06 \x03(\x0b\x32\x13.dwd.admin.v1.Event\"\x13\n\x11GetTrafficRequest\"\xab\x01\n\x0bNodeTraffic\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x16\n\x0euptime_seconds\x18\x02 \x01(\x01\x12\x16\n\x0ereceived_bytes\x18\x03 \x01(\x04\x12\x12\n\nsent_bytes\x18\x04 \x01(\x04\x12\x16\n\x0e\x62ounds_seconds\x18\x05 \x03(\x01\x12\x32\n\noperations\x18\x06 \x03(\x0b\x32\x1e.dwd.admin.v1.OperationTraffic\"T\n\x10OperationTraffic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07refused\x18\x02 \x01(\x04\x12\x0e\n\x06\x66\x61iled\x18\x03 \x01(\x04\x12\x11\n\tdurations\x18\x04 \x03(\x04\"-\n\x0fGetPieceRequest\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"+\n\x05Piece\x12\x0f\n\x07\x63ontent\x18\x01 \x01(\x0c\x12\x11\n\tcut_bytes\x18\x02 \x01(\x04\"0\n\x12MeasurePartRequest\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04part\x18\x02 \x01(\t\"S\n\x10MeasurePartReply\x12-\n\x07\x66igures\x18\x01 \x03(\x0b\x32\x1c.dwd.admin.v1.MeasuredFigure\x12\x10\n\x08\x66\x61ilures\x18\x02 \x03(\t\"\x9b\x01\n\x0eMeasuredFigure\x12\x0f\n\x07measure\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x0c\n\x04unit\x18\x03 \x01(\t\x12\r\n\x05value\x18\x04 \x01(\x01\x12\x12\n\x05worst\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\r\n\x05\x62ound\x18\x06 \x01(\x01\x12\x0e\n\x06normal\x18\x07 \x01(\x08\x12\x0e\n\x06\x61\x64vice\x18\x08 \x01(\tB\x08\n\x06_worst\"\x1b\n\x0bPingRequest\x12\x0c\n\x04load\x18\x01 \x01(\x0c\"\x0b\n\tPingReply2\xe8\x03\n\tDiagnosis\x12\x61\n\tRunChecks\x12\x1e.dwd.admin.v1.RunChecksRequest\x1a\x1c.dwd.admin.v1.RunChecksReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/doctor\x12\x61\n\x0bGetOverview\x12 .dwd.admin.v1.GetOverviewRequest\x1a\x16.dwd.admin.v1.Overview\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/overview\x12H\n\nGetTraffic\x12\x1f.dwd.admin.v1.GetTrafficRequest\x1a\x19.dwd.admin.v1.NodeTraffic\x12>\n\x08GetPiece\x12\x1d.dwd.admin.v1.GetPieceRequest\x1a\x13.dwd.admin.v1.Piece\x12O\n\x0bMeasurePart\x12 .dwd.admin.v1.MeasurePartRequest\x1a\x1e.dwd.admin.v1.MeasurePartReply\x12:\n\x04Ping\x12\x19.dwd.admin.v1.PingRequest\x1a\x17.dwd.admin.v1.PingReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/diagnosis.proto\x12\x0c\x64wd.admin.v1\x1a\x18\x64wd/admin/v1/admin.proto\x1a\x19\x64wd/admin/v1/alerts.proto\x1a\x19\x64wd/admin/v1/events.proto\x1a\x17\x64wd/admin/v1/heal.proto\x1a\x17\x64wd/admin/v1/jobs.proto\x1a\x19\x64wd/admin/v1/shards.proto\x1a\x1cgoogle/api/annotations.proto\" \n\x10RunChecksRequest\x12\x0c\n\x04skip\x18\x01 \x03(\t\"s\n\x0eRunChecksReply\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\r\n\x05nodes\x18\x02 \x01(\r\x12\x16\n\x0enodes_examined\x18\x03 \x01(\r\x12)\n\x06\x63hecks\x18\x04 \x03(\x0b\x32\x19.dwd.admin.v1.CheckResult\"\x9b\x01\n\x0b\x43heckResult\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x66\x61ult\x18\x02 \x01(\t\x12\x13\n\x0b\x63onsequence\x18\x03 \x01(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12,\n\x08\x66indings\x18\x05 \x03(\x0b\x32\x1a.dwd.admin.v1.CheckFinding\x12\x0c\n\x04more\x18\x06 \x01(\r\x12\x0f\n\x07missing\x18\x07 \x03(\t\"T\n\x0c\x43heckFinding\x12\x10\n\x08severity\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x10\n\x08\x65vidence\x18\x03 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x04 \x01(\t\"\x14\n\x12GetOverviewRequest\"\xb1\x02\n\x08Overview\x12\x30\n\x06status\x18\x01 \x01(\x0b\x32 .dwd.admin.v1.ClusterStatusReply\x12+\n\x04heal\x18\x02 \x01(\x0b\x32\x1d.dwd.admin.v1.HealStatusReply\x12*\n\x07traffic\x18\x03 \x03(\x0b\x32\x19.dwd.admin.v1.NodeTraffic\x12#\n\x04jobs\x18\x04 \x03(\x0b\x32\x15.dwd.admin.v1.JobInfo\x12\'\n\x06shards\x18\x05 \x03(\x0b\x32\x17.dwd.admin.v1.ShardInfo\x12#\n\x06\x65vents\x18\x06 \x03(\x0b\x32\x13.dwd.admin.v1.Event\x12\'\n\x06\x61lerts\x18\x07 \x03(\x0b\x32\x17.dwd.admin.v1.AlertInfo\"\x13\n\x11GetTrafficRequest\"\xab\x01\n\x0bNodeTraffic\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x16\n\x0euptime_seconds\x18\x02 \x01(\x01\x12\x16\n\x0ereceived_bytes\x18\x03 \x01(\x04\x12\x12\n\nsent_bytes\x18\x04 \x01(\x04\x12\x16\n\x0e\x62ounds_seconds\x18\x05 \x03(\x01\x12\x32\n\noperations\x18\x06 \x03(\x0b\x32\x1e.dwd.admin.v1.OperationTraffic\"T\n\x10OperationTraffic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07refused\x18\x02 \x01(\x04\x12\x0e\n\x06\x66\x61iled\x18\x03 \x01(\x04\x12\x11\n\tdurations\x18\x04 \x03(\x04\"-\n\x0fGetPieceRequest\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"+\n\x05Piece\x12\x0f\n\x07\x63ontent\x18\x01 \x01(\x0c\x12\x11\n\tcut_bytes\x18\x02 \x01(\x04\"0\n\x12MeasurePartRequest\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0c\n\x04part\x18\x02 \x01(\t\"S\n\x10MeasurePartReply\x12-\n\x07\x66igures\x18\x01 \x03(\x0b\x32\x1c.dwd.admin.v1.MeasuredFigure\x12\x10\n\x08\x66\x61ilures\x18\x02 \x03(\t\"\x9b\x01\n\x0eMeasuredFigure\x12\x0f\n\x07measure\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x0c\n\x04unit\x18\x03 \x01(\t\x12\r\n\x05value\x18\x04 \x01(\x01\x12\x12\n\x05worst\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\r\n\x05\x62ound\x18\x06 \x01(\x01\x12\x0e\n\x06normal\x18\x07 \x01(\x08\x12\x0e\n\x06\x61\x64vice\x18\x08 \x01(\tB\x08\n\x06_worst\"\x1b\n\x0bPingRequest\x12\x0c\n\x04load\x18\x01 \x01(\x0c\"\x0b\n\tPingReply2\xe8\x03\n\tDiagnosis\x12\x61\n\tRunChecks\x12\x1e.dwd.admin.v1.RunChecksRequest\x1a\x1c.dwd.admin.v1.RunChecksReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/doctor\x12\x61\n\x0bGetOverview\x12 .dwd.admin.v1.GetOverviewRequest\x1a\x16.dwd.admin.v1.Overview\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/overview\x12H\n\nGetTraffic\x12\x1f.dwd.admin.v1.GetTrafficRequest\x1a\x19.dwd.admin.v1.NodeTraffic\x12>\n\x08GetPiece\x12\x1d.dwd.admin.v1.GetPieceRequest\x1a\x13.dwd.admin.v1.Piece\x12O\n\x0bMeasurePart\x12 .dwd.admin.v1.MeasurePartRequest\x1a\x1e.dwd.admin.v1.MeasurePartReply\x12:\n\x04Ping\x12\x19.dwd.admin.v1.PingRequest\x1a\x17.dwd.admin.v1.PingReplyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,38 +42,38 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DIAGNOSIS'].methods_by_name['RunChecks']._serialized_options = b'\202\323\344\223\002\020\022\016/api/v1/doctor'
   _globals['_DIAGNOSIS'].methods_by_name['GetOverview']._loaded_options = None
   _globals['_DIAGNOSIS'].methods_by_name['GetOverview']._serialized_options = b'\202\323\344\223\002\022\022\020/api/v1/overview'
-  _globals['_RUNCHECKSREQUEST']._serialized_start=206
-  _globals['_RUNCHECKSREQUEST']._serialized_end=238
-  _globals['_RUNCHECKSREPLY']._serialized_start=240
-  _globals['_RUNCHECKSREPLY']._serialized_end=355
-  _globals['_CHECKRESULT']._serialized_start=358
-  _globals['_CHECKRESULT']._serialized_end=513
-  _globals['_CHECKFINDING']._serialized_start=515
-  _globals['_CHECKFINDING']._serialized_end=599
-  _globals['_GETOVERVIEWREQUEST']._serialized_start=601
-  _globals['_GETOVERVIEWREQUEST']._serialized_end=621
-  _globals['_OVERVIEW']._serialized_start=624
-  _globals['_OVERVIEW']._serialized_end=888
-  _globals['_GETTRAFFICREQUEST']._serialized_start=890
-  _globals['_GETTRAFFICREQUEST']._serialized_end=909
-  _globals['_NODETRAFFIC']._serialized_start=912
-  _globals['_NODETRAFFIC']._serialized_end=1083
-  _globals['_OPERATIONTRAFFIC']._serialized_start=1085
-  _globals['_OPERATIONTRAFFIC']._serialized_end=1169
-  _globals['_GETPIECEREQUEST']._serialized_start=1171
-  _globals['_GETPIECEREQUEST']._serialized_end=1216
-  _globals['_PIECE']._serialized_start=1218
-  _globals['_PIECE']._serialized_end=1261
-  _globals['_MEASUREPARTREQUEST']._serialized_start=1263
-  _globals['_MEASUREPARTREQUEST']._serialized_end=1311
-  _globals['_MEASUREPARTREPLY']._serialized_start=1313
-  _globals['_MEASUREPARTREPLY']._serialized_end=1396
-  _globals['_MEASUREDFIGURE']._serialized_start=1399
-  _globals['_MEASUREDFIGURE']._serialized_end=1554
-  _globals['_PINGREQUEST']._serialized_start=1556
-  _globals['_PINGREQUEST']._serialized_end=1583
-  _globals['_PINGREPLY']._serialized_start=1585
-  _globals['_PINGREPLY']._serialized_end=1596
-  _globals['_DIAGNOSIS']._serialized_start=1599
-  _globals['_DIAGNOSIS']._serialized_end=2087
+  _globals['_RUNCHECKSREQUEST']._serialized_start=233
+  _globals['_RUNCHECKSREQUEST']._serialized_end=265
+  _globals['_RUNCHECKSREPLY']._serialized_start=267
+  _globals['_RUNCHECKSREPLY']._serialized_end=382
+  _globals['_CHECKRESULT']._serialized_start=385
+  _globals['_CHECKRESULT']._serialized_end=540
+  _globals['_CHECKFINDING']._serialized_start=542
+  _globals['_CHECKFINDING']._serialized_end=626
+  _globals['_GETOVERVIEWREQUEST']._serialized_start=628
+  _globals['_GETOVERVIEWREQUEST']._serialized_end=648
+  _globals['_OVERVIEW']._serialized_start=651
+  _globals['_OVERVIEW']._serialized_end=956
+  _globals['_GETTRAFFICREQUEST']._serialized_start=958
+  _globals['_GETTRAFFICREQUEST']._serialized_end=977
+  _globals['_NODETRAFFIC']._serialized_start=980
+  _globals['_NODETRAFFIC']._serialized_end=1151
+  _globals['_OPERATIONTRAFFIC']._serialized_start=1153
+  _globals['_OPERATIONTRAFFIC']._serialized_end=1237
+  _globals['_GETPIECEREQUEST']._serialized_start=1239
+  _globals['_GETPIECEREQUEST']._serialized_end=1284
+  _globals['_PIECE']._serialized_start=1286
+  _globals['_PIECE']._serialized_end=1329
+  _globals['_MEASUREPARTREQUEST']._serialized_start=1331
+  _globals['_MEASUREPARTREQUEST']._serialized_end=1379
+  _globals['_MEASUREPARTREPLY']._serialized_start=1381
+  _globals['_MEASUREPARTREPLY']._serialized_end=1464
+  _globals['_MEASUREDFIGURE']._serialized_start=1467
+  _globals['_MEASUREDFIGURE']._serialized_end=1622
+  _globals['_PINGREQUEST']._serialized_start=1624
+  _globals['_PINGREQUEST']._serialized_end=1651
+  _globals['_PINGREPLY']._serialized_start=1653
+  _globals['_PINGREPLY']._serialized_end=1664
+  _globals['_DIAGNOSIS']._serialized_start=1667
+  _globals['_DIAGNOSIS']._serialized_end=2155
 # @@protoc_insertion_point(module_scope)

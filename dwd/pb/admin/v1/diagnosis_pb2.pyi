@@ -5,6 +5,7 @@ What is wrong with a set-up, what it is doing, and how fast its parts are. Sizes
 
 from collections import abc as _abc
 from dwd.pb.admin.v1 import admin_pb2 as _admin_pb2
+from dwd.pb.admin.v1 import alerts_pb2 as _alerts_pb2
 from dwd.pb.admin.v1 import events_pb2 as _events_pb2
 from dwd.pb.admin.v1 import heal_pb2 as _heal_pb2
 from dwd.pb.admin.v1 import jobs_pb2 as _jobs_pb2
@@ -175,6 +176,7 @@ class Overview(_message.Message):
     JOBS_FIELD_NUMBER: _builtins.int
     SHARDS_FIELD_NUMBER: _builtins.int
     EVENTS_FIELD_NUMBER: _builtins.int
+    ALERTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def status(self) -> _admin_pb2.ClusterStatusReply: ...
     @_builtins.property
@@ -193,6 +195,10 @@ class Overview(_message.Message):
     def events(self) -> _containers.RepeatedCompositeFieldContainer[_events_pb2.Event]:
         """the latest, oldest first"""
 
+    @_builtins.property
+    def alerts(self) -> _containers.RepeatedCompositeFieldContainer[_alerts_pb2.AlertInfo]:
+        """that have fired and are not resolved, the worst first"""
+
     def __init__(
         self,
         *,
@@ -202,10 +208,11 @@ class Overview(_message.Message):
         jobs: _abc.Iterable[_jobs_pb2.JobInfo] | None = ...,
         shards: _abc.Iterable[_shards_pb2.ShardInfo] | None = ...,
         events: _abc.Iterable[_events_pb2.Event] | None = ...,
+        alerts: _abc.Iterable[_alerts_pb2.AlertInfo] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["heal", b"heal", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["events", b"events", "heal", b"heal", "jobs", b"jobs", "shards", b"shards", "status", b"status", "traffic", b"traffic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "events", b"events", "heal", b"heal", "jobs", b"jobs", "shards", b"shards", "status", b"status", "traffic", b"traffic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
