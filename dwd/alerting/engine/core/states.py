@@ -72,7 +72,7 @@ def retire(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> Non
         if alert.state is State.PENDING:
             del draft.alerts[alert.key]
         else:
-            ended.append(keep(draft, replace(_resolved(draft, alert), comment="its rule is disabled")))
+            ended.append(keep(draft, replace(_resolved(draft, alert), comment=alert.comment or "its rule is disabled")))
     chronicle.tell_states(draft, ended, rules)
 
 

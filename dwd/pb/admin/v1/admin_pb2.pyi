@@ -59,6 +59,7 @@ class ClusterStatusReply(_message.Message):
     OPERATORS_FIELD_NUMBER: _builtins.int
     BY_SHARD_FIELD_NUMBER: _builtins.int
     REGIONS_FIELD_NUMBER: _builtins.int
+    ALERTS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     cluster_name: _builtins.str
     health: _builtins.str
@@ -108,6 +109,10 @@ class ClusterStatusReply(_message.Message):
     def operators(self) -> _containers.RepeatedCompositeFieldContainer[Global___OperatorLife]:
         """those in force"""
 
+    @_builtins.property
+    def alerts(self) -> Global___AlertCounts:
+        """by the copy of control of the node that answers"""
+
     def __init__(
         self,
         *,
@@ -131,14 +136,56 @@ class ClusterStatusReply(_message.Message):
         operators: _abc.Iterable[Global___OperatorLife] | None = ...,
         by_shard: _builtins.bool = ...,
         regions: _builtins.str = ...,
+        alerts: Global___AlertCounts | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["last_known", b"last_known", "redundancy", b"redundancy", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "last_known", b"last_known", "redundancy", b"redundancy", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClusterStatusReply: _TypeAlias = ClusterStatusReply  # noqa: Y015
+
+@_typing.final
+class AlertCounts(_message.Message):
+    """Each alert that has fired and is not resolved counts once."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CRITICAL_FIELD_NUMBER: _builtins.int
+    WARNING_FIELD_NUMBER: _builtins.int
+    INFO_FIELD_NUMBER: _builtins.int
+    ACKNOWLEDGED_FIELD_NUMBER: _builtins.int
+    MUTED_FIELD_NUMBER: _builtins.int
+    CHANNELS_FIELD_NUMBER: _builtins.int
+    DEAD_LETTERS_FIELD_NUMBER: _builtins.int
+    critical: _builtins.int
+    """these three fire, and are neither acknowledged nor muted"""
+    warning: _builtins.int
+    info: _builtins.int
+    acknowledged: _builtins.int
+    muted: _builtins.int
+    channels: _builtins.int
+    """0: nobody is told of alerts"""
+    dead_letters: _builtins.int
+    def __init__(
+        self,
+        *,
+        critical: _builtins.int = ...,
+        warning: _builtins.int = ...,
+        info: _builtins.int = ...,
+        acknowledged: _builtins.int = ...,
+        muted: _builtins.int = ...,
+        channels: _builtins.int = ...,
+        dead_letters: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "channels", b"channels", "critical", b"critical", "dead_letters", b"dead_letters", "info", b"info", "muted", b"muted", "warning", b"warning"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AlertCounts: _TypeAlias = AlertCounts  # noqa: Y015
 
 @_typing.final
 class NodeInfo(_message.Message):
