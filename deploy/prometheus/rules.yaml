@@ -48,7 +48,7 @@ groups:
       command: dwctl failover node {{ $labels.node }} --return
       runbook: docs/how-to/take-a-node-down-for-maintenance.md
   - alert: MetricsMissing
-    expr: (max without (member) (label_replace(max by (cluster, member) (dwd_cluster_member_down), "node", "$1", "member", "(.+)")) < 1) unless on (cluster, node) max by (cluster, node) (dwd_process_uptime_seconds)
+    expr: (max without (member) (label_replace(max by (cluster, member) (dwd_cluster_member_down), "node", "$1", "member", "(.+)")) < 1) unless on (cluster, node) max by (cluster, node) (dwd_raft_leaderless)
     for: 2m
     keep_firing_for: 1m
     labels:

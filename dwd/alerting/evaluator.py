@@ -15,7 +15,7 @@ from typing import Protocol
 from dwd.alerting.core.conditions.condition import Doubt, Findings, Need, Readings
 from dwd.alerting.core.judgement import Judgement
 from dwd.alerting.core.rule import Rule
-from dwd.alerting.rules.signals import MEMBER_DOWN, UPTIME
+from dwd.alerting.rules.signals import LEADERLESS, MEMBER_DOWN, UPTIME
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.observability.history.query import NODE, NOW, MetricHistory, Series, Span
@@ -62,7 +62,7 @@ class Evaluator:
         """Returns what was read, and why a span could not be."""
         needs: dict[Span, list[Need]] = defaultdict(list)
         wanted = (need for rule in rules for need in rule.condition.needs())
-        for need in dict.fromkeys((UPTIME.need(), MEMBER_DOWN.need(), *wanted)):
+        for need in dict.fromkeys((UPTIME.need(), LEADERLESS.need(), MEMBER_DOWN.need(), *wanted)):
             needs[need.span].append(need)
         series: dict[Need, tuple[Series, ...]] = {}
         silent, failures = set[str](), {}
@@ -91,13 +91,15 @@ def _is_due(rule: Rule, judged: float | None, now: float) -> bool:
 
 
 def _with_nodes(readings: Readings, *, new_leader: bool) -> Readings:
-    down = (labels for labels, value in MEMBER_DOWN.values(readings).items() if value)
-    starting = (labels for labels, value in UPTIME.values(readings).items() if value < SETTLE_SECONDS)
+    members, reporting = MEMBER_DOWN.values(readings), LEADERLESS.values(readings)
+    unready = (
+        key for key, seconds in UPTIME.values(readings).items() if seconds < SETTLE_SECONDS or key not in reporting
+    )
     return replace(
         readings,
-        down=frozenset(dict(labels)[NODE] for labels in down),
-        starting=frozenset(dict(labels)[NODE] for labels in starting),
-        new_leader=new_leader,
+        down=frozenset(dict(labels)[NODE] for labels, down in members.items() if down),
+        unready=frozenset(dict(labels)[NODE] for labels in unready),
+        leader_unready=new_leader or not members,
     )
 
 

@@ -143,6 +143,7 @@ def test_nothing_fires_when_a_cluster_is_healthy_idle_or_loaded(
 
     until("NodeRestarting is pending", lambda: alerts.do("alert", "list").json["alerts"])
     until("all rules are judged", judged, seconds=150)
+    until("the shard rests all the same", lambda: any(group["hibernating"] for group in cluster.status()["groups"]))
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(load, range(3)))
     assert alerts.firing() == []
@@ -443,7 +444,7 @@ def test_cut_link_and_what_it_leaves_behind_raise_alerts(alerts: AlertWatch, reg
     alerts.tune("ReplicationLagging", 5)
     for bucket in ("both", "guarded", "small"):
         regions.bucket(bucket)
-    alerts.do("geo", "conflict", "strategy", "both", "manual")
+    alerts.do("geo", "conflict", "strategy", "both", "manual", "--yes")
     alerts.do("geo", "bucket", "guarded", "--rpo", "5", "--rpo-guard", "refuse")
 
     def write() -> None:

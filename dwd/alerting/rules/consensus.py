@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.alerting.rules.signals import HOUR, MINUTE, flag, gain, level
+from dwd.alerting.rules.signals import HOUR, LEADERLESS, MINUTE, flag, gain, level
 from dwd.observability.history.query import NODE, Combine
 
 _NEED_CONTROL = ("GroupsWithoutLeader", "MetricsMissing", "WorkerFailing")
@@ -29,7 +29,7 @@ RULES = (
     ),
     Rule(
         name="GroupsWithoutLeader",
-        condition=Threshold(level("dwd.raft.leaderless", NODE), says="Groups of which it knows no leader: {value}"),
+        condition=Threshold(LEADERLESS, says="Groups of which it knows no leader: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=30,

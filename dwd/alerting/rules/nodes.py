@@ -6,7 +6,7 @@ from dwd.alerting.core.conditions.composite import Absence, Both
 from dwd.alerting.core.conditions.limits import Is, Rate, Ratio, Threshold
 from dwd.alerting.core.conditions.signal import MEMBER, Signal, Unit
 from dwd.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.alerting.rules.signals import HOUR, MEMBER_DOWN, MINUTE, UPTIME, flag, gain, level
+from dwd.alerting.rules.signals import HOUR, LEADERLESS, MEMBER_DOWN, MINUTE, UPTIME, flag, gain, level
 from dwd.observability.history.query import NODE, Query, Read
 
 _UP = Threshold(MEMBER_DOWN, Is.BELOW, 1)
@@ -103,16 +103,16 @@ RULES = (
     ),
     Rule(
         name="MetricsMissing",
-        condition=Absence(signal=UPTIME, expected=_UP, says="It is up, but its metrics cannot be read"),
+        condition=Absence(signal=LEADERLESS, expected=_UP, says="It is up, but its metrics cannot be read"),
         severity=Severity.WARNING,
         for_seconds=2 * MINUTE,
         clear_seconds=MINUTE,
         summary="No metrics come from {node}",
         meaning="Control hears the node, but whoever evaluates the rules gets no numbers from it.",
         impact="No alert about this node can fire or be resolved.",
-        diagnosis="Check the ways between the nodes. In Prometheus, check that the node is among the targets.",
+        diagnosis="Check the ways between nodes, and the worker `alerts.signals`. In Prometheus, check the targets.",
         command="dwctl doctor",
-        mitigation="Open the port, upgrade the node, or add it to the targets.",
+        mitigation="Open the port, upgrade the node, resume the worker, or add the node to the targets.",
         runbook="docs/how-to/check-a-set-up.md",
     ),
     Rule(

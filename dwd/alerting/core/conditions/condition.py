@@ -76,9 +76,9 @@ class Readings:
     """The nodes that did not answer."""
     down: frozenset[str] = frozenset()
     """The nodes that control knows to be down. They serve nothing, so totals are whole without them."""
-    starting: frozenset[str] = frozenset()
-    """The nodes whose workers may not have fed their gauges yet."""
-    new_leader: bool = False
+    unready: frozenset[str] = frozenset()
+    """The nodes whose workers may not have fed their gauges: they have just started, or do not report."""
+    leader_unready: bool = False
     """Whether that is so of the gauges that only the leader of control reports."""
 
 

@@ -86,12 +86,12 @@ class Signal:
 
     def _doubts(self, readings: Readings) -> Iterator[Doubt]:
         if self.of_leader:
-            if readings.new_leader:
-                yield Doubt(reason="the leader of control is new")
+            if readings.leader_unready:
+                yield Doubt(reason="the leader of control has not reported all yet")
             return
         by_node = NODE in self.query.by
         silent = readings.silent if by_node else readings.silent - readings.down
-        for nodes, what in ((silent, "no answer came from"), (readings.starting, "the daemon has just started on")):
+        for nodes, what in ((silent, "no answer came from"), (readings.unready, "not all has been reported yet by")):
             reason = f"{what} {first_few(sorted(nodes))}"
             if by_node:
                 yield from (Doubt(reason=reason, labels=((NODE, node),)) for node in sorted(nodes))

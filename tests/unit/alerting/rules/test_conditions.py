@@ -35,6 +35,7 @@ class Watched:
         self.evaluator = Evaluator(self.history, self.clock)
         for node in ("n1", "n2", "n3"):
             self.history.set("dwd.process.uptime", DAY, on=node)
+            self.history.set("dwd.raft.leaderless", 0, on=node)
             self.history.set("dwd.cluster.member.down", 0, member=node)
             self.history.set("dwd.cluster.member.maintenance", 0, member=node)
 
@@ -72,7 +73,7 @@ async def test_composite_is_unknown_when_its_second_part_is(watched: Watched) ->
     watched.kill("n2")
     watched.history.drop("dwd.cluster.member.maintenance")
     found = await watched.judge("NodeDown")
-    assert (found.verdict(N2), found.unjudged) == (UNKNOWN, "the leader of control is new")
+    assert (found.verdict(N2), found.unjudged) == (UNKNOWN, "the leader of control has not reported all yet")
 
 
 async def test_nothing_of_a_node_is_clear_when_it_does_not_answer(watched: Watched) -> None:
@@ -89,6 +90,15 @@ async def test_series_that_ended_is_clear_only_when_its_daemon_has_run_a_while(w
     assert (await watched.judge("DeviceFailed")).verdict(DEVICE) is UNKNOWN
     watched.history.set("dwd.process.uptime", SETTLE_SECONDS, on="n2")
     assert (await watched.judge("DeviceFailed")).verdict(DEVICE) is CLEAR
+
+
+async def test_nothing_is_clear_when_a_node_answers_but_has_ceased_to_report_its_state(watched: Watched) -> None:
+    await watched.wait(SETTLE_SECONDS)
+    watched.history.drop("dwd.raft.leaderless", on="n2")
+    assert (await watched.judge("DeviceFailed")).verdict(DEVICE) is UNKNOWN
+    assert (await watched.judge("MetricsMissing")).verdict(N2) is HOLDS
+    watched.history.drop("dwd.cluster.member.down")
+    assert (await watched.judge("NodeDown")).verdict(N2) is UNKNOWN
 
 
 async def test_leaders_gauges_are_doubted_again_when_it_has_not_led_meanwhile(watched: Watched) -> None:

@@ -60,6 +60,7 @@ def test_promtool_accepts_the_rules() -> None:
 def test_thresholds_rates_ratios_and_absences_fire_and_end(tmp_path: Path) -> None:
     down, up = f'dwd_cluster_member_down{{{N1}, member="n2"}}', f"dwd_process_uptime_seconds{{{N2}}}"
     away = f'dwd_cluster_member_maintenance{{{N1}, member="n2"}}'
+    state = f"dwd_raft_leaderless{{{N2}}}"
     requests = f"dwd_gateway_requests_total{{{N2}, status="
     rot = f'dwd_meta_rot_total{{{N2}, group="1"}}'
     play(
@@ -67,7 +68,7 @@ def test_thresholds_rates_ratios_and_absences_fire_and_end(tmp_path: Path) -> No
         "1m",
         story("NodeDown", {down: "0 0 1x9 0x9", away: "0x20"}, {"1m": None, "4m": N2, "15m": None}),
         story("NodeDown", {down: "1x9", away: "1x9"}, {"5m": None}),
-        story("MetricsMissing", {down: "0x30", up: "1 2 stale _x15 1+1x11"}, {"1m": None, "9m": N2, "25m": None}),
+        story("MetricsMissing", {down: "0x30", state: "0 0 stale _x15 0x11"}, {"1m": None, "9m": N2, "25m": None}),
         story(
             "RequestsFailing",
             {requests + '"200"}': "0+90x40", requests + '"503"}': "0+10x19 190x20"},
