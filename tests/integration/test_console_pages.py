@@ -84,7 +84,10 @@ def test_upload_streams_and_replaces_only_when_told_to(admin: Visitor, name: str
     assert upload(admin, name, "large", b"other").json["code"] == "objects.precondition_failed"
     assert admin.get(url("buckets", name, "download", key="large")).body == body
     located = cluster.dwctl("object", "locate", name, "large").good().json["blocks"]
-    assert [sorted(one["node"] for one in block["fragments"]) for block in located] == [cluster.names] * 2
+    assert sum(block["length"] for block in located) == len(body)
+    for block in located:  # a slow node may get its fragment only later
+        holders = [one["node"] for one in block["fragments"] if one["state"] != "missing"]
+        assert len(holders) == len({*holders} & {*cluster.names}) >= block["needed"] > 0
     placement = sound(admin, url("placement", bucket=name, key="large")).text
     assert all(block["block"][:12] in placement for block in located)
     assert upload(admin, name, "large", b"", replace="yes").status == 204

@@ -16,6 +16,7 @@ from dwd.console.pages.trends import trend
 from dwd.gateway.exchange import Reply
 
 RUNS_LISTED = 20
+MARGIN_SECONDS_MIN = 600
 
 
 async def _policies(view: View) -> Values:
@@ -45,6 +46,9 @@ def drill_graph(runs: Mapping[str, Sequence[Any]], figure: str) -> Graph:
     """Draws one figure of every run, with a line for each scenario."""
     seen = {name: {run.began_unix_ms // 1_000: optional(run, figure) for run in its} for name, its in runs.items()}
     times = sorted({second for values in seen.values() for second in values})
+    if times:  # a margin keeps the first and the last run off the edges, and gives a lone one a scale
+        margin = max(MARGIN_SECONDS_MIN, (times[-1] - times[0]) // 20)
+        times = [times[0] - margin, *times, times[-1] + margin]
     lines = [Line(label=name, values=[values.get(second) for second in times]) for name, values in seen.items()]
     return Graph(unix_ms=[second * 1_000 for second in times], lines=lines, unit="s", dots=True)
 
