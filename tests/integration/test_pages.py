@@ -185,3 +185,13 @@ def test_pages_about_shards_and_planned_outages_work_as_they_are_written(three: 
     ):
         how_to(three, name).through()
     require_pictures(three)
+
+
+def test_pages_about_handling_alerts_work_as_they_are_written(three: Machines) -> None:
+    with Slack() as chat, PagerDuty() as pager:
+        for name, vendor in (("chat", chat), ("pager", pager)):
+            three.run(f"dwctl alert channels add {name} {' '.join(vendor.arguments(three.root))}")
+        three.daemons.pop("n3").end(signal.SIGKILL)
+        until("the pager is told", lambda: any("NodeDown" in one.dedup_key for one in pager.incidents))
+        for name in ("handle-an-alert", "silence-alerts", "escalate-alerts"):
+            how_to(three, name).through()

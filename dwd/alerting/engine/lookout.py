@@ -31,6 +31,8 @@ from dwd.runtime.worker import Progress
 
 START_SECONDS = 60.0
 """A node that has just started waits so long for the others."""
+STILL_SECONDS = 10.0
+"""A node that has not looked for so long has stood still. It cannot say that there was no leader meanwhile."""
 SPEAKER_SECONDS = 30.0
 """So often a node looks whether it has become the speaker."""
 
@@ -95,7 +97,7 @@ class Lookout:
     ) -> None:
         self._store, self._channels, self._tasks, self._quorum = store, channels, tasks, quorum
         self._memo, self._scene, self._clock, self._rng = memo, scene, clock, rng
-        self._led_at = clock.monotonic()
+        self._led_at = self._looked_at = clock.monotonic()
         self._was_led = self._loaded = False
         self._sending = _Sending()
         self._under_way: set[asyncio.Task[None]] = set()
@@ -105,6 +107,9 @@ class Lookout:
         if not self._loaded:
             self._loaded = True
             self.outage = await self._memo.load()
+        looked_at, self._looked_at = self._looked_at, self._clock.monotonic()
+        if self._looked_at - looked_at > STILL_SECONDS:
+            self._led_at += self._looked_at - looked_at
         if not self._quorum.is_led():
             await self._raise_alarm()
             return Progress.IDLE

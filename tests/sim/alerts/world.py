@@ -53,7 +53,7 @@ class World:
         await self._until(f"{name} is sent", lambda: self._keys(name))
         if acknowledged:
             with suppress(DwError):
-                await self.cluster.change(
+                await self.cluster.desk.store.change_in_pieces(
                     lambda draft: states.acknowledge(draft, ["Node"], TEST_RULES, by="", comment="")
                 )
         self.cluster.clear(NODE, node=name)

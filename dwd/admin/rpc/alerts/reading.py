@@ -65,7 +65,7 @@ async def get_alert(desk: AlertDesk, name: str) -> pb.GetAlertReply:
     alert, ledger = await desk.find(look, name), look.ledger
     (info,) = await in_turns(alert_infos(look, (alert,)))
     rule = look.scene.rules.get(alert.rule)
-    reply = pb.GetAlertReply(alert=info, rule=rule and rule_info(look, rule), stale=look.stale)
+    reply = pb.GetAlertReply(alert=info, rule=rule_info(look, rule) if rule else None, stale=look.stale)
     if (incident := look.incident_of(alert)) is not None:
         policy = incidents.policy_of(incident, ledger.policies, alert)
         left_ms = policies.next_step_ms(policy, ledger.steady_ms(look.unix_ms) - incident.opened_steady_ms)

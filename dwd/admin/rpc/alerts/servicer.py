@@ -45,14 +45,14 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
 
     async def AcknowledgeAlerts(self, request: pb.ChangeAlertsRequest, context: Context) -> pb.ChangeAlertsReply:
         rules, by = self._desk.scene().rules, _caller(context)
-        changed = await self._desk.store.change(
+        changed = await self._desk.store.change_in_pieces(
             lambda draft: states.acknowledge(draft, request.ids, rules, by=by, comment=request.comment)
         )
         return await self._changed(changed)
 
     async def ResolveAlerts(self, request: pb.ChangeAlertsRequest, context: Context) -> pb.ChangeAlertsReply:
         rules, by = self._desk.scene().rules, _caller(context)
-        changed = await self._desk.store.change(
+        changed = await self._desk.store.change_in_pieces(
             lambda draft: states.resolve(draft, request.ids, rules, by=by, comment=request.comment)
         )
         return await self._changed(changed)

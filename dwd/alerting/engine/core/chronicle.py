@@ -15,8 +15,8 @@ from dwd.meta.core.control.events.table import SUBJECTS_MAX, is_subject
 APART_MAX = 5
 """More alerts than this that change at once make one event."""
 CAUSE_MS = 15 * 60 * 1000
-_SUBJECT_LABELS = ("device", "job", "group", "bucket", "node")
-"""Labels that name what events are about, the most telling first."""
+_SUBJECTS = {"device": "device", "job_id": "job", "group": "group", "bucket": "bucket", "node": "node"}
+"""The kinds of subjects by the labels that name them, the most telling first."""
 _TROUBLES = ("node.down", "device.failed", "job.failed")
 """The kinds of events that cause alerts."""
 
@@ -44,7 +44,7 @@ def summary(alert: Alert, rules: Mapping[str, Rule]) -> str:
 def things(alert: Alert) -> Iterator[str]:
     """Yields the subjects of events that its labels name."""
     labels = dict(alert.labels)
-    return filter(is_subject, (f"{name}/{labels[name]}" for name in _SUBJECT_LABELS if labels.get(name)))
+    return filter(is_subject, (f"{kind}/{labels[name]}" for name, kind in _SUBJECTS.items() if labels.get(name)))
 
 
 def _event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> events.RecordEvent:

@@ -32,13 +32,17 @@ class Muting:
         self, alerts: Iterable[Alert], silences: Iterable[Silence], rules: Mapping[str, Rule], unix_ms: int
     ) -> None:
         self._silences = [silence for silence in silences if silence.holds(unix_ms)]
-        self._inhibitors: dict[str, dict[tuple[str, ...], dict[tuple[str, ...], Alert]]] = {}
-        """By the rule that is muted, the labels that must be equal, and their values."""
+        fired: dict[str, list[Alert]] = {}
         for alert in alerts:
-            rule = rules.get(alert.rule)
-            for one in rule.inhibits if rule and alert.state is not State.PENDING else ():
-                by_values = self._inhibitors.setdefault(one.rule, {}).setdefault(one.equal, {})
-                by_values.setdefault(_values(alert, one.equal), alert)
+            if alert.state is not State.PENDING and alert.rule in rules:
+                fired.setdefault(alert.rule, []).append(alert)
+        self._inhibitors: dict[str, list[tuple[tuple[str, ...], dict[tuple[str, ...], Alert]]]] = {}
+        """By the rule that is muted: the labels that must be equal, and the first alert with each of their values."""
+        for name, own in fired.items():
+            inhibits = rules[name].inhibits
+            firsts = {equal: {_values(a, equal): a for a in reversed(own)} for equal in {one.equal for one in inhibits}}
+            for one in inhibits:
+                self._inhibitors.setdefault(one.rule, []).append((one.equal, firsts[one.equal]))
 
     def reason(self, alert: Alert) -> str:
         """Returns the reason in a few words, or nothing where the alert is not muted."""
@@ -46,7 +50,7 @@ class Muting:
         for silence in self._silences:
             if all_match(silence.matchers, labels):
                 return f"silence {silence.name}" if silence.number else f"maintenance of {labels['node']}"
-        for equal, by_values in self._inhibitors.get(alert.rule, {}).items():
+        for equal, by_values in self._inhibitors.get(alert.rule, ()):
             inhibitor = by_values.get(_values(alert, equal))
             if inhibitor is not None and inhibitor.key != alert.key:
                 return f"alert {inhibitor.name}"

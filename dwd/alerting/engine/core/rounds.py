@@ -28,6 +28,6 @@ def play(draft: Draft, scene: Scene, judgements: Sequence[Judgement]) -> Work[bo
         if judgement.rule.name in rules:
             yield from states.follow(draft, judgement, by_rule.get(judgement.rule.name, ()))
     for name in sorted(by_rule.keys() - rules.keys()):
-        states.retire(draft, by_rule[name], scene.rules)
+        yield from states.retire(draft, by_rule[name], scene.rules)
     yield from incidents.dispatch(draft, scene)
     return not draft.is_full()

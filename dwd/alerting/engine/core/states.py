@@ -10,8 +10,9 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import takewhile
 from typing import assert_never
 
 from dwd.alerting.core.conditions.condition import Instance, Verdict
@@ -21,7 +22,7 @@ from dwd.alerting.engine.core import chronicle
 from dwd.alerting.engine.core.ledger import Draft
 from dwd.alerting.engine.core.values import Alert, State, checked_comment, number_of
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
-from dwd.base.work import Work
+from dwd.base.work import Work, collect
 
 ALERTS_PER_RULE_MAX = 1_000
 ALERTS_MAX = 3_000
@@ -63,45 +64,48 @@ def follow(draft: Draft, judgement: Judgement, own: Sequence[Alert]) -> Work[Non
     chronicle.tell_states(draft, moved, {rule.name: rule})
 
 
-def retire(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> None:
+def retire(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> Work[None]:
     """Ends the alerts of a rule that is disabled, or exists no more."""
-    ended = []
-    for alert in own:
-        if draft.is_full():
-            break
-        if alert.state is State.PENDING:
-            del draft.alerts[alert.key]
-        else:
-            ended.append(keep(draft, replace(_resolved(draft, alert), comment=alert.comment or "its rule is disabled")))
-    chronicle.tell_states(draft, ended, rules)
+
+    def ended() -> Iterator[Alert]:
+        for alert in takewhile(lambda _: not draft.is_full(), own):
+            if alert.state is State.PENDING:
+                del draft.alerts[alert.key]
+            else:
+                yield keep(draft, replace(_resolved(draft, alert), comment=alert.comment or "its rule is disabled"))
+
+    chronicle.tell_states(draft, (yield from collect(ended(), PIECE)), rules)
 
 
-def acknowledge(draft: Draft, names: Sequence[str], rules: Mapping[str, Rule], *, by: str, comment: str) -> list[Alert]:
+def acknowledge(
+    draft: Draft, names: Sequence[str], rules: Mapping[str, Rule], *, by: str, comment: str
+) -> Work[list[Alert]]:
     """Returns the alerts as they are now. One that is acknowledged already stays as it is. Raises as `named` does."""
-    chosen = named(draft, names, rules)
-    changed = [
+    chosen, comment = named(draft, names, rules), checked_comment(comment)
+    changed = (
         replace(
             alert,
             state=State.ACKNOWLEDGED,
             acknowledged_unix_ms=draft.unix_ms,
             acknowledged_after_ms=max(0, draft.steady_ms - alert.fired_steady_ms),
             acknowledged_by=by,
-            comment=checked_comment(comment),
+            comment=comment,
         )
         for alert in chosen
         if alert.state is State.FIRING
-    ]
-    chronicle.tell_states(draft, _keep_all(draft, changed), rules, by=by)
+    )
+    chronicle.tell_states(draft, (yield from _keep_all(draft, changed)), rules, by=by)
     return [draft.alerts[alert.key] for alert in chosen]
 
 
-def resolve(draft: Draft, names: Sequence[str], rules: Mapping[str, Rule], *, by: str, comment: str) -> list[Alert]:
+def resolve(
+    draft: Draft, names: Sequence[str], rules: Mapping[str, Rule], *, by: str, comment: str
+) -> Work[list[Alert]]:
     """Ends alerts by hand, and returns them. Raises as `named` does."""
-    ended = [
-        replace(_resolved(draft, alert), resolved_by=by, comment=checked_comment(comment) or alert.comment)
-        for alert in named(draft, names, rules)
-    ]
-    chronicle.tell_states(draft, _keep_all(draft, ended), rules, by=by)
+    chosen, comment = named(draft, names, rules), checked_comment(comment)
+    changed = (replace(_resolved(draft, one), resolved_by=by, comment=comment or one.comment) for one in chosen)
+    ended = yield from _keep_all(draft, changed)
+    chronicle.tell_states(draft, ended, rules, by=by)
     numbers = {alert.number for alert in ended}
     for incident in list(draft.incidents.values()):
         if numbers.issuperset(incident.alerts):
@@ -141,10 +145,12 @@ def keep(draft: Draft, alert: Alert) -> Alert:
     return alert
 
 
-def _keep_all(draft: Draft, alerts: list[Alert]) -> list[Alert]:
-    for alert in alerts:
-        keep(draft, alert)
-    return alerts
+def _keep_all(draft: Draft, alerts: Iterable[Alert]) -> Work[list[Alert]]:
+    """Raises InvalidArgument where they fit no single change."""
+    kept = yield from collect((keep(draft, alert) for alert in alerts), PIECE)
+    if draft.is_full(urgent=True):
+        raise InvalidArgument("alert.too_many", "that changes too much at once", hint="name fewer alerts, by their ids")
+    return kept
 
 
 def _next(draft: Draft, rule: Rule, alert: Alert, verdict: Verdict, instance: Instance | None) -> Alert | None:

@@ -36,7 +36,9 @@ async def states_of(cluster: AlertCluster) -> list[str]:
 
 
 async def acknowledge(cluster: AlertCluster, *names: str) -> None:
-    await cluster.change(lambda draft: states.acknowledge(draft, names, TEST_RULES, by="ann", comment=""))
+    await cluster.desk.store.change_in_pieces(
+        lambda draft: states.acknowledge(draft, names, TEST_RULES, by="ann", comment="")
+    )
 
 
 async def silence(

@@ -172,3 +172,15 @@ async def test_lost_quorum_is_not_sent_during_a_maintenance_window(cluster: Aler
     assert cluster.receivers["pager"].messages == []
     await sleep(10)
     assert len(cluster.receivers["pager"].incidents) == 1
+
+
+@story
+async def test_no_quorum_is_reported_lost_when_a_node_has_only_stood_still(cluster: AlertCluster) -> None:
+    node = cluster.nodes[1]
+    await sleep(5)
+    cluster.loop.pause(node.life)
+    await sleep(60)
+    node.copy = cluster.records("")  # it has not heard the leader again yet
+    cluster.loop.resume(node.life)
+    await sleep(5)
+    assert cluster.receivers["pager"].messages == []

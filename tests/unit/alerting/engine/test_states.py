@@ -98,7 +98,9 @@ async def test_timers_keep_their_length_when_the_clocks_jump_and_the_leader_chan
 async def test_alert_fires_anew_when_it_is_resolved_by_hand_and_its_cause_remains(cluster: AlertCluster) -> None:
     cluster.hold(DISK, disk="1")
     await sleep(SETTLED)
-    await cluster.change(lambda draft: states.resolve(draft, ["Disk"], TEST_RULES, by="ann", comment=""))
+    await cluster.desk.store.change_in_pieces(
+        lambda draft: states.resolve(draft, ["Disk"], TEST_RULES, by="ann", comment="")
+    )
     await sleep(SETTLED)
     pager = cluster.receivers["pager"]
     assert ([state for _, state in pager.incidents], pager.messages[1].by) == (["resolve", "trigger"], "ann")
