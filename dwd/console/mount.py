@@ -29,8 +29,9 @@ class Console:
 
     async def answer(self, visit: Visit) -> Reply:
         async with self._loading:
-            site = self._site = self._site or await asyncio.to_thread(self._load)
-        return await site.answer(visit)
+            if self._site is None:
+                self._site = await asyncio.to_thread(self._load)
+        return await self._site.answer(visit)
 
     async def close(self) -> None:
         """Ends the live streams, which would else hold up the listener's stop."""

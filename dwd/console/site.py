@@ -54,14 +54,9 @@ class Site:
         self._refusals = Refusals("console", means.clock)
         self.sessions = Sessions(means.clock, means.role_of, means.options.idle_seconds)
         self.live = Live(self._frame.part, self.sessions, means.clock)
-        self._routes: list[Route[Page | Door]] = [
-            *(
-                Route(method=one.method, template=Template(one.path), target=one)
-                for page in pages
-                for one in page.doors
-            ),
-            *(Route(method=how, template=Template(one.path), target=one) for one in pages for how in ("GET", "POST")),
-        ]
+        targets: list[tuple[str, Page | Door]] = [(door.method, door) for page in pages for door in page.doors]
+        targets += [(method, page) for page in pages for method in ("GET", "POST")]
+        self._routes = [Route(method=method, template=Template(one.path), target=one) for method, one in targets]
 
     async def answer(self, visit: Visit) -> Reply:
         """Answers any request. Every answer carries the headers that protect the browser."""

@@ -6,11 +6,11 @@ import os
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import Browser, Page, expect, sync_playwright
+from playwright.sync_api import Browser, Error, Page, expect, sync_playwright
 
 SIZES = {"phone": (360, 740), "laptop": (1440, 900), "4k": (3840, 2160)}
 WAIT_MS = 60_000
@@ -52,7 +52,10 @@ class Window:
         return tab
 
     def close(self) -> None:
-        self.context.close()
+        """Leaves every page. The profile goes with the browser: closing it during a navigation can wait for ever."""
+        for tab in self.context.pages:
+            with suppress(Error):
+                tab.goto("about:blank")
 
 
 def wait_live(tab: Page) -> None:

@@ -17,6 +17,11 @@ from tests.integration.harness import Cluster, running, until
 
 pytestmark = [pytest.mark.campaign, pytest.mark.integration]
 SEEN_FROM, VICTIM = "n1", "n3"
+ELSEWHERE = {
+    *("/ui/jobs/plan", "/ui/conflicts/{bucket}", "/ui/runbooks/runs/{job}", "/ui/runbooks/{name}/dry-run"),
+    *("/ui/backups/repositories/{repo}", "/ui/backups/drills/{drill}"),
+}
+"""No link of a plain cluster leads to these pages. test_operations_in_chromium.py examines them."""
 
 
 @pytest.fixture(scope="module")
@@ -58,14 +63,14 @@ def test_two_tabs_show_each_others_changes_and_sign_out_together(window: Window)
     first, second = window.tab, window.new_tab("/ui/alerts")
     first.goto("/ui/alerts")
     first.get_by_label("Why").fill(MARKUP_KEY)
-    first.get_by_label("Matchers", exact=True).fill("rule=NothingLikeIt")
+    first.get_by_label("Matchers", exact=True).fill("node=n9")
     first.get_by_label("Why").press("Enter")
     expect(first.locator("#toasts")).to_contain_text("lasts for 2 h")
     expect(second.locator("#part-silences")).to_contain_text(MARKUP_KEY)
     second.get_by_role("button", name="End now").click()
     expect(first.locator("#part-silences")).to_contain_text("Nothing is silenced")
     first.get_by_role("button", name="Sign out").click()
-    expect(first.get_by_role("heading")).to_have_text("Sign in to the console")
+    expect(first.locator("h1")).to_have_text("Sign in to the console")
     expect(second.locator("#outage")).to_contain_text("you signed out")
     expect(second.locator(".content")).to_be_empty()
     assert examine(first, "sign-in") == []
@@ -93,13 +98,14 @@ def test_keyboard_reaches_the_content_and_the_theme_is_kept(window: Window) -> N
 
 
 def test_lost_network_is_shown_and_the_page_catches_up(window: Window, three: Cluster) -> None:
-    tab = window.new_tab("/ui/buckets")
+    tab = window.new_tab("/ui/alerts")
     window.context.set_offline(True)
     expect(tab.locator("#outage")).to_contain_text("No connection to this node")
-    three.dwctl("bucket", "create", "meanwhile").good()
+    three.dwctl("alert", "silence", "add", "rule=NodeDown", "node=n9", "--for", "1h", "--comment", "meanwhile").good()
     window.context.set_offline(False)
     wait_live(tab)
     expect(tab.locator("#outage")).to_be_empty()
+    expect(tab.locator("#part-silences")).to_contain_text("meanwhile")
     tab.goto("/ui")
     wait_live(tab)
     three.act("pause", SEEN_FROM)  # the connection stays open, and nothing comes
@@ -139,7 +145,7 @@ def test_every_page_is_sound_while_a_node_is_dead(window: Window, three: Cluster
         expect(tab.locator("#toasts")).to_contain_text("is acknowledged")
         assert "One more node Cluster stops" in visitor.get("/ui/topology").text.replace("Data unreadable, c", "C")
         addresses = {page.path: address for address in reversed(crawl(visitor)) if (page := page_at(address))}
-        assert addresses.keys() == {page.path for page in PAGES}, "links lead to every page"
+        assert addresses.keys() >= {page.path for page in PAGES} - ELSEWHERE, "links lead to every page"
         for address in addresses.values():
             tab.goto(address)
             wait_live(tab)
