@@ -1,6 +1,6 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
-#   users        setup run demo demo-regions demo-recovery tour test
+#   users        setup run demo demo-regions demo-recovery tour tour-seeing test
 #   developers   proto fmt lint type unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 SHELL := /bin/bash
@@ -25,7 +25,7 @@ unexport PYTHONDONTWRITEBYTECODE
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery tour test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery tour tour-seeing test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -58,6 +58,9 @@ demo-recovery: $(READY) ## a cluster is deleted under its clients, restored from
 OBJECTS ?= 100000
 tour: $(READY) ## a drain, a split, a lost zone and the doctor on six nodes; writes docs/tour.md (OBJECTS=5000 is quicker)
 	$(PY) -m perf.tour --objects $(OBJECTS)
+
+tour-seeing: $(READY) ## a node is killed, and pager, console and budget follow; writes docs/tour-seeing.md (needs Chromium)
+	$(PY) -m perf.tour.seeing
 
 # Tests that start real processes come second: one worker has the shared cluster, the other those of single files.
 test: $(READY) ## every test but the campaign

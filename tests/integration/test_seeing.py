@@ -1,0 +1,18 @@
+"""The tour of docs/tour-seeing.md, which checks each of its sentences on real daemons."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from perf.tour import seeing
+from perf.tour.record import Record
+
+
+@pytest.mark.campaign
+def test_pager_console_and_budget_follow_a_node_when_it_is_killed_and_returns(tmp_path: Path) -> None:
+    with closing(Record(tmp_path)) as record:
+        seeing.take(record, tmp_path / "shots", calm_seconds=20)
+        assert "## The month's report" in record.page()
