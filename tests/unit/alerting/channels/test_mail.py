@@ -62,7 +62,9 @@ async def test_no_text_adds_a_header(server: MailServer, text: str) -> None:
 async def test_nothing_goes_without_tls_unless_the_channel_says_so(tmp_path: Path) -> None:
     anybody = replace(MAIL, user="")
     with MailServer(tmp_path, "smtp+plain") as server:
-        stripped = await send(server, DOWN, endpoint=server.endpoint.replace("smtp+plain", "smtp"))
+        stripped = await send(
+            server, DOWN, key="", mail=anybody, endpoint=server.endpoint.replace("smtp+plain", "smtp")
+        )
         assert (type(stripped), server.messages) == (Refused, [])
         assert await send(server, DOWN, key="", mail=anybody) == Delivered()
 
