@@ -66,7 +66,7 @@ def test_tutorial_works_as_it_is_written(machines: Machines) -> None:
 def test_pages_about_buckets_work_as_they_are_written(three: Machines) -> None:
     for name in (
         *("give-an-application-access", "set-quotas", "size-a-cluster", "choose-a-profile", "encrypt-a-bucket"),
-        *("scrub", "copy-a-directory", "share-or-restore-an-object", "empty-a-bucket"),
+        *("scrub", "look-at-past-metrics", "copy-a-directory", "share-or-restore-an-object", "empty-a-bucket"),
     ):
         how_to(three, name).through()
 
