@@ -94,6 +94,7 @@ def lose_a_disk_and_the_quorum(cluster: Cluster, seen: Prometheus) -> None:
         cluster.act("kill", "n3")
         seen.sees("dwd_cluster_member_down == 1")
         until("clients write on", load.more(20), seconds=120)
+    load.check()
     cluster.act("kill", "n2")
 
     def fails() -> bool:
@@ -164,7 +165,7 @@ def compare(cluster: Cluster, seen: Prometheus) -> None:
 
 
 def test_every_panel_finds_data_and_the_history_agrees(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, profile="rs-2-1")
     with federation(tmp_path / "world") as world:
         contexts = [one.env["DWCTL_CLUSTER"] for one in (cluster, *world.clusters.values())]
         targets = [target for context in contexts for target in targets_of(context)]

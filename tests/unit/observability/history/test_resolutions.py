@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import hashlib
 from array import array
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
+from dwd.base.errors import Corrupt
 from dwd.observability.history.columns import GAP, Chunk
 from dwd.observability.history.packing import pack_chunk, unpack_chunk, unpack_samples
 from dwd.observability.history.query import Query, Read, Span
@@ -79,6 +81,14 @@ async def test_noisy_metric_pays_with_its_own_past_when_room_is_short(tmp_path: 
     levels = await node.values(Query(metric="level", read=Read.MAX), span)
     assert (any(levels[:20]), levels[-1]) == (False, 80)
     node.archive.close()
+
+
+def test_no_flipped_bit_gives_other_numbers() -> None:
+    chunk = Chunk(start=0, step=10, slots=9, series={(): {"mean": array("d", (1 / n for n in range(1, 10)))}})
+    packed = pack_chunk(chunk)
+    for at in range(len(packed)):
+        with suppress(Corrupt):
+            assert unpack_chunk(packed[:at] + bytes([packed[at] ^ 1]) + packed[at + 1 :]) == chunk
 
 
 def test_first_format_is_still_read() -> None:
