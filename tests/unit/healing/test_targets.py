@@ -232,6 +232,15 @@ def item(number: int, **changes: Any) -> Item:
     return replace(usual, **changes)
 
 
+def test_moves_are_held_on_order_and_repairs_never() -> None:
+    queue = HealQueue(ManualClock())
+    queue.moves_held = True
+    assert all(map(queue.offer, (item(9, urgency=Urgency.MOVE), item(1))))
+    assert [[each.block[0] for each in queue.take()] for _ in range(2)] == [[1], []]
+    queue.moves_held = False
+    assert [each.block[0] for each in queue.take()] == [9]
+
+
 def test_shards_take_turns_when_no_exposed_block_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(heal_queue, "BATCH_BYTES", 2)
     monkeypatch.setattr(heal_queue, "QUEUE_MAX", 5)

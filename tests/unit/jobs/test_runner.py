@@ -337,3 +337,25 @@ def test_gauges_tell_how_far_a_job_has_come_while_it_runs() -> None:
             assert (readings()["dwd.jobs.running"], readings()["dwd.jobs.progress"]) == ([(0, ())], [])
 
     tell(story, meets=asleep)
+
+
+def test_job_waits_for_admission_before_its_first_step_only_and_takes_no_place_meanwhile() -> None:
+    blockers = ["the budget"]
+
+    async def admission(_kind: str) -> str:
+        return blockers[-1]
+
+    async def story(cluster: JobCluster, job: JobId) -> None:
+        for node in cluster.nodes.values():
+            node.runner.admission = admission
+        every = [JobId(job + number) for number in range(4)]
+        for one in every:
+            await until(cluster, one, lambda row: row.blocker == "the budget")
+        assert not pieces(cluster)
+        blockers.append("")
+        for one in every:
+            await until(cluster, one, lambda row: row.step > 0)
+        blockers.append("the budget")
+        assert [(await cluster.over(one)).state for one in every] == [JobState.DONE] * 4
+
+    tell(story, options=replace(OPTIONS, at_once=1), jobs=4)

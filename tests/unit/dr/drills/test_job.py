@@ -29,6 +29,7 @@ from dwd.meta.core.control.job_rows import JobState, JobWish, arguments_of, plan
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.records import Records
+from dwd.slo.ledger import Ledger
 from tests.twins.dr_node import DrNode, dr_node
 from tests.twins.meta_nodes import add_node, soon
 from tests.twins.waiting import PATIENCE_SECONDS, until
@@ -197,3 +198,19 @@ async def test_node_stays_out_when_an_operator_removes_it_meanwhile(stage: Stage
     await parts.meta.control(his, deadline=soon())
     assert await stopping.stop(parts, None) == ([job], [])
     assert (await parts.meta.read(GetTopology(), deadline=soon())).node(NodeId(2)).standing is NodeStanding.DRAINING
+
+
+async def test_drill_counts_for_its_objectives_and_stops_when_an_slo_burns(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def burning(*_: object) -> list[str]:
+        return ["the error budget of availability burns"]
+
+    await stage.report(await stage.node.start(KIND, scenario="full-restore", repo="vault", rpo="1s"))
+    stage.began = False
+    job = await stage.hanging()
+    monkeypatch.setattr(frame, "burning", burning)
+    report = await stage.report(job)
+    assert (report.result, "availability burns" in report.failures[0]) == (Result.STOPPED, True)
+    standings = await Ledger(stage.node.parts.meta, stage.node.parts.clock).current()
+    assert [(one.counts.total, one.counts.bad) for one in standings[-2:]] == [(1, 0), (1, 1)]

@@ -1,0 +1,185 @@
+"""SLOs on real daemons: counted at the gateways, exact over outages, bound to admission, and reported by themselves."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+from botocore.exceptions import ClientError
+
+from dwd.base.units import KIB
+from dwd.runtime.clock import SystemClock
+from tests.integration.clients import bucket, catch_up, client_at, content
+from tests.integration.faulty import Faulty
+from tests.integration.harness import Cluster, running, until
+from tests.twins.vendors import Hook
+
+DOCUMENT = """\
+apiVersion: openslo/v1
+kind: SLO
+metadata: {name: %s}
+spec:
+  indicator: {spec: %s}
+  objectives: [%s]
+"""
+INSTANT = DOCUMENT % (
+    "instant",
+    "{thresholdMetric: {metricSource: {type: dwd, spec: {indicator: latency, class: small, bucket: timed}}}}",
+    "{op: lte, value: 0.001, target: 0.9}",
+)
+"""No replicated write meets it."""
+NEVER_EXPOSED = DOCUMENT % (
+    "exposure",
+    "{ratioMetric: {raw: {metricSource: {type: dwd, spec: {indicator: exposure}}}}}",
+    "{target: 0.9999999}",
+)
+"""One bad second spends its budget."""
+
+
+def apply(cluster: Cluster, text: str, directory: Path) -> None:
+    (file := directory / "slo.yaml").write_text(text)
+    until("the file is applied", lambda: cluster.dwctl("slo", "apply", str(file)).good())
+
+
+def explain(cluster: Cluster, name: str) -> Any:
+    return cluster.dwctl("slo", "explain", name).good().json
+
+
+def standing(cluster: Cluster, name: str) -> Any:
+    return next(
+        one for one in cluster.dwctl("slo", "status").good().json["objectives"] if one["objective"]["name"] == name
+    )
+
+
+def s3_at(cluster: Cluster, node: str) -> Any:
+    return client_at(cluster.document["s3"], f"http://{cluster.node(node)['s3']}", read_seconds=60)
+
+
+def test_requests_count_against_the_objective_of_their_bucket(cluster: Cluster, tmp_path: Path) -> None:
+    with bucket(cluster, "timed") as name:
+        catch_up(cluster)
+        s3 = s3_at(cluster, "n2")
+        apply(cluster, INSTANT, tmp_path)
+        try:
+
+            def blamed() -> Any:
+                s3.put_object(Bucket=name, Key="k", Body=content("k", 64 * KIB))
+                return (found := explain(cluster, "instant"))["nodes"] and found
+
+            found = until("a slow request is counted", blamed)
+        finally:
+            apply(cluster, "", tmp_path)
+    assert [found[kind][0]["name"] for kind in ("nodes", "buckets", "codes")] == ["n2", name, "PutObject"]
+    assert found["standing"]["minutes_left"] < found["standing"]["budget_minutes"]
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize("workers", ["0", "1"])
+def test_counts_are_exact_over_a_lost_quorum_and_a_crash(
+    make_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch, workers: str
+) -> None:
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", workers)
+    cluster = make_cluster(3)
+    cluster.wait_healthy()
+    cluster.dwctl("bucket", "create", "photos").good()
+    catch_up(cluster)
+    s3, statuses = s3_at(cluster, "n1"), list[int]()
+    s3.meta.events.register(
+        "response-received", lambda response_dict, **_: statuses.append(response_dict["status_code"])
+    )
+    for number in range(20):
+        until("it is stored", lambda: s3.put_object(Bucket="photos", Key=f"k{number}", Body=b"x"))  # noqa: B023
+    whole = until("exposure has data", lambda: standing(cluster, "exposure")["minutes_left"])
+
+    cluster.act("kill", "n3")
+    until("the budget falls", lambda: standing(cluster, "exposure")["minutes_left"] < whole)
+    cluster.act("kill", "n2")
+    with pytest.raises(ClientError):
+        s3.put_object(Bucket="photos", Key="lost", Body=b"x")
+    until("status says what it lacks", lambda: "no leader" in str(cluster.dwctl("slo", "status").good().json["notes"]))
+    failed = sum(status >= 500 for status in statuses)
+    until(
+        "the failures are on the disk",
+        lambda: spooled_failures(cluster) >= failed - standing(cluster, "availability")["bad"],
+    )
+    cluster.act("kill", "n1")
+    cluster.start_all(cluster.names)
+
+    until("all counts arrive", lambda: standing(cluster, "availability")["total"] >= len(statuses))
+    cluster.wait_healthy()
+    found = explain(cluster, "availability")
+    assert (found["standing"]["total"], found["standing"]["bad"]) == (len(statuses), failed)
+    exposure = explain(cluster, "exposure")
+    assert exposure["nodes"][0]["name"] == "n3"
+    assert exposure["episodes"][0]["event"]
+
+
+def spooled_failures(cluster: Cluster) -> int:
+    batches = (json.loads(path.read_bytes())["batch"] for path in (cluster.data("n1") / "slo").glob("*[0-9]"))
+    return sum(
+        cell["bad"] for batch in batches for cell in batch["cells"] if cell["series"].startswith("availability:")
+    )
+
+
+@pytest.mark.campaign
+def test_risky_job_waits_for_a_budget_and_alerts_fire(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
+    cluster = make_cluster(3)
+    cluster.wait_healthy()
+    cluster.dwctl("bucket", "create", "photos").good()
+    cluster.dwctl("settings", "set", "slo.hold_risky_work", "on", "--yes").good()
+    cluster.dwctl("alert", "rules", "set", "ErrorBudgetExhausted", "--for", "0s").good()
+    apply(cluster, NEVER_EXPOSED, tmp_path)
+    cluster.act("kill", "n3")
+    until("the budget is spent", lambda: standing(cluster, "exposure")["state"] == "exhausted")
+    cluster.act("start", "n3")
+    cluster.wait_healthy()
+    until("its alert fires", lambda: "dwctl slo explain exposure" in cluster.dwctl("alert", "list").good().out)
+    assert "risky jobs wait" in str(cluster.dwctl("slo", "status").good().json["notes"])
+
+    cluster.dwctl("bucket", "set-profile", "photos", "rs-2-1", "--yes", "--no-wait").good()
+    until("the job names its blocker", lambda: "error budget of exposure" in cluster.dwctl("job", "list").good().out)
+    assert "rs-2-1" not in cluster.dwctl("bucket", "list").good().out
+    apply(cluster, "", tmp_path)
+    until("the job has run", lambda: "rs-2-1" in cluster.dwctl("bucket", "list").good().out)
+
+
+@pytest.fixture
+def lone(tmp_path: Path) -> Iterator[Faulty]:
+    running.append(made := Faulty(tmp_path / "lone", 1))
+    try:
+        yield made.up()
+    finally:
+        made.down()
+        running.remove(made)
+
+
+@pytest.mark.campaign
+def test_report_is_sent_by_itself_after_the_months_end(lone: Faulty, tmp_path: Path) -> None:
+    lone.wait_healthy()
+    with Hook() as hook:
+        lone.dwctl(
+            "alert", "channels", "add", "books", *hook.arguments(tmp_path), "--severity", "none", "--reports"
+        ).good()
+        until("time is counted", lambda: standing(lone, "exposure")["total"])
+        lone.dwctl("alert", "silence", "add", "--maintenance", "--for", "1h", "--comment", "new <b>switches").good()
+        until("the window is told", lambda: lone.dwctl("slo", "status").good().json["maintenance"])
+
+        now = datetime.fromtimestamp(SystemClock().unix_ms() / 1000, UTC)
+        later = (now.replace(day=28) + timedelta(days=4)).replace(day=1, hour=3)
+        lone.obey(clock_ms={lone.status()["nodes"][0]["id"]: int((later - now).total_seconds() * 1000)})
+
+        def reported() -> Any:
+            lone.dwctl("worker", "set", "slo.report", "--resume").good()
+            return hook.taken
+
+        until("the report arrives", reported)
+        message = hook.taken[0]
+    assert message["title"].startswith(f"Service levels of {now:%Y-%m}")
+    assert base64.b64decode(message["attachments"][0]["content"]).startswith(b"%PDF")
+    assert lone.dwctl("slo", "report", "--list").good().json["months"] == [f"{now:%Y-%m}"]
+    assert r"new \<b\>switches" in lone.dwctl("slo", "report", "--month", "last").good().json["markdown"]

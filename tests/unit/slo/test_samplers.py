@@ -1,0 +1,66 @@
+"""When a second is bad for exposure, and when for replication lag."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from dwd.base.ids import NodeId, RegionId, stamp_of
+from dwd.healing.tally import Counting, summed
+from dwd.meta.core.control.commands import SetNodeLiveness
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.shard.shared.rows import Backlog
+from dwd.slo.core.batch import Sample
+from dwd.slo.core.objectives import Indicator, Objective
+from dwd.slo.samplers import Samplers
+from tests.twins.meta_nodes import add_node, soon
+from tests.unit.slo.site import Site
+
+EXPOSURE = Objective(name="e", indicator=Indicator.EXPOSURE, target=0.99)
+LAG = Objective(name="l", indicator=Indicator.REPLICATION_LAG, target=0.99, bound_seconds=60)
+
+
+def samplers(site: Site, shards: list[Counting], lag: Any = None) -> Samplers:
+    return Samplers(
+        meta=site.meta, host=site.node.groups.host, clock=site.clock, blocks=lambda: summed(shards), lag=lag
+    )
+
+
+async def test_data_is_exposed_while_blocks_voters_or_the_quorum_lack(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shards = [Counting(degraded=0, degraded_buckets={"healed"})]
+    sample = samplers(site, shards)
+    await site.meta.control(add_node(2), deadline=soon())
+    await site.meta.control(SetNodeLiveness(node=NodeId(2), liveness=Liveness.DOWN), deadline=soon())
+    assert not sample(EXPOSURE).codes, "n2 holds nothing"
+    shards.append(Counting(degraded=1, degraded_buckets={"photos"}))
+    assert sample(EXPOSURE) == Sample(codes=("blocks.degraded",), nodes=("n2",), buckets=("photos",))
+    assert [bool(sample(replace(EXPOSURE, bucket=name)).codes) for name in ("photos", "healed")] == [True, False]
+    shards.pop()
+    await site.meta.control(SetNodeLiveness(node=NodeId(1), liveness=Liveness.DOWN), deadline=soon())
+    assert sample(EXPOSURE).codes == ("meta.voter_down",)
+    monkeypatch.setattr(site.node.groups.host, "leader_node", lambda _: 0)
+    site.clock.advance(9)
+    assert "meta.no_quorum" not in sample(EXPOSURE).codes
+    site.clock.advance(1)
+    assert "meta.no_quorum" in sample(EXPOSURE).codes
+
+
+async def test_lag_is_judged_as_of_when_it_was_known(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    oldest = stamp_of(site.clock.unix_ms() - 65_000)
+    backlogs = (Backlog(bucket="photos", region=RegionId(2), operations=1, bytes=1, oldest=oldest),)
+    lag = SimpleNamespace(age_seconds=1.0, backlogs=backlogs, of_bucket=lambda _: ())
+    sample = samplers(site, [], lag)
+    assert sample(LAG) is None, "a cluster that is no region has no data"
+    federation = SimpleNamespace(peers=lambda: [SimpleNamespace(name="us", number=2)])
+    monkeypatch.setattr(site.meta.view, "federation", lambda: federation)
+    assert sample(LAG) == Sample(codes=("region us",), buckets=("photos",))
+    assert sample(replace(LAG, bucket="other")) == Sample()
+    lag.age_seconds = 10.0
+    assert sample(LAG) == Sample()
+    lag.age_seconds = 61.0
+    assert sample(LAG) is None
