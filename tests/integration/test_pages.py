@@ -71,6 +71,13 @@ def test_pages_about_buckets_work_as_they_are_written(three: Machines) -> None:
         how_to(three, name).through()
 
 
+def test_pages_about_objectives_work_as_they_are_written(three: Machines) -> None:
+    three.run(f"cp {Path(__file__).parents[2] / 'deploy' / 'slo.yaml'} slo.yaml")
+    how_to(three, "set-objectives").through()
+    how_to(three, "error-budget").through()
+    three.run("head -c 4 slo.pdf | grep %PDF")
+
+
 def test_page_about_scripts_works_as_it_is_written(three: Machines) -> None:
     how_to(three, "script-dwctl").through()
 

@@ -180,6 +180,6 @@ def test_report_is_sent_by_itself_after_the_months_end(lone: Faulty, tmp_path: P
         until("the report arrives", reported)
         message = hook.taken[0]
     assert message["title"].startswith(f"Service levels of {now:%Y-%m}")
-    assert base64.b64decode(message["attachments"][0]["content"]).startswith(b"%PDF")
+    assert base64.b64decode(message["attachments"][0]["base64"]).startswith(b"%PDF")
     assert lone.dwctl("slo", "report", "--list").good().json["months"] == [f"{now:%Y-%m}"]
     assert r"new \<b\>switches" in lone.dwctl("slo", "report", "--month", "last").good().json["markdown"]
