@@ -56,6 +56,8 @@ def lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
     )
     if waiting := found.waiting + found.stranded:
         yield f"waiting for devices: {waiting} blocks"
+    if found.moves_held:
+        yield "rebalancing waits for an error budget: see `dwctl slo status`"
 
 
 def classes(found: heal_pb2.HealStatusReply) -> Table:

@@ -432,6 +432,7 @@ COMMENTS = {
     'dwd.admin.v1.HealStatusReply.eta_seconds': '-1: nobody can say',
     'dwd.admin.v1.HealStatusReply.exposed': 'degraded and one loss from unreadable',
     'dwd.admin.v1.HealStatusReply.healed_blocks': 'since the daemons started',
+    'dwd.admin.v1.HealStatusReply.moves_held': 'rebalancing waits for an error budget',
     'dwd.admin.v1.HealStatusReply.oldest_exposed_ms': 'since when the oldest one is; 0: none',
     'dwd.admin.v1.HealStatusReply.pace': '"auto", or bytes a second and device',
     'dwd.admin.v1.HealStatusReply.parked': 'some of them',

@@ -17,6 +17,7 @@ from dwd.runtime.clock import SystemClock
 from tests.integration.clients import bucket, catch_up, client_at, content
 from tests.integration.faulty import Faulty
 from tests.integration.harness import Cluster, running, until
+from tests.integration.install import Node
 from tests.twins.vendors import Hook
 
 DOCUMENT = """\
@@ -87,7 +88,6 @@ def test_counts_are_exact_over_a_lost_quorum_and_a_crash(
     cluster = make_cluster(3)
     cluster.wait_healthy()
     cluster.dwctl("bucket", "create", "photos").good()
-    catch_up(cluster)
     s3, statuses = s3_at(cluster, "n1"), list[int]()
     s3.meta.events.register(
         "response-received", lambda response_dict, **_: statuses.append(response_dict["status_code"])
@@ -127,10 +127,15 @@ def spooled_failures(cluster: Cluster) -> int:
 
 
 @pytest.mark.campaign
-def test_risky_job_waits_for_a_budget_and_alerts_fire(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
+def test_risky_job_and_rebalancing_wait_for_a_budget_whose_alert_fires(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
     cluster = make_cluster(3)
     cluster.wait_healthy()
     cluster.dwctl("bucket", "create", "photos").good()
+    s3 = s3_at(cluster, "n1")
+    for number in range(30):  # one at a time, so that each has a block of its own
+        until("it is stored", lambda: s3.put_object(Bucket="photos", Key=f"k{number}", Body=content("k", 64 * KIB)))  # noqa: B023
     cluster.dwctl("settings", "set", "slo.hold_risky_work", "on", "--yes").good()
     cluster.dwctl("alert", "rules", "set", "ErrorBudgetExhausted", "--for", "0s").good()
     apply(cluster, NEVER_EXPOSED, tmp_path)
@@ -141,11 +146,24 @@ def test_risky_job_waits_for_a_budget_and_alerts_fire(make_cluster: Callable[...
     until("its alert fires", lambda: "dwctl slo explain exposure" in cluster.dwctl("alert", "list").good().out)
     assert "risky jobs wait" in str(cluster.dwctl("slo", "status").good().json["notes"])
 
-    cluster.dwctl("bucket", "set-profile", "photos", "rs-2-1", "--yes", "--no-wait").good()
-    until("the job names its blocker", lambda: "error budget of exposure" in cluster.dwctl("job", "list").good().out)
-    assert "rs-2-1" not in cluster.dwctl("bucket", "list").good().out
-    apply(cluster, "", tmp_path)
-    until("the job has run", lambda: "rs-2-1" in cluster.dwctl("bucket", "list").good().out)
+    fourth = Node(tmp_path / "n4", "n4", extra="[blocks]\nlayout_settle_seconds = 0.5\n")
+    fourth.dwd("join", "-", stdin=cluster.dwctl("node", "join-token").good().json["token"] + "\n").good()
+
+    def fewest_fragments() -> int:
+        return int(min(device["fragments"] for device in cluster.status()["devices"]))
+
+    with fourth.daemon():
+        until("moves wait", lambda: (heal := cluster.dwctl("heal", "status").json)["todo_bytes"] and heal["moves_held"])
+        cluster.dwctl("bucket", "create", "empty").good()
+        cluster.dwctl("bucket", "set-profile", "empty", "rs-2-1", "--yes", "--no-wait").good()
+        until(
+            "the job names its blocker", lambda: "error budget of exposure" in cluster.dwctl("job", "list").good().out
+        )
+        assert "rs-2-1" not in cluster.dwctl("bucket", "list").good().out
+        assert fewest_fragments() == 0
+        apply(cluster, "", tmp_path)
+        until("the new node gets fragments", fewest_fragments)
+        until("the job has run", lambda: "rs-2-1" in cluster.dwctl("bucket", "list").good().out)
 
 
 @pytest.fixture
@@ -174,7 +192,8 @@ def test_report_is_sent_by_itself_after_the_months_end(lone: Faulty, tmp_path: P
         lone.obey(clock_ms={lone.status()["nodes"][0]["id"]: int((later - now).total_seconds() * 1000)})
 
         def reported() -> Any:
-            lone.dwctl("worker", "set", "slo.report", "--resume").good()
+            for flag in ("--pause", "--resume"):  # it then looks at once, and not in five minutes
+                lone.dwctl("worker", "set", "slo.report", flag).good()
             return hook.taken
 
         until("the report arrives", reported)

@@ -132,6 +132,7 @@ def status_here(context: AdminContext) -> pb.HealStatusReply:
         rate_bytes=rate_bytes,
         rate_blocks=rate_blocks,
         parked_count=len(parts.queue.parked),
+        moves_held=parts.queue.moves_held,
         healed_blocks=healed.blocks,
         written_bytes=healed.written_bytes,
         read_bytes=healed.read_bytes,
@@ -187,6 +188,7 @@ def whole_status(
             total.nodes.add(id=hex_id(row.node), name=row.name, state="unreachable")
             continue
         answer.nodes[0].name = row.name
+        total.moves_held |= answer.moves_held
         total.nodes.extend(answer.nodes)
         for name in _SUMMED:
             setattr(total, name, getattr(total, name) + getattr(answer, name))

@@ -63,6 +63,7 @@ async def test_blocks_count_as_degraded_when_nodes_die_and_at_risk_when_nothing_
         assert await counting.tally() == Tally()
         cluster.kill(NodeId(6))
         assert await counting.tally() == Tally(degraded=5, at_risk=0)
+        assert counting.worker.counting().degraded_buckets == {"b"}
         cluster.kill(NodeId(5))
         assert await counting.tally() == Tally(degraded=5, at_risk=5)
         cluster.revive(NodeId(5))

@@ -17,6 +17,7 @@ import pytest
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Busy, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId
+from dwd.base.policy import Tier
 from dwd.base.replication import Consistency, RpoGuard
 from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.reports import Report, Reports
@@ -43,6 +44,8 @@ from dwd.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
+from dwd.slo.core.meter import Count, Meter
+from dwd.slo.core.objectives import of_tier
 from tests.twins.gateway import Gateway, gateway
 from tests.twins.meta_group import SHARD
 from tests.twins.regions import federation
@@ -200,20 +203,25 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
     block = BlockId(b"\xff" * 16)
     stored = StoredBlock(block=block, profile="rs-4-2", length=9, crc32c=1, layout_epoch=LayoutEpoch(1))
     report = Report(block=stored, owner=Owner(bucket="b", key="ü"), indexes=frozenset({1, 4}), cause="missing")
+    meter = Meter()
+    meter.follow(of_tier(Tier.SMB))
     found = Findings(
         metrics=Increments(),
         reports=[report],
         leftovers=[(DeviceId(2**63 - 1), block, 3)],
         log_lines=[],
         traffic=traffic,
+        counts=[Count(series=meter.objectives[0].series, total=3, bad=1, buckets={"b": 1})],
         more=False,
         active=0,
         leaving=False,
     )
     databases = SimpleNamespace(meter=daemon)
     node: Any = SimpleNamespace(reports=Reports(), leftovers=Leftovers(), host=None, client=None, databases=databases)
+    node.meter = meter
     Desk(node, node, node, node, node).take(Findings.model_validate_json(found.encode()))
     assert daemon.take() == traffic != {}
+    assert meter.take() == found.counts
     assert node.reports.take(9) == [report]
     assert node.leftovers.take(9) == [(2**63 - 1, FragmentKey(block, 3))]
 
