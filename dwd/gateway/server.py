@@ -54,7 +54,7 @@ from dwd.observability.refusals import Refusals
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.threads import started_pool
 from dwd.runtime.turns import in_turns
-from dwd.slo.core.meter import Meter
+from dwd.slo.core.meter import SloMeter
 from dwd.validation.rates import Rates
 
 HASH_THREADS = 2
@@ -97,7 +97,7 @@ class S3Server:
         """While this is false each answer ends its connection, so that the client comes back to another process."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Says whether the node is failed over."""
-        self.meter = Meter()
+        self.meter = SloMeter()
         """Counts the requests against the SLOs."""
         self._http: HttpServer | None = None
         self._listener: Listener | None = None

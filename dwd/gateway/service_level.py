@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from dwd.gateway.core.routing import Operation
 from dwd.gateway.telemetry import AccessRecord
-from dwd.slo.core.meter import Meter
+from dwd.slo.core.meter import SloMeter
 from dwd.slo.core.objectives import RequestClass
 
 ANSWERS = frozenset({404, 409, 412, 416})
@@ -30,7 +30,7 @@ S3_CLASSES: Classes = {one.value: RequestClass.SMALL for one in _OF_OBJECTS} | {
 }
 
 
-def judge(meter: Meter, record: AccessRecord, seconds: float, classes: Classes) -> None:
+def judge(meter: SloMeter, record: AccessRecord, seconds: float, classes: Classes) -> None:
     """Counts a request that is over."""
     status = record.status
     if record.broken:

@@ -12,7 +12,7 @@ from dwd.node.background import Background
 from dwd.placement.topology import DeviceHealth
 from dwd.slo.admission import Admission
 from dwd.slo.collector import Collector, Sender
-from dwd.slo.core.meter import Meter
+from dwd.slo.core.meter import SloMeter
 from dwd.slo.core.report import Report
 from dwd.slo.months import Closer
 from dwd.slo.outreach import exclusions, message_of
@@ -22,7 +22,7 @@ from dwd.slo.watch import Watch
 
 
 @asynccontextmanager
-async def counting(background: Background, alerts: AlertDesk) -> AsyncIterator[Meter]:
+async def counting(background: Background, alerts: AlertDesk) -> AsyncIterator[SloMeter]:
     """Yields the meter for the listeners. They have to close first, so that their last requests are saved."""
     essentials, workers = background.essentials, background.workers
     meta, host, clock = background.metadata.client, background.metadata.host, essentials.clock

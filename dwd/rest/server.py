@@ -44,7 +44,7 @@ from dwd.rest.options import RestOptions
 from dwd.rest.principal import Principal
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.threads import started_pool
-from dwd.slo.core.meter import Meter
+from dwd.slo.core.meter import SloMeter
 from dwd.slo.core.objectives import RequestClass
 from dwd.validation.rates import Rates
 
@@ -87,7 +87,7 @@ class RestServer:
         self._served = 0
         self._active = 0
         self._stopping = False
-        self.meter = Meter()
+        self.meter = SloMeter()
         """Counts the requests for blobs against the SLOs."""
         self._of_blobs = frozenset(one.operation.name for one in endpoints if one.operation.tag == BLOBS)
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN

@@ -19,7 +19,7 @@ from dwd.meta.records import CALL_SECONDS
 from dwd.runtime.worker import Progress
 from dwd.slo.catalogue import Catalogue
 from dwd.slo.core.batch import Batch, Sample
-from dwd.slo.core.meter import Meter
+from dwd.slo.core.meter import SloMeter
 from dwd.slo.core.objectives import Objective, Unit
 from dwd.slo.core.periods import Exclusion
 from dwd.slo.spool import Spool
@@ -63,7 +63,7 @@ class Collector:
         self._batch = Batch()
         self._ticked_at = clock.monotonic()
         self._sealed_at = -math.inf
-        self.meter = Meter()
+        self.meter = SloMeter()
         self.sealed: Callable[[], None] = lambda: None
 
     async def work(self) -> Progress:

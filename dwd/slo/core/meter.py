@@ -45,7 +45,7 @@ _Lanes = Mapping[RequestClass | None, tuple[tuple[Count, float], ...]]
 """The counts that a bucket's requests go into, with their bounds: by class, and under None for availability."""
 
 
-class Meter:
+class SloMeter:
     """One for each process. It counts nothing before it is told the objectives."""
 
     def __init__(self) -> None:

@@ -15,14 +15,14 @@ from dwd.gateway.options import GatewayOptions
 from dwd.gateway.s3.table import HANDLERS
 from dwd.gateway.service_level import S3_CLASSES, judge
 from dwd.gateway.telemetry import AccessRecord
-from dwd.slo.core.meter import Meter
+from dwd.slo.core.meter import SloMeter
 from dwd.slo.core.objectives import of_tier
 from dwd.validation.rates import Rate
 from tests.twins.gateway import gateway
 from tests.twins.rest import rest
 
 
-def totals(meter: Meter) -> dict[str, int]:
+def totals(meter: SloMeter) -> dict[str, int]:
     return {one.series.partition(":")[0]: one.total for one in meter.take()}
 
 
@@ -40,7 +40,7 @@ def totals(meter: Meter) -> dict[str, int]:
     ],
 )
 def test_request_is_good_bad_or_not_valid(told: dict[str, Any], counted: list[tuple[int, int]]) -> None:
-    meter = Meter()
+    meter = SloMeter()
     meter.follow(of_tier(Tier.SMB))
     judge(meter, AccessRecord(request_id="1", method="GET", operation="GetObject", **told), 0.01, S3_CLASSES)
     assert [(one.total, one.bad) for one in meter.take()] == counted

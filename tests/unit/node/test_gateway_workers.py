@@ -44,7 +44,7 @@ from dwd.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
-from dwd.slo.core.meter import Count, Meter
+from dwd.slo.core.meter import Count, SloMeter
 from dwd.slo.core.objectives import of_tier
 from tests.twins.gateway import Gateway, gateway
 from tests.twins.meta_group import SHARD
@@ -203,7 +203,7 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
     block = BlockId(b"\xff" * 16)
     stored = StoredBlock(block=block, profile="rs-4-2", length=9, crc32c=1, layout_epoch=LayoutEpoch(1))
     report = Report(block=stored, owner=Owner(bucket="b", key="ü"), indexes=frozenset({1, 4}), cause="missing")
-    meter = Meter()
+    meter = SloMeter()
     meter.follow(of_tier(Tier.SMB))
     found = Findings(
         metrics=Increments(),

@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.policy import Tier
 from dwd.base.units import MIB
 from dwd.meta.core.control.commands import CreateBucket
-from dwd.slo.core.meter import NAMES_MAX, Meter
+from dwd.slo.core.meter import NAMES_MAX, SloMeter
 from dwd.slo.core.objectives import APPLIED_MAX, Indicator, Objective, RequestClass, of_tier
 from dwd.slo.core.openslo import read_objectives
 from tests.twins.meta_nodes import soon
@@ -96,7 +96,7 @@ async def test_applied_objectives_replace_those_before_and_override_the_tier(sit
 
 
 def test_large_request_has_its_bound_for_each_mib() -> None:
-    meter = Meter()
+    meter = SloMeter()
     meter.follow(of_tier(Tier.SMB))
     for size, seconds in ((MIB, 0.2), (MIB, 0.21), (10 * MIB, 1.9), (10 * MIB, 2.1), (10 * MIB, 0.1)):
         meter.served("b", "GetObject", RequestClass.SMALL, size, seconds)
@@ -107,7 +107,7 @@ def test_large_request_has_its_bound_for_each_mib() -> None:
 
 
 async def test_counts_stay_exact_and_small_when_100_000_buckets_fail(site: Site) -> None:
-    worker = Meter()
+    worker = SloMeter()
     worker.follow(site.collector.meter.objectives)
     for name in ("bad\nname", "\udcff", "x" * 300):
         worker.failed(name, "x.y")
