@@ -188,7 +188,8 @@ class S3Server:
                 record.bytes_in = body.received
                 seconds = self._clock.monotonic() - started
                 telemetry.finished(record, seconds, self._clock, log=self._options.access_log)
-                judge(self.meter, record, seconds, S3_CLASSES)
+                if record.bucket or request.raw_path != "/" or "authorization" in headers:  # else it is a probe
+                    judge(self.meter, record, seconds, S3_CLASSES)
                 if reply.touched or self.logs.is_wanted(record.bucket):
                     await in_turns(self.logs.note(self._access(request, record, reply, seconds), reply.touched))
             finally:

@@ -110,10 +110,10 @@ def test_counts_are_exact_over_a_lost_quorum_and_a_crash(
     cluster.act("kill", "n1")
     cluster.start_all(cluster.names)
 
-    until("all counts arrive", lambda: standing(cluster, "availability")["total"] >= len(statuses))
+    until("all counts arrive", lambda: standing(cluster, "availability")["bad"] >= failed)
     cluster.wait_healthy()
-    found = explain(cluster, "availability")
-    assert (found["standing"]["total"], found["standing"]["bad"]) == (len(statuses), failed)
+    found = standing(cluster, "availability")
+    assert (found["total"], found["bad"]) == (len(statuses), failed)
     exposure = explain(cluster, "exposure")
     assert exposure["nodes"][0]["name"] == "n3"
     assert exposure["episodes"][0]["event"]

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from dwd.base.admission import Admission
 from dwd.base.errors import Unavailable
 from dwd.base.policy import Tier
 from dwd.gateway.core.routing import Operation
@@ -62,6 +63,15 @@ async def test_answer_that_breaks_off_has_failed_though_its_status_was_200(monke
     assert [(one.bad, one.buckets, one.codes) for one in s3.server.meter.take()] == [
         (1, {"photos": 1}, {"blocks.unreadable": 1})
     ]
+
+
+async def test_probe_of_a_load_balancer_does_not_count() -> None:
+    async with gateway() as s3:
+        s3.server.meter.follow(of_tier(Tier.SMB))
+        s3.server.admission = lambda: Admission.CLOSED
+        await s3.send(b"GET / HTTP/1.1\r\nHost: here\r\n\r\n")
+        assert [(await s3.receive()).status, (await s3.call("GET", "/")).status] == [503, 503]
+    assert totals(s3.server.meter) == {"availability": 1}
 
 
 async def test_caller_over_its_own_rate_consumes_no_budget() -> None:
