@@ -36,6 +36,7 @@ QUICK = {
     "groups": "--groups 50 100",
     "top": "--seconds 10",
     "history": "--quick",
+    "alerts": "",
     "seeing": "",
     "console": "--objects 50_000 --rounds 2 --seconds 10",
     "regions": "--quick",

@@ -184,3 +184,15 @@ async def test_no_quorum_is_reported_lost_when_a_node_has_only_stood_still(clust
     cluster.loop.resume(node.life)
     await sleep(5)
     assert cluster.receivers["pager"].messages == []
+
+
+@story
+async def test_leader_that_is_cut_off_sends_nothing(cluster: AlertCluster) -> None:
+    pager, old = cluster.receivers["pager"], cluster.nodes[0]
+    pager.outcome = lambda: Retry(reason="too many", after_seconds=8)
+    cluster.hold(DISK, disk="1")
+    await sleep(SETTLED)
+    pager.outcome, old.copy = Delivered, cluster.records("")
+    cluster.elect(cluster.nodes[1], deluded=old)
+    await sleep(12)
+    assert pager.actions == ["trigger"]

@@ -15,7 +15,7 @@ from dwd.alerting.engine.core.response import ResponseTimes
 from dwd.alerting.engine.core.values import Tuning
 from dwd.base.errors import DwError
 from dwd.base.units import DAY_MS
-from tests.twins.alert_cluster import DISK, NODE, TEST_RULES, AlertCluster
+from tests.twins.alert_cluster import DISK, NODE, TEST_RULES, AlertCluster, AlertNode
 from tests.unit.alerting.engine.stories import SETTLED, acknowledge, states_of, story
 
 
@@ -152,3 +152,22 @@ async def test_why_says_what_each_alert_waits_for(cluster: AlertCluster) -> None
     assert (node.standing, node.subjects) == ("critical, firing: Node n9 is down", ("alert/a1", "node/n9"))
     assert [reason.next for reason in node.reasons] == ["look n9", "dwctl alert ack a1"]
     assert disk.reasons[-1].waits_for == "the end of alert a1"
+
+
+@story
+async def test_what_a_deposed_leader_saw_moves_no_alert(cluster: AlertCluster) -> None:
+    await cluster.change(lambda draft: tuning.tune(draft, DISK, Tuning(rule="Disk", for_seconds=0), reset=False))
+    old, new = cluster.nodes[:2]
+
+    def depose(node: AlertNode, moment: str) -> None:
+        if node is old and moment == "after look" and cluster.holding:
+            cluster.holding.clear()
+            cluster.loop.pause(old.life)
+            cluster.later(3, lambda: cluster.loop.resume(old.life))
+            cluster.elect(new, deluded=old)
+
+    await sleep(1)
+    cluster.hook = depose
+    cluster.hold(DISK, disk="1")
+    await sleep(SETTLED)
+    assert (cluster.leader, cluster.receivers["pager"].messages) == (new, [])
