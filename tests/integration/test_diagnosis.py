@@ -47,7 +47,8 @@ def refused_request(cluster: Cluster, name: str) -> None:
 
 def test_top_fits_and_follows_keys_when_the_terminal_is_resized(six: Cluster) -> None:
     with Terminal(six.env, "top", "--interval", "0.2", columns=80, lines=24) as screen:
-        screen.shows("6/6 nodes", "^>n1 +up", "^ n6 +up", "2 shards", "3 traffic", "4 jobs", "5 events", "q quit")
+        screen.shows("6/6 nodes", "^>n1 +up", "^ n6 +up", "2 shards", "3 traffic", "4 jobs", "5 alerts", "6 events")
+        screen.shows("q quit")
         screen.press("r\r")
         screen.shows("─ node n6 ─", "device [0-9a-f]{8} +active", "dwctl why n6")
         screen.press("\r")
