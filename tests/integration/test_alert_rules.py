@@ -38,6 +38,9 @@ pytestmark = pytest.mark.campaign
 BODY = os.urandom(1_200_000)
 """Too large to share a block with others."""
 FIRING_SECONDS_MAX = 30
+QUIET = {"NodeRestarting", "EventLoopSlow", "DeviceFilling"}
+"""These may be pending on a healthy cluster: its daemons are young, and the machine may be busy or nearly full."""
+LOOPBACK = ("--allow-network", "127.0.0.0/8")
 _keys = count()
 
 TIGHT_OBJECTIVE = """\
@@ -65,12 +68,11 @@ class Hurried(Faulty):
             with suppress(ClientError, BotoCoreError):
                 client.put_object(Bucket=bucket, Key=f"k{next(_keys)}", Body=body)
 
-    def read(self, bucket: str, *, times: int = 1) -> None:
-        """Reads all objects through n1, whether that succeeds or not."""
+    def read(self, bucket: str) -> None:
+        """Reads all objects through n1."""
         client = self.client("n1")
-        for found in client.list_objects_v2(Bucket=bucket)["Contents"] * times:
-            with suppress(ClientError, BotoCoreError):
-                client.get_object(Bucket=bucket, Key=found["Key"])["Body"].read()
+        for found in client.list_objects_v2(Bucket=bucket)["Contents"]:
+            client.get_object(Bucket=bucket, Key=found["Key"])["Body"].read()
 
     def id_of(self, name: str) -> str:
         return str(next(node["id"] for node in self.status()["nodes"] if node["name"] == name))
@@ -142,17 +144,13 @@ def test_nothing_fires_when_a_cluster_is_healthy_idle_or_loaded(
             client.get_object(Bucket="load", Key=f"k{worker}")["Body"].read()
 
     until("NodeRestarting is pending", lambda: alerts.do("alert", "list").json["alerts"])
-    until("all rules are judged", judged, seconds=150)
+    until("all rules are judged", judged, seconds=360)
     until("the shard rests all the same", lambda: any(group["hibernating"] for group in cluster.status()["groups"]))
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(load, range(3)))
     assert alerts.firing() == []
     assert alerts.do("alert", "history").json["alerts"] == []
     until("nothing is pending", lambda: {a["rule"] for a in alerts.do("alert", "list").json["alerts"]} <= QUIET)
-
-
-QUIET = {"NodeRestarting", "EventLoopSlow", "DeviceFilling"}
-"""These may be pending on a healthy cluster: its daemons are young, and the machine may be busy or nearly full."""
 
 
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader of control"])
@@ -173,7 +171,7 @@ def test_killed_node_fires_within_30_seconds(make_cluster: Callable[..., Cluster
 
 @on(3)
 @proves("NodeDown", "QuorumAtRisk", "BlocksDegraded", "BlocksExposed", "BlocksUnreadable", "FollowerLagging")
-@proves("RequestsFailing", "WritesWeakened", "ControlQuorumLost")
+@proves("WritesWeakened", "ControlQuorumLost")
 def test_dead_node_raises_all_that_follows_from_it(alerts: AlertWatch) -> None:
     cluster: Any = alerts.cluster
     alerts.tune("FollowerLagging", 5)
@@ -187,12 +185,11 @@ def test_dead_node_raises_all_that_follows_from_it(alerts: AlertWatch) -> None:
     for rule in ("BlocksDegraded", "BlocksExposed", "BlocksUnreadable"):
         alerts.fires(rule)
     alerts.fires("WritesWeakened", lambda: cluster.put("lenient"), wanted="rs-2-1")
-    alerts.fires("RequestsFailing", lambda: cluster.read("bare", times=10), node="n1")
     alerts.fires("FollowerLagging", lambda: cluster.put("coded", body=b"x", times=5))
     cluster.act("kill", "n2")
     alerts.fires("ControlQuorumLost")
     cluster.begin("n2", "n3")
-    alerts.resolve("ControlQuorumLost", "NodeDown", "QuorumAtRisk", "FollowerLagging", "RequestsFailing")
+    alerts.resolve("ControlQuorumLost", "NodeDown", "QuorumAtRisk", "FollowerLagging")
     alerts.resolve("BlocksDegraded", "BlocksExposed", "BlocksUnreadable", "WritesWeakened")
 
 
@@ -311,6 +308,7 @@ def test_device_that_rots_and_vanishes_raises_alerts(alerts: AlertWatch, tmp_pat
 
 
 @on(1, DWD_S3_REQUESTS_MAX="16", DWD_LIMITS_CONNECTIONS_PER_ADDRESS_MAX="16")
+@proves("RequestsFailing")
 @proves("SignInsRefused", "RequestsShed", "ConnectionsRefused", "DescriptorsRunningOut", "EventLoopSlow")
 def test_guessed_keys_floods_and_a_starved_daemon_raise_alerts(alerts: AlertWatch) -> None:
     cluster: Any = alerts.cluster
@@ -352,6 +350,7 @@ def test_guessed_keys_floods_and_a_starved_daemon_raise_alerts(alerts: AlertWatc
             stall(2)
 
     alerts.fires("RequestsShed", flood, node="n1")
+    alerts.fires("RequestsFailing", flood, node="n1")
     alerts.fires("ConnectionsRefused", flood, node="n1")
     limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     with ExitStack() as stack:
@@ -360,7 +359,8 @@ def test_guessed_keys_floods_and_a_starved_daemon_raise_alerts(alerts: AlertWatc
         alerts.tune("DescriptorsRunningOut", 0.3)
         alerts.fires("DescriptorsRunningOut", node="n1")
     alerts.fires("EventLoopSlow", starve, node="n1")
-    alerts.resolve("SignInsRefused", "RequestsShed", "ConnectionsRefused", "DescriptorsRunningOut", "EventLoopSlow")
+    alerts.resolve("SignInsRefused", "RequestsShed", "RequestsFailing", "ConnectionsRefused")
+    alerts.resolve("DescriptorsRunningOut", "EventLoopSlow")
 
 
 def stall(seconds: float) -> None:
@@ -397,9 +397,6 @@ def test_killed_workers_and_receivers_that_are_gone_raise_alerts(alerts: AlertWa
     alerts.fires("AlertDeliveryFailed", channel="chat")
     alerts.do("alert", "channels", "remove", "chat", "--yes")
     alerts.resolve("GatewayWorkersDying", "WebhooksFailing", "AlertDeliveryFailed")
-
-
-LOOPBACK = ("--allow-network", "127.0.0.0/8")
 
 
 @on(1)

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
 
-import dwd.node.main  # noqa: F401 - it declares the metrics
 from dwd.admin.rpc.metrics.cluster import ClusterHistory
 from dwd.admin.signals.gauges import Values
 from dwd.alerting.engine.core import states
@@ -25,10 +24,12 @@ from dwd.observability.history.archive import Archive
 from dwd.observability.history.local import LocalHistory
 from dwd.runtime.turns import in_turns
 from tests.twins.manual_clock import ManualClock
+from tools.metrics import declared
 
 T = TypeVar("T")
 RULE = {rule.name: rule for rule in RULES}
 STEP_SECONDS = 20
+_declared = cache(declared)
 
 
 class Bench:
@@ -36,7 +37,7 @@ class Bench:
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         read = {need.query.metric for rule in RULES for need in rule.condition.needs()}
-        instruments = [one for one in metrics.instruments() if one.name in read]
+        instruments = [one for one in _declared() if one.name in read]
         self._gauges = [one for one in instruments if isinstance(one, metrics.Gauge)]
         for gauge in self._gauges:
             monkeypatch.setattr(gauge, "_callbacks", [])

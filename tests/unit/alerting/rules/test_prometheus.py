@@ -11,6 +11,8 @@ import pytest
 import yaml
 
 RULES = Path(__file__).parents[4] / "deploy" / "prometheus" / "rules.yaml"
+FIRING = 'alertstate="firing"'
+N1, N2 = 'node="n1"', 'node="n2"'
 
 pytestmark = pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
 
@@ -47,10 +49,6 @@ def play(tmp_path: Path, evaluation: str, *stories: dict[str, Any], recorded: st
     tests = {"rule_files": ["rules.yaml"], "evaluation_interval": evaluation, "tests": list(stories)}
     (tmp_path / "tests.yaml").write_text(yaml.safe_dump(tests))
     promtool("test", "rules", str(tmp_path / "tests.yaml"))
-
-
-FIRING = 'alertstate="firing"'
-N1, N2 = 'node="n1"', 'node="n2"'
 
 
 def test_promtool_accepts_the_rules() -> None:
