@@ -679,7 +679,7 @@ groups:
       summary: The error budget of {{ $labels.objective }} burns fast
       description: The last hour used more than 2 % of the 30-day budget, and it goes on. At this pace a whole budget is gone in two days.
       command: dwctl slo explain {{ $labels.objective }}
-      runbook: docs/how-to/find-out-what-happened.md
+      runbook: docs/how-to/error-budget.md
   - alert: SloMediumBurn
     expr: max by (cluster, objective) (dwd_slo_burn_sustained{pair="medium"}) > 6
     for: 5m
@@ -690,7 +690,7 @@ groups:
       summary: The error budget of {{ $labels.objective }} has been burning for hours
       description: The last six hours used more than 5 % of the 30-day budget, and it goes on. At this pace a whole budget is gone in five days.
       command: dwctl slo explain {{ $labels.objective }}
-      runbook: docs/how-to/find-out-what-happened.md
+      runbook: docs/how-to/error-budget.md
   - alert: SloSlowBurn
     expr: max by (cluster, objective) (dwd_slo_burn_sustained{pair="slow"}) > 1
     for: 1h
@@ -701,7 +701,7 @@ groups:
       summary: The error budget of {{ $labels.objective }} will not last
       description: The last three days used more than 10 % of the 30-day budget, and it goes on. At this pace the objective is missed.
       command: dwctl slo explain {{ $labels.objective }}
-      runbook: docs/how-to/find-out-what-happened.md
+      runbook: docs/how-to/error-budget.md
   - alert: ErrorBudgetLow
     expr: min by (cluster, objective) (dwd_slo_budget_left) < 0.1
     for: 5m
@@ -712,7 +712,7 @@ groups:
       summary: The error budget of {{ $labels.objective }} is nearly spent
       description: The last 30 days have used nearly all that the objective allows to go wrong. One more incident misses the objective. Risky jobs wait, where admission is bound to the budget.
       command: dwctl slo explain {{ $labels.objective }}
-      runbook: docs/how-to/find-out-what-happened.md
+      runbook: docs/how-to/error-budget.md
   - alert: ErrorBudgetExhausted
     expr: min by (cluster, objective) (dwd_slo_budget_left) <= 0
     for: 5m
@@ -723,7 +723,7 @@ groups:
       summary: The objective {{ $labels.objective }} is missed
       description: More went wrong in the last 30 days than the objective allows. Users got less than they were promised.
       command: dwctl slo explain {{ $labels.objective }}
-      runbook: docs/how-to/find-out-what-happened.md
+      runbook: docs/how-to/error-budget.md
   - alert: AlertDeliveryFailed
     expr: max by (cluster, channel) (dwd_alerting_dead_letters) > 0
     labels:
