@@ -7,6 +7,7 @@ import base64
 import json
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from google.protobuf import descriptor_pool, json_format, message_factory
@@ -98,7 +99,7 @@ async def api(jobs: JobsServicer) -> AsyncIterator[Rest]:
 
 
 def test_every_method_that_operators_may_call_has_a_place_or_is_known_to_need_none() -> None:
-    services: Any = servicers(None)  # type: ignore[arg-type]  # nothing is called
+    services: Any = servicers(Mock())
     offered = {endpoint.operation.name for endpoint in admin_endpoints(services)}
     wanted = {name.removeprefix(PREFIX) for name, access in METHODS.items() if access.roles} - NOT_OFFERED
     assert {name.replace("_", "") for name in offered} == {name.split("/")[1].lower() for name in wanted}
@@ -107,7 +108,7 @@ def test_every_method_that_operators_may_call_has_a_place_or_is_known_to_need_no
 
 
 async def test_description_lets_requests_leave_out_what_answers_always_tell() -> None:
-    services: Any = servicers(None)  # type: ignore[arg-type]
+    services: Any = servicers(Mock())
     async with rest(more=admin_endpoints(services)) as api:
         document = (await api.call("GET", "/api/v1/openapi.json", token="")).json
     told = document["components"]["schemas"]
@@ -117,7 +118,7 @@ async def test_description_lets_requests_leave_out_what_answers_always_tell() ->
 
 @pytest.mark.parametrize("method", EXAMPLES)
 def test_example_is_a_request(method: str) -> None:
-    services: Any = servicers(None)  # type: ignore[arg-type]
+    services: Any = servicers(Mock())
     operation = next(
         endpoint.operation
         for endpoint in admin_endpoints(services)
