@@ -90,6 +90,10 @@ def test_upload_streams_and_replaces_only_when_told_to(admin: Visitor, name: str
         assert len(holders) == len({*holders} & {*cluster.names}) >= block["needed"] > 0
     placement = sound(admin, url("placement", bucket=name, key="large")).text
     assert all(block["block"][:12] in placement for block in located)
+    own = sound(admin, url("buckets", name, "object", key="large"))
+    assert 'value="restore"' not in own.html
+    for link in (one for one in own.links if "version=null" in one):
+        assert admin.get(link).body == body if "/download?" in link else sound(admin, link)
     assert upload(admin, name, "large", b"", replace="yes").status == 204
     empty = admin.get(url("buckets", name, "download", key="large"))
     assert (empty.status, empty.body) == (200, b"")
