@@ -22,7 +22,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import cast
+from typing import TypeVar, cast
 
 import structlog
 from rich import box
@@ -46,6 +46,7 @@ from perf.scale.fleet import ZONES
 from tests.twins.memory_blocks import MemoryTopology, NodeTopology
 from tests.twins.virtual_time import SeededRng, VirtualClock, run_virtually
 
+T = TypeVar("T")
 OBJECT_BYTES = 256 * KIB
 REAL_CLIENTS, REAL_STORED = 16, 128
 CLIENTS_A_NODE, TURNS, OPERATIONS_MIN = 2, 8, 1_000
@@ -72,21 +73,27 @@ class ModelDisks:
         self._heads: dict[tuple[DeviceId, FragmentKey], bytes] = {}
         self._contents: dict[int, memoryview] = {}
 
-    async def put(self, fragment: PutFragment, **_: object) -> None:
+    def put(self, fragment: PutFragment, **_: object) -> Awaitable[None]:
         self._heads[fragment.device, fragment.key] = fragment.head
         self._contents[fragment.key.index] = memoryview(fragment.content)
-        await self._serve(fragment.device, len(fragment.content), SYNC_SECONDS)
+        return self._serve(fragment.device, len(fragment.content), SYNC_SECONDS, None)
 
-    async def get(self, device: DeviceId, key: FragmentKey, *, offset: int, length: int, **_: object) -> Fetched:
+    def get(self, device: DeviceId, key: FragmentKey, *, offset: int, length: int, **_: object) -> Awaitable[Fetched]:
         content = self._contents[key.index][offset : offset + length]
-        await self._serve(device, len(content), 0.0)
-        return Fetched(head=decode_head(self._heads[device, key]), content=content)
+        fetched = Fetched(head=decode_head(self._heads[device, key]), content=content)
+        return self._serve(device, len(content), 0.0, fetched)
 
-    async def _serve(self, device: DeviceId, size: int, sync_seconds: float) -> None:
-        """A sync delays its writer but not the disk, because the writes of many share one."""
-        now = asyncio.get_running_loop().time()
-        self._free_at[device] = max(now, self._free_at[device]) + size / DISK_BYTES_S
-        await asyncio.sleep(self._free_at[device] - now + sync_seconds + ROUND_TRIP_SECONDS)
+    def _serve(self, device: DeviceId, size: int, sync_seconds: float, answer: T) -> asyncio.Future[T]:
+        """A sync delays its writer but not the disk, because the writes of many share one.
+
+        The answer is a future, as on the real wire: one store may not have a task for each fragment of 1,000 nodes.
+        """
+        loop = asyncio.get_running_loop()
+        done: asyncio.Future[T] = loop.create_future()
+        self._free_at[device] = max(loop.time(), self._free_at[device]) + size / DISK_BYTES_S
+        at = self._free_at[device] + sync_seconds + ROUND_TRIP_SECONDS
+        loop.call_at(at, lambda: done.cancelled() or done.set_result(answer))
+        return done
 
 
 def profile_of(nodes: int) -> str:
