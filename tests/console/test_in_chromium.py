@@ -132,31 +132,6 @@ def test_form_on_another_origin_does_nothing(window: Window, three: Cluster) -> 
     wait_live(window.tab)
 
 
-def test_every_page_is_sound_while_a_node_is_dead(window: Window, three: Cluster) -> None:
-    tab, visitor = window.tab, Visitor.by_link(link(three))
-    with Load(three, "photos", threads=1) as load:
-        until("the graphs have something to show", lambda: load.done() > 20 and "data-graph" in visitor.get("/ui").html)
-        problems = examine(window.new_tab("/ui?span=15m"), "healthy")
-        three.act("kill", VICTIM)
-        expect(tab.locator("#part-attention")).to_contain_text(f"Node {VICTIM} is down")
-    try:
-        expect(tab.locator("#part-attention")).to_contain_text(f"dwctl why node/{VICTIM}")
-        tab.locator(".steps li", has_text=f"Node {VICTIM} is down").get_by_role("button", name="Acknowledge").click()
-        expect(tab.locator("#toasts")).to_contain_text("is acknowledged")
-        assert "One more node Cluster stops" in visitor.get("/ui/topology").text.replace("Data unreadable, c", "C")
-        addresses = {page.path: address for address in reversed(crawl(visitor)) if (page := page_at(address))}
-        assert addresses.keys() >= {page.path for page in PAGES} - ELSEWHERE, "links lead to every page"
-        for address in addresses.values():
-            tab.goto(address)
-            wait_live(tab)
-            problems += [f"{address}: {one}" for one in tab.locator("[data-failure]").all_inner_texts()]
-            problems += examine(tab, address)
-        assert problems + window.complaints == []
-    finally:
-        three.act("start", VICTIM)
-    three.wait_healthy()
-
-
 def test_console_tells_what_to_do_without_a_quorum(browser: Browser, three: Cluster) -> None:
     three.act("kill", "n2", "n3")
     try:
@@ -174,3 +149,41 @@ def test_console_tells_what_to_do_without_a_quorum(browser: Browser, three: Clus
     finally:
         three.start_all(["n2", "n3"])
     three.wait_healthy()
+
+
+class TestWhileNodeIsDead:
+    @pytest.fixture(scope="class")
+    def wounded(self, browser: Browser, three: Cluster) -> Iterator[tuple[Window, Visitor, dict[str, str]]]:
+        """A window that was open when the node died, and an address of each page that links lead to."""
+        visitor = Visitor.by_link(link(three))
+        with closing(Window(browser, link(three))) as window:
+            with Load(three, "photos", threads=1):
+                until("the graphs have something to show", lambda: "data-graph" in visitor.get("/ui").html)
+            three.act("kill", VICTIM)
+            try:
+                expect(window.tab.get_by_role("link", name=f"Node {VICTIM} is down", exact=True)).to_be_visible()
+                yield window, visitor, {page.path: one for one in reversed(crawl(visitor)) if (page := page_at(one))}
+            finally:
+                three.act("start", VICTIM)
+        three.wait_healthy()
+
+    def test_open_page_tells_what_helps_and_what_one_more_loss_costs(self, wounded) -> None:
+        window, visitor, _ = wounded
+        window.tab.goto("/ui")
+        alert = window.tab.locator(".steps li", has_text=f"Node {VICTIM} is down")
+        expect(alert).to_contain_text(f"dwctl why node/{VICTIM}")
+        alert.get_by_role("button", name="Acknowledge").click()
+        expect(alert).to_contain_text("acknowledged by operator")
+        expect(window.tab.locator("#part-traffic canvas")).to_have_count(3)
+        assert "One more node Cluster stops" in visitor.get("/ui/topology").text
+        assert visitor.get("/ui/slos/reports/this?format=pdf").body.startswith(b"%PDF")
+
+    @pytest.mark.parametrize("path", [page.path for page in PAGES if page.path not in ELSEWHERE])
+    def test_page_is_sound(self, wounded, path: str) -> None:
+        window, _, addresses = wounded
+        assert path in addresses, "a link leads to every page"
+        window.complaints.clear()
+        window.tab.goto(addresses[path])
+        wait_live(window.tab)
+        failures = window.tab.locator("[data-failure]").all_inner_texts()
+        assert failures + examine(window.tab, addresses[path]) + window.complaints == []
