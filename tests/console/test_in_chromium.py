@@ -151,22 +151,23 @@ def test_console_tells_what_to_do_without_a_quorum(browser: Browser, three: Clus
     three.wait_healthy()
 
 
-class TestWhileNodeIsDead:
-    @pytest.fixture(scope="class")
-    def wounded(self, browser: Browser, three: Cluster) -> Iterator[tuple[Window, Visitor, dict[str, str]]]:
-        """A window that was open when the node died, and an address of each page that links lead to."""
-        visitor = Visitor.by_link(link(three))
-        with closing(Window(browser, link(three))) as window:
-            with Load(three, "photos", threads=1):
-                until("the graphs have something to show", lambda: "data-graph" in visitor.get("/ui").html)
-            three.act("kill", VICTIM)
-            try:
-                expect(window.tab.get_by_role("link", name=f"Node {VICTIM} is down", exact=True)).to_be_visible()
-                yield window, visitor, {page.path: one for one in reversed(crawl(visitor)) if (page := page_at(one))}
-            finally:
-                three.act("start", VICTIM)
-        three.wait_healthy()
+@pytest.fixture(scope="class")
+def wounded(browser: Browser, three: Cluster) -> Iterator[tuple[Window, Visitor, dict[str, str]]]:
+    """A window that was open when the node died, and an address of each page that links lead to."""
+    visitor = Visitor.by_link(link(three))
+    with closing(Window(browser, link(three))) as window:
+        with Load(three, "photos", threads=1):
+            until("the graphs have something to show", lambda: "data-graph" in visitor.get("/ui").html)
+        three.act("kill", VICTIM)
+        try:
+            expect(window.tab.get_by_role("link", name=f"Node {VICTIM} is down", exact=True)).to_be_visible()
+            yield window, visitor, {page.path: one for one in reversed(crawl(visitor)) if (page := page_at(one))}
+        finally:
+            three.act("start", VICTIM)
+    three.wait_healthy()
 
+
+class TestWhileNodeIsDead:
     def test_open_page_tells_what_helps_and_what_one_more_loss_costs(self, wounded) -> None:
         window, visitor, _ = wounded
         window.tab.goto("/ui")
