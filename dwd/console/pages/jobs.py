@@ -7,7 +7,7 @@ from dwd.console.formats import url, with_query
 from dwd.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.console.pages.lists import ROWS
 
-PLANNED = ("policy", "repo", "depth", "scenario", "shard")
+PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at")
 """The arguments of the jobs that other pages offer."""
 EVENTS = 10
 _TOLD = {"pause": "is paused", "resume": "goes on", "cancel": "is being cancelled"}
