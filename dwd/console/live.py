@@ -50,7 +50,7 @@ class _Stream:
 class _Feed:
     """One part at one address for one role. `at` is when `html` was rendered, in monotonic seconds."""
 
-    html: str = ""
+    html: str | None = None
     at: float = float("-inf")
     streams: list[_Stream] = field(default_factory=list)
     outdated: asyncio.Event = field(default_factory=asyncio.Event)
@@ -119,7 +119,8 @@ class Live:
                 if farewell := self._farewell(stream):
                     yield farewell
                     return
-                news = {name: feed.html for name, feed in feeds.items() if feed.html not in {"", sent.get(name)}}
+                ready = {name: feed.html for name, feed in feeds.items() if feed.html is not None}
+                news = {name: html for name, html in ready.items() if html != sent.get(name)}
                 sent |= news
                 yield b"".join(_event(f"part-{name}", html) for name, html in news.items()) + _event("beat", "")
                 await _wait(stream.stirred, BEAT_SECONDS)
@@ -155,7 +156,7 @@ class Live:
 
     async def _keep_current(self, feed: _Feed, page: Page, part: Part) -> None:
         while True:
-            if feed.html:
+            if feed.html is not None:
                 due_in = None if part.seconds is None else feed.at + part.seconds - self._clock.monotonic()
                 await _wait(feed.outdated, due_in)
             feed.outdated.clear()

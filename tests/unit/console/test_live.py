@@ -159,3 +159,15 @@ async def test_sessions_are_bounded_and_nobody_pushes_out_those_of_others(
     rig.clock.advance(IDLE_SECONDS)
     table.begin(rig.peer("eve"), "eve")
     assert len(table) == 1
+
+
+async def test_part_that_shows_nothing_is_sent_and_then_rests(rig: Rig) -> None:
+    stream = await (await rig.signed_in()).stream()
+    await event(stream, "part-names")
+    rig.admin.names = []
+    rig.site._changed()
+    assert await event(stream, "part-names") == ""
+    rig.admin.names = ["late"]
+    rig.clock.advance(60)
+    assert await event(await (await rig.signed_in("bob")).stream(), "part-names") == ""
+    assert rig.admin.listings == 2

@@ -34,6 +34,7 @@ NOT_OFFERED = {
     "Admin/ListNeighbours",
     "Admin/ListObjects",
     *(name.removeprefix(PREFIX) for name in METHODS if name.startswith(f"{PREFIX}Bulk/")),
+    *(name.removeprefix(PREFIX) for name in METHODS if name.startswith(f"{PREFIX}Browsing/")),  # the console's
     "Conflicts/GetConflictSide",  # a stream of bytes
     "Console/CreateLink",  # whoever has a token signs in with that
     "Consensus/TellEpoch",  # what dwctl asks before it believes a node
