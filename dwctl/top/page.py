@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 AIRY_LINES = 36
 """From this height on, an empty line stands above each panel."""
 FIGURE_CHARS = 16
-TURNS = {"nodes": 3, "shards": 2, "jobs": 2, "alerts": 2}
+TURNS = {"nodes": 5, "shards": 2, "jobs": 2, "alerts": 2}
 """The rows that a panel gets in each round of sharing out the screen. Other panels get one."""
 HINTS = (
     ("q", "quit"),

@@ -81,6 +81,7 @@ class Desk:
             deadline=lambda *_: soon(),
             role_of=self._role_of,
             keyring=lambda: parts.ring,
+            history=None,
             regions=SimpleNamespace(webhooks=hooks),
         )
         self._servicers = {type(one).__name__: one for one in servicers(self.context)}
