@@ -19,6 +19,7 @@ from urllib.request import urlopen
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
+from dwd.observability.history.local import STEP
 from tests.integration.clients import Load, catch_up, client_at
 from tests.integration.federation import Federation, federation
 from tests.integration.harness import Cluster, until
@@ -130,7 +131,7 @@ def replicate_and_cut(world: Federation, seen: Prometheus) -> None:
 def compare(cluster: Cluster, seen: Prometheus) -> None:
     """Both sample at other moments, so the burst that they are asked about has quiet before and after it."""
     clients = [client_at(cluster.document["s3"], url) for url in cluster.document["s3"]["endpoints"]]
-    copies = ("--where", "operation=HeadBucket")
+    burst = ("--where", "operation=HeadBucket")
     for s3 in clients:
         s3.head_bucket(Bucket="photos")  # Prometheus does not count a series' first increment
 
@@ -141,7 +142,7 @@ def compare(cluster: Cluster, seen: Prometheus) -> None:
         return values, result["promql"].replace("{", '{cluster="own", '), int(found["end_unix_ms"]) / 1000
 
     def rests() -> bool:
-        values = ours("gateway.requests", "--by", "node", "--window", "20s", *copies)[0]
+        values = ours("gateway.requests", "--by", "node", "--window", "20s", *burst)[0]
         return len(values) == 3 and not any(values.values())
 
     until("the first requests are past", rests)
@@ -150,18 +151,28 @@ def compare(cluster: Cluster, seen: Prometheus) -> None:
         clients[number % 5 % 3].head_bucket(Bucket="photos")
     until("the burst is recorded", lambda: not rests())
     until("the burst is past", rests)
-    window = ("--window", f"{int(time.time() - began) // 10 * 10 + 10}s", *copies)  # noqa: TID251 - as above
-    counted = ours("gateway.requests", "--read", "increase", "--by", "node", *window)[0]
-    assert counted == {"n1": 36, "n2": 36, "n3": 18}
-    for words, tolerance in (
-        (("gateway.requests", "--by", "node", *window), 0.2),  # Prometheus extrapolates to the window's edges
-        (("gateway.request.duration", "--read", "p90", *window), 0.1),
-        (("gateway.request.duration", "--read", "mean", "--by", "node", *window), 1e-3),
-        (("devices.capacity", "--where", "node=~n.", "--combine", "mean"), 1e-9),
-    ):
-        values, expression, at = ours(*words)
-        assert values
-        assert values == pytest.approx(seen.now(expression, at), rel=tolerance), expression
+
+    def agree(tolerance: float, *words: str) -> dict[str, float]:
+        """The history's windows end with its last slot. One that ends as a slot does may be asked for again."""
+
+        def look() -> dict[str, float]:
+            seconds = (int(time.time()) // STEP - int(began) // STEP + 1) * STEP  # noqa: TID251 - as above
+            values, expression, at = ours(*words, "--window", f"{seconds}s")
+            assert values == pytest.approx(seen.now(expression, at // STEP * STEP), rel=tolerance), expression
+            return values
+
+        return until("both give the same answer", look, seconds=30)
+
+    # Prometheus extrapolates counts to the edges of the window.
+    assert agree(0.2, "gateway.requests", "--read", "increase", "--by", "node", *burst) == {
+        "n1": 36,
+        "n2": 36,
+        "n3": 18,
+    }
+    agree(0.2, "gateway.requests", "--by", "node", *burst)
+    agree(0.1, "gateway.request.duration", "--read", "p90", *burst)
+    agree(1e-3, "gateway.request.duration", "--read", "mean", "--by", "node", *burst)
+    agree(1e-9, "devices.capacity", "--where", "node=~n.", "--combine", "mean")
 
 
 def test_every_panel_finds_data_and_the_history_agrees(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
