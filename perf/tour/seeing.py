@@ -135,7 +135,7 @@ def _count_the_cost(stage: Stage, minutes_before: float) -> None:
     record = stage.record
     record.say("## What it costs")
     record.say("Every object is still served. The topology says what one more loss would do.")
-    stage.look("/ui/topology", sees=f"dwctl why {VICTIM}", name="topology")
+    stage.look("/ui/topology", sees=f"dwctl why node/{VICTIM}", name="topology")
     expect(stage.window.tab.locator(".losses")).to_contain_text("One more node")
     record.until("the budget has fallen", lambda: _minutes_left(record) < minutes_before - 0.5)
     record.say(
