@@ -45,7 +45,10 @@ READ = """
     backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
     cluster tier show; settings explain; settings get; settings history; settings list;
-    bucket mirrors; object neighbours; object locate; object versions
+    bucket mirrors; object neighbours; object locate; object versions;
+    alert channels list; alert channels show; alert escalation list; alert history; alert list; alert outbox list;
+    alert rules list; alert rules show; alert show; alert silence list;
+    metrics graph; metrics list; metrics query; slo explain; slo list; slo report; slo status
 """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
 ADD_OR_TUNE = """
@@ -65,6 +68,9 @@ ADD_OR_TUNE = """
     runbook answer; runbook test;
     raft transfer; remote add; scrub period; storage-class set; token create; user create; user enable; user quota;
     shard mode pause; shard mode resume; shard mode set;
+    alert ack; alert channels add; alert escalation remove; alert escalation set; alert outbox retry; alert resolve;
+    alert rules disable; alert rules enable; alert rules reset; alert rules set; alert silence add; alert silence end;
+    alert test; console; slo apply;
     worker set
 """
 """Verbs that make something, or set what the same verb sets back: nothing stored, nobody's access is lost by them."""
