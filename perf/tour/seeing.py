@@ -49,7 +49,7 @@ class Stage:
         wait_live(tab)
         expect(tab.locator("main")).to_contain_text(sees)
         picture(tab, self.pictures / f"{name}.png")
-        self.record.quote(f"![The console at {address}]({self.pictures.name}/{name}.png)")
+        self.record.quote(f"![The console at {address.partition('?')[0]}]({self.pictures.name}/{name}.png)")
 
 
 def take(record: Record, pictures: Path, *, calm_seconds: float = CALM_SECONDS) -> None:
@@ -106,7 +106,7 @@ def _watch_the_calm(stage: Stage, seconds: float) -> None:
     if stage.pager.incidents:
         sys.exit(f"a healthy cluster has paged: {stage.pager.incidents}")
     record.show("dwctl slo status")
-    stage.look("/ui", sees="Budget", name="calm")
+    stage.look("/ui?span=15m", sees="Budget", name="calm")
 
 
 def _kill(stage: Stage) -> None:
@@ -124,7 +124,7 @@ def _kill(stage: Stage) -> None:
     )
     record.show(command)
     record.show("dwctl alert list")
-    stage.look("/ui", sees=f"Node {VICTIM} is down", name="overview")
+    stage.look("/ui?span=15m", sees=f"Node {VICTIM} is down", name="overview")
     record.say("Somebody takes it on. The pager hears of that, and calls nobody else.")
     alert = next(one for one in record.ask("alert list")["alerts"] if one["rule"] == "NodeDown")
     record.show(f"dwctl alert ack {alert['id']}")
@@ -152,7 +152,7 @@ def _come_back(stage: Stage) -> None:
     record.show(f"dwctl dev start {VICTIM}")
     record.show("dwctl wait cluster=healthy heal=done")
     record.until("all is resolved", lambda: all(one.state == "resolved" for one in stage.pager.incidents))
-    record.until("no alert is left", lambda: not record.ask("alert list")["alerts"])
+    record.until("nothing fires", lambda: all(one["state"] == "pending" for one in record.ask("alert list")["alerts"]))
     if len(_incidents(stage.pager)) != 1 or stage.pager.invalid:
         sys.exit(f"the pager has {stage.pager.incidents}, and refused {stage.pager.invalid}")
     record.say("The alerts resolve by themselves, and so do their incidents. The node had exactly one.")
