@@ -27,6 +27,8 @@ from dwd.runtime.tasks import Tasks
 STREAMS_MAX = 32
 """Each holds one of the admin listener's connections, of which one address may have half."""
 STREAMS_PER_SESSION_MAX = 8
+STREAMS_PER_PERSON_MAX = STREAMS_MAX // 2
+"""Else anybody who may only look could take all streams from those who must act."""
 BEAT_SECONDS = 5.0
 """A stream says something this often, so that the browser can tell a silent network from a quiet cluster."""
 KEPT_MAX = 64
@@ -104,8 +106,7 @@ class Live:
         self, session: Session, view: View, parts: Iterable[tuple[Page, Part]]
     ) -> AsyncGenerator[bytes, None]:
         """Yields nothing first, once the stream is admitted, and then its events. Raises Busy."""
-        own = sum(one.session is session for one in self._streams)
-        if self._closed or len(self._streams) >= STREAMS_MAX or own >= STREAMS_PER_SESSION_MAX:
+        if self._closed or not self._has_room(session):
             raise Busy("console.streams", "too many live pages are open", hint="close some, or use another node")
         stream, feeds = _Stream(session=session, view=view), {}
         self._streams.append(stream)
@@ -126,6 +127,14 @@ class Live:
                 await _wait(stream.stirred, BEAT_SECONDS)
         finally:
             self._leave(stream)
+
+    def _has_room(self, session: Session) -> bool:
+        own = [one.session for one in self._streams if str(one.session.peer) == str(session.peer)]
+        return (
+            len(self._streams) < STREAMS_MAX
+            and len(own) < STREAMS_PER_PERSON_MAX
+            and own.count(session) < STREAMS_PER_SESSION_MAX
+        )
 
     def _farewell(self, stream: _Stream) -> bytes:
         """Returns the last event of a stream whose session has ended or changed its role."""

@@ -11,7 +11,7 @@ from markupsafe import Markup
 
 from dwd.base.errors import Busy, Unavailable
 from dwd.console import sessions
-from dwd.console.live import STREAMS_PER_SESSION_MAX, Live
+from dwd.console.live import STREAMS_MAX, STREAMS_PER_SESSION_MAX, Live
 from dwd.console.sessions import LIFE_SECONDS, SESSIONS_PER_PERSON_MAX
 from dwd.meta.core.control.rows import Role
 from tests.unit.console.rig import IDLE_SECONDS, PAGE, Browser, Rig, event
@@ -144,6 +144,13 @@ async def test_streams_are_bounded_and_end_with_the_listener(rig: Rig) -> None:
     await rig.site.close()
     async with asyncio.timeout(30):
         await streams[0].content.read()
+
+
+async def test_one_person_cannot_take_all_streams_by_signing_in_often(rig: Rig) -> None:
+    browsers = [await rig.signed_in("eve") for _ in range(STREAMS_MAX // STREAMS_PER_SESSION_MAX)]
+    streams = [await one.stream() for one in browsers for _ in range(STREAMS_PER_SESSION_MAX)]
+    assert (await (await rig.signed_in()).stream()).status == 200
+    assert {one.status for one in streams} == {200, 503}
 
 
 async def test_sessions_are_bounded_and_nobody_pushes_out_those_of_others(
