@@ -33,6 +33,7 @@ histogram add `_bucket`, `_sum` and `_count` to that. A counter or histogram app
 | developers | whoever changes or tunes dwd |
 
 * `bucket` names the 100 busiest buckets of the node. All others are counted together as `other`.
+  Other machines get these metrics only with `[rest] public_bucket_metrics`.
 * `device` and `peer` are ids as `dwctl` shows them, and `group` is the number of a Raft group; 0 is control.
 * The gauges of a gateway worker have one more label, `gateway_worker`. Its counters are added to the daemon's.
 * What comes after 1,000 label sets of one counter or histogram is counted under the label `overflow`.

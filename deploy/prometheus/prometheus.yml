@@ -3,6 +3,7 @@
 #   dwd_region   the region that the cluster is in (on a metric, `region` names another region)
 #   node         the node's name
 # A target is the node's admin address. If that listens with TLS, add `scheme: https` and a `tls_config`.
+# A node serves its metrics by bucket to another machine only with `[rest] public_bucket_metrics`.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -113,6 +113,11 @@ class Rest(Section):
         description="Take tokens over plain HTTP from other machines too: where something in front of this listener "
         "does TLS. Without it they are refused, for others on the way could read them.",
     )
+    public_bucket_metrics: bool = Field(
+        default=False,
+        description="Serve the metrics by bucket to other machines too. /metrics needs no token, so whoever reaches "
+        "this listener then learns the names of the busiest buckets.",
+    )
     requests_max: int = Field(
         default=128, ge=1, le=100_000, description="Requests in progress; more are told to come again later (503)."
     )

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 
 from dwd.base.errors import PermissionDenied
 from dwd.console.options import ROOT, ConsoleOptions
+from dwd.rest.mounts import host_name
 
 CSRF_HEADER = "x-csrf-token"
 COOKIES_MAX = 8
@@ -37,7 +38,7 @@ def require_host(host: str, options: ConsoleOptions, *, secure: bool) -> None:
 
     Over TLS the browser has checked the name against the certificate.
     """
-    name = (host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]).lower()
+    name = host_name(host)
     if name and (secure or name == "localhost" or name in options.hosts or _is_address(name)):
         return
     hint = "call it by its address, or set [console] url"

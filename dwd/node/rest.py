@@ -54,6 +54,7 @@ def _options(essentials: Essentials, tls: ReloadingTls | None) -> RestOptions:
         port=address.port,
         tls=tls.context if tls else None,
         tls_proxy=settings.rest.tls_proxy,
+        public_bucket_metrics=settings.rest.public_bucket_metrics,
         gate=replace(defaults.gate, connections=connections, per_address=connections // 2),
         requests_max=settings.rest.requests_max,
         rate=Rate(per_second=settings.rest.requests_per_second, burst=settings.rest.burst),

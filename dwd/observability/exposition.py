@@ -14,6 +14,7 @@ from itertools import accumulate, chain, islice
 
 from dwd.base.work import Work
 from dwd.observability import metrics
+from dwd.observability.busiest import BUCKETS
 from dwd.observability.metrics import Counter, Exemplar, Gauge, Histogram, Instrument, Key
 from dwd.observability.naming import UNIT_WORDS, family_name, prometheus_name
 
@@ -29,9 +30,13 @@ class Form(Enum):
     OPENMETRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 
 
-def render(form: Form = Form.PROMETHEUS, *, gzip: bool = False) -> Work[list[bytes]]:
-    """Returns the text in pieces. Run it on the event loop, where gauges are read. Only OpenMetrics has exemplars."""
-    lines = chain.from_iterable(_family(instrument, form) for instrument in metrics.instruments())
+def render(form: Form = Form.PROMETHEUS, *, gzip: bool = False, by_bucket: bool = True) -> Work[list[bytes]]:
+    """Returns the text in pieces. Run it on the event loop, where gauges are read. Only OpenMetrics has exemplars.
+
+    Without `by_bucket`, the metrics that name buckets are left out.
+    """
+    shown = (one for one in metrics.instruments() if by_bucket or BUCKETS.name not in one.labels)
+    lines = chain.from_iterable(_family(instrument, form) for instrument in shown)
     if form is Form.OPENMETRICS:
         lines = chain(lines, ["# EOF\n"])
     packer = zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP_WINDOW) if gzip else None

@@ -69,6 +69,8 @@ class Exchange:
     source: BodySource
     means: Means
     request_id: str
+    local: bool = False
+    """A program on this machine asks for itself. Only operations for anybody are told."""
 
     @property
     def bearer(self) -> Principal:

@@ -33,3 +33,8 @@ class Mount(Protocol):
     async def close(self) -> None:
         """Ends the answers that would never end by themselves."""
         ...
+
+
+def host_name(host: str) -> str:
+    """Returns the name or address in a Host header, without its port."""
+    return (host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]).lower()

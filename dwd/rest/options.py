@@ -20,6 +20,8 @@ class RestOptions:
     tls: ssl.SSLContext | None = None
     tls_proxy: bool = False
     """Something in front of this listener does TLS: tokens are taken from anywhere without it."""
+    public_bucket_metrics: bool = False
+    """/metrics names buckets to other machines too."""
     gate: GateLimits = field(
         default_factory=lambda: GateLimits(
             connections=128, per_address=64, head_seconds=10.0, head_bytes_max=32 * KIB, head_bytes_total=1 * MIB

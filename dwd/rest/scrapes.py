@@ -3,7 +3,8 @@
 Invariants:
 * one text is rendered at a time, and all who asked before it was begun share it;
 * at most SENT_MAX texts are held for readers. One more cuts off the readers of the oldest, so a scrape that never ends
-  neither fills the memory nor keeps Prometheus out.
+  neither fills the memory nor keeps Prometheus out;
+* other machines learn no names of buckets, unless the settings allow it.
 """
 
 from __future__ import annotations
@@ -38,8 +39,8 @@ class Scrapes:
         self._turn = asyncio.Lock()
         self._begun = 0
         self._waiting = 0
-        self._newest: dict[tuple[Form, bool], _Text] = {}
-        """The last text of each form and encoding. It is kept only while somebody waits."""
+        self._newest: dict[tuple[Form, bool, bool], _Text] = {}
+        """The last text of each form, encoding and content. It is kept only while somebody waits."""
         self._sent: list[_Text] = []
 
     async def answer(self, exchange: Exchange) -> Reply:
@@ -48,26 +49,28 @@ class Scrapes:
         openmetrics = accepted.get("application/openmetrics-text", 0.0)
         form = Form.OPENMETRICS if openmetrics > 0 and openmetrics >= plain else Form.PROMETHEUS
         encodings = _weights(exchange.head.headers.get("accept-encoding", ""))
-        return await self.reply(form, gzip=encodings.get("gzip", 0.0) > 0)
+        by_bucket = exchange.local or exchange.means.options.public_bucket_metrics
+        return await self.reply(form, gzip=encodings.get("gzip", 0.0) > 0, by_bucket=by_bucket)
 
-    async def reply(self, form: Form, *, gzip: bool) -> Reply:
+    async def reply(self, form: Form, *, gzip: bool, by_bucket: bool = False) -> Reply:
         """Returns a reply that has all that was recorded before this call, also by gateway workers."""
-        text = await self._fresh(form, gzip=gzip)
+        text = await self._fresh(form, gzip=gzip, by_bucket=by_bucket)
         headers = {"Content-Type": form.value, "Vary": "Accept, Accept-Encoding"}
         if gzip:
             headers["Content-Encoding"] = "gzip"
         return Reply(headers=headers, stream=self._read(text), length=sum(map(len, text.pieces)))
 
-    async def _fresh(self, form: Form, *, gzip: bool) -> _Text:
+    async def _fresh(self, form: Form, *, gzip: bool, by_bucket: bool) -> _Text:
         stale = self._begun
         self._waiting += 1
         try:
             async with self._turn:
-                text = self._newest.get((form, gzip))
+                text = self._newest.get((form, gzip, by_bucket))
                 if text is None or text.number <= stale or not text.pieces:
                     self._begun += 1
                     await increments.gather()
-                    text = self._newest[form, gzip] = _Text(self._begun, await in_turns(render(form, gzip=gzip)))
+                    pieces = await in_turns(render(form, gzip=gzip, by_bucket=by_bucket))
+                    text = self._newest[form, gzip, by_bucket] = _Text(self._begun, pieces)
                 return text
         finally:
             self._waiting -= 1

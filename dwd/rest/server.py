@@ -39,7 +39,7 @@ from dwd.rest.core.operations import Operation
 from dwd.rest.core.problems import encode, problem_of
 from dwd.rest.core.routing import Route, Router
 from dwd.rest.exchange import Endpoint, Exchange, Means
-from dwd.rest.mounts import Mount, Visit
+from dwd.rest.mounts import Mount, Visit, host_name
 from dwd.rest.options import RestOptions
 from dwd.rest.principal import Principal
 from dwd.runtime.budget import ByteBudget
@@ -198,6 +198,7 @@ class RestServer:
                 source=body,
                 means=self._means,
                 request_id=record.request_id,
+                local=principal is None and self._is_local(sender_of(request), headers.get("host", "")),
             )
             return await endpoint.handle(exchange)
         except InvariantViolation as error:
@@ -207,6 +208,11 @@ class RestServer:
             return self._refuse(error, record, for_operator=for_operator, once="idempotency-key" in headers)
         except Exception as error:  # noqa: BLE001 - whatever it is, this client gets an answer and others go on
             return self._failed(error, record)
+
+    def _is_local(self, sender: Sender, host: str) -> bool:
+        """A proxy asks for others, and so does a browser that a stranger's name has led here (DNS rebinding)."""
+        name = host_name(host)
+        return not self._options.tls_proxy and _is_here(sender.address) and (name == "localhost" or _is_here(name))
 
     def _visit(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord

@@ -12,6 +12,8 @@ from dwd.base.errors import DeadlineExceeded
 from dwd.gateway.exchange import Reply
 from dwd.observability import increments, metrics
 from dwd.observability.exposition import PIECE_LINES, Form
+from dwd.rest import server
+from dwd.rest.options import RestOptions
 from dwd.rest.scrapes import SENT_MAX, Scrapes
 from dwd.runtime.files import Buffer
 from tests.twins.rest import rest
@@ -64,6 +66,30 @@ async def test_answer_has_the_form_that_is_asked_for(
     assert (answer.headers["Content-Type"], answer.headers.get("Content-Encoding")) == (form.value, encoding)
     text = gzip.decompress(answer.body) if encoding else answer.body
     assert text.endswith(b"# EOF\n" if form is Form.OPENMETRICS else b"} 1.0\n")
+
+
+@pytest.mark.usefixtures("renderings")
+@pytest.mark.parametrize(
+    ("here", "host", "options", "named"),
+    [
+        (True, "127.0.0.1:7490", RestOptions(port=0), True),
+        (True, "localhost", RestOptions(port=0), True),
+        (True, "rebound.example:7490", RestOptions(port=0), False),
+        (True, "127.0.0.1:7490", RestOptions(port=0, tls_proxy=True), False),
+        (False, "localhost", RestOptions(port=0), False),
+        (False, "n1.example", RestOptions(port=0, public_bucket_metrics=True), True),
+    ],
+)
+async def test_buckets_are_named_only_to_this_machine_unless_the_settings_allow_more(
+    monkeypatch: pytest.MonkeyPatch, *, here: bool, host: str, options: RestOptions, named: bool
+) -> None:
+    metrics.counter("dwd.test.sent", "sent", labels=("bucket",)).add(bucket="merger-plans")
+    if not here:
+        monkeypatch.setattr(server, "_is_here", lambda _: False)
+    async with rest(options) as running:
+        asked = {"Host": host, "Accept-Encoding": "identity"}
+        text = (await running.call("GET", "/metrics", None, asked, token="")).body
+    assert (b"merger-plans" in text, b"dwd_test_rendering" in text) == (named, True)
 
 
 async def test_scrapers_share_a_text_but_none_gets_one_that_was_begun_before_it_asked(renderings: list[None]) -> None:
