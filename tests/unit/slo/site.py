@@ -40,7 +40,8 @@ class Site:
     def __init__(self, node: ObjectNode, directory: Path) -> None:
         self.node, self.meta, self.directory = node, node.meta, directory
         self.clock, self.files = ManualClock(), FaultyFiles(OsFiles())
-        self.clock.advance(CLOCK.monotonic() + 3_600)  # the real metadata has to take its deadlines
+        # The real metadata has to take its deadlines. Sums of whole seconds are exact, whenever the machine was booted.
+        self.clock.advance(int(CLOCK.monotonic()) + 3_600)
         self.go_to("2023-11-15T12:00Z")
         self.ledger = Ledger(self.meta, self.clock)
         self.led, self.exposure = True, Sample()
