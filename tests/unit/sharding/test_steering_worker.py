@@ -40,7 +40,7 @@ class Steered:
 
     def __init__(self, node: Node) -> None:
         self.meta, self.clock, self.refusal = node.client, ManualClock(), ""
-        self.clock.advance(CLOCK.monotonic())  # deadlines that it gives must lie ahead for the real host
+        self.clock.advance(int(CLOCK.monotonic()))  # its deadlines must lie ahead; whole seconds add up exactly
         self.gauges = Gauges(node=node.id, host=node.host, meta=self.meta, meter=node.databases.meter, clock=self.clock)
         self.survey = ShardSurvey(self.meta.view, self)
         self.lead_anew()
