@@ -8,22 +8,24 @@ message again, with the same dedup key and the same delivery id.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 
 import structlog
 
-from dwd.alerting.channels.core.notification import Notification, Outcome, Retry
+from dwd.alerting.channels.core.notification import Delivered, Notification, Outcome, Retry
 from dwd.alerting.channels.ports import ChannelPort
 from dwd.alerting.engine.core import outbox
 from dwd.alerting.engine.core.ledger import Tenure
 from dwd.alerting.engine.store import LedgerStore
 from dwd.base.clock import Rng
-from dwd.base.errors import DwError
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 IDLE_SECONDS = 30.0
+UNWRITTEN_SECONDS = 5.0
+"""A channel rests at least so long after an attempt whose outcome control did not take."""
 
 _log = structlog.get_logger("dwd.alerting")
 
@@ -38,7 +40,9 @@ class Courier:
     ) -> None:
         self._store, self._channels, self._tasks, self._tenure, self._rng = store, channels, tasks, tenure, rng
         self._busy: set[str] = set()
-        self._trouble: DwError | None = None
+        self._taken: dict[str, int] = {}
+        """The number of the delivery that each channel took, until control knows that."""
+        self._trouble: Exception | None = None
         self.idle_seconds = IDLE_SECONDS
         self.on_done: Callable[[], None] = lambda: None
 
@@ -63,7 +67,7 @@ class Courier:
     async def _attempt(self, channel: str, tenure: Tenure) -> None:
         try:
             await self._deliver_next(channel, tenure)
-        except DwError as error:
+        except Exception as error:  # noqa: BLE001 - `work` raises it; on this task it would end the node
             self._trouble = error
         finally:
             self._busy.discard(channel)
@@ -77,10 +81,19 @@ class Courier:
             return
         if (message := await self._store.message(delivery.message)) is None:
             return
-        outcome = await send(self._channels, channel, replace(message, delivery_id=delivery.delivery_id))
-        await self._store.change(
-            lambda draft: outbox.settle(draft, delivery, message, outcome, self._rng), tenure=tenure
-        )
+        outcome: Outcome = Delivered()
+        if self._taken.get(channel) != delivery.number:
+            outcome = await send(self._channels, channel, replace(message, delivery_id=delivery.delivery_id))
+        if isinstance(outcome, Delivered):
+            self._taken[channel] = delivery.number
+        try:
+            await self._store.change(
+                lambda draft: outbox.settle(draft, delivery, message, outcome, self._rng), tenure=tenure
+            )
+        except Exception:  # the back-off is not written either, as when the disks are full
+            await asyncio.sleep(max(UNWRITTEN_SECONDS, outcome.after_seconds if isinstance(outcome, Retry) else 0))
+            raise
+        self._taken.pop(channel, None)
 
 
 async def send(channels: ChannelPort, channel: str, message: Notification) -> Outcome:

@@ -12,7 +12,7 @@ import pytest
 from dwd.alerting.channels.core.notification import Action, Attachment, Delivered, Notification, Outcome, Refused, Retry
 from dwd.alerting.core.rule import Severity
 from dwd.alerting.engine.core import outbox
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import Conflict, InvalidArgument, NoSpace
 from tests.twins.alert_cluster import CHAT, DISK, NODE, AlertCluster
 from tests.unit.alerting.engine.stories import SETTLED, acknowledge, silence, states_of, story
 
@@ -116,6 +116,33 @@ async def test_node_goes_on_when_the_code_of_a_vendor_has_a_bug(cluster: AlertCl
     cluster.hold(DISK, disk="1")
     await sleep(SETTLED)
     assert ["IndexError" in one.error for one in (await cluster.ledger()).deliveries.values()] == [True]
+
+
+@story
+async def test_node_goes_on_when_noting_an_attempt_has_a_bug(cluster: AlertCluster) -> None:
+    cluster.hold(DISK, disk="1")
+    with patch.object(outbox, "settle", side_effect=KeyError("no leader")):
+        await sleep(SETTLED)
+    await sleep(SETTLED)
+    assert not (await cluster.ledger()).deliveries
+
+
+@story
+async def test_channels_are_not_flooded_while_control_cannot_be_written(cluster: AlertCluster) -> None:
+    pager, chat = cluster.receivers["pager"], cluster.receivers["chat"]
+    pager.outcome = lambda: Retry(reason="too many", after_seconds=100)
+
+    def refuse_writes(_node: object, moment: str) -> None:
+        if moment == "before write" and chat.attempts:
+            raise NoSpace("disk.full", "no leader has room")
+
+    cluster.hook = refuse_writes
+    cluster.hold(DISK, disk="1")
+    await sleep(SETTLED + 150)
+    assert (chat.actions, len(pager.attempts)) == (["trigger"], 2)
+    cluster.hook, pager.outcome = lambda _node, _moment: None, Delivered
+    await sleep(100)
+    assert (chat.actions, pager.actions, (await cluster.ledger()).deliveries) == (["trigger"], ["trigger"], {})
 
 
 @story
