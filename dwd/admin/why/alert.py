@@ -57,7 +57,8 @@ def _of_people(look: Look, alert: Alert) -> Iterator[Reason]:
     incident = look.incident_of(alert)
     for one in look.ledger.deliveries.values():
         if incident is not None and one.dedup_key == incident.dedup_key and one.error:
-            what = f"{'an operator, for it was given up' if one.dead else 'another attempt'}: {one.error}"
+            refused = one.dead and not one.due_steady_ms
+            what = f"{'an operator, for it was given up' if refused else 'another attempt'}: {one.error}"
             yield Reason(about=f"its delivery to {one.channel}", waits_for=what, next="dwctl alert outbox list")
     if alert.state is not State.FIRING:
         return

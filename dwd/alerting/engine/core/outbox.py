@@ -1,7 +1,8 @@
 """The outbox: a delivery stays until its channel took it, or an operator dropped it as a dead letter.
 
 Invariants:
-* the deliveries of one channel and dedup key are made in order: only the first that is not dead may be tried;
+* the deliveries of one channel and dedup key are made in order: only the first that is not dead may be tried,
+  or the last one where all are dead;
 * nothing that was overtaken is sent later. A resolution that arrived ends all deliveries before it.
 """
 
@@ -27,6 +28,8 @@ ATTEMPTS_MAX = 12
 """With the waits between them that is 9 to 19 minutes."""
 BACKOFF_SECONDS_MIN = 1.0
 BACKOFF_SECONDS_MAX = 300.0
+DEAD_RETRY_MS = 15 * 60 * 1000
+"""A dead letter that was never refused is still tried so often, for the network may only be down."""
 PER_CHANNEL_MAX = 500
 TEXT_CHARACTERS_MAX = 200
 POSTED_KEPT_MS = 40 * DAY_MS
@@ -85,10 +88,11 @@ def next_of_each_channel(ledger: Ledger, steady_ms: int) -> dict[str, tuple[Deli
     """Returns what each channel is to be sent next, and in how many milliseconds. The most severe goes first."""
     firsts: dict[tuple[str, str], Delivery] = {}
     for delivery in ledger.deliveries.values():
-        if not delivery.dead:
-            firsts.setdefault(delivery.stream, delivery)
-    waits = [(one, max(0, due_steady_ms(ledger, one) - steady_ms)) for one in firsts.values()]
-    waits.sort(key=lambda pair: (pair[1], -pair[0].severity, pair[0].attempts, pair[0].number), reverse=True)
+        if delivery.stream not in firsts or firsts[delivery.stream].dead:
+            firsts[delivery.stream] = delivery
+    unrefused = (one for one in firsts.values() if not one.dead or one.due_steady_ms)
+    waits = [(one, max(0, due_steady_ms(ledger, one) - steady_ms)) for one in unrefused]
+    waits.sort(key=lambda pair: (pair[1], *_rank(pair[0])), reverse=True)
     return {delivery.channel: (delivery, wait_ms) for delivery, wait_ms in waits}
 
 
@@ -119,9 +123,12 @@ def settle(draft: Draft, tried: Delivery, message: Notification, outcome: Outcom
             draft.deliveries[delivery.number] = replace(delivery, attempts=attempts, due_steady_ms=due, error=error)
         case Retry() | Refused():
             error = outcome.reason[:TEXT_CHARACTERS_MAX]
-            draft.deliveries[delivery.number] = replace(delivery, attempts=attempts, error=error, dead=True)
-            text = f"Delivery {delivery.name} to {delivery.channel} was given up: {error}"
-            chronicle.tell(draft, "dead_letter", text, warning=True)
+            due = draft.steady_ms + DEAD_RETRY_MS if isinstance(outcome, Retry) else 0
+            dead = replace(delivery, attempts=attempts, due_steady_ms=due, error=error, dead=True)
+            draft.deliveries[delivery.number] = dead
+            if not delivery.dead:
+                text = f"Delivery {delivery.name} to {delivery.channel} was given up: {error}"
+                chronicle.tell(draft, "dead_letter", text, warning=True)
         case _:
             assert_never(outcome)
 
@@ -181,6 +188,10 @@ def failed_channels(deliveries: Collection[Delivery]) -> Findings:
             for channel, count in dead_letters(deliveries).items()
         )
     )
+
+
+def _rank(delivery: Delivery) -> tuple[int, ...]:
+    return delivery.dead, -delivery.severity, delivery.attempts, delivery.number
 
 
 def _mend_late_trigger(draft: Draft, tried: Delivery, message: Notification) -> None:

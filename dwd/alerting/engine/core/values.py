@@ -133,6 +133,7 @@ class Delivery:
     queued_unix_ms: int
     attempts: int = 0
     due_steady_ms: int = 0
+    """Of a dead letter, 0 means that it was refused and is not tried again."""
     error: str = ""
     dead: bool = False
 

@@ -146,6 +146,27 @@ async def test_channels_are_not_flooded_while_control_cannot_be_written(cluster:
 
 
 @story
+async def test_pager_catches_up_by_itself_after_a_long_outage(cluster: AlertCluster) -> None:
+    pager = cluster.receivers["pager"]
+    del cluster.receivers["chat"]
+    cluster.hold(NODE, node="ended")
+    await sleep(SETTLED)
+    pager.outcome = failing
+    cluster.clear(NODE, node="ended")
+    cluster.hold(NODE, node="lasts")
+    cluster.hold(NODE, node="passes")
+    await sleep(SETTLED)
+    cluster.clear(NODE, node="passes")
+    await sleep(2400)
+    assert {one.dead for one in (await cluster.ledger()).deliveries.values()} == {True}
+    pager.outcome = Delivered
+    await sleep(outbox.DEAD_RETRY_MS / 1000 + SETTLED)
+    assert [state for _, state in pager.incidents] == ["resolve", "trigger"]
+    assert sum(event.kind == "alert.dead_letter" for event in cluster.events()) == 4
+    assert await states_of(cluster) == ["firing"]
+
+
+@story
 async def test_report_goes_once_to_the_channels_that_take_reports(cluster: AlertCluster) -> None:
     cluster.receivers["chat"].channel = replace(CHAT, reports=True)
     report = Notification(
