@@ -127,7 +127,8 @@ class Lookout:
             return
         now, unix_ms = self._clock.monotonic(), self._clock.unix_ms()
         rule = in_force(scene.rules, ledger.tunings).get(QUORUM_RULE)
-        if rule is None:
+        # Until the ledger was written, control may be too old for the outbox, and the incident would not end.
+        if rule is None or not ledger.head.steady_ms:
             return
         waited = now - self._led_at - max(rule.for_seconds, 0.0 if self._was_led else START_SECONDS)
         if waited < 0:

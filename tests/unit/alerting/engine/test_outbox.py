@@ -213,6 +213,13 @@ async def test_lost_quorum_is_one_incident_and_is_resolved_though_the_senders_re
 
 
 @story
+async def test_lost_quorum_is_not_sent_before_control_could_take_its_resolution(cluster: AlertCluster) -> None:
+    cluster.elect(None)
+    await sleep(120)
+    assert cluster.receivers["pager"].attempts == []
+
+
+@story
 async def test_lost_quorum_is_not_sent_during_a_maintenance_window(cluster: AlertCluster) -> None:
     await silence(cluster, 60, planned=True)
     cluster.elect(None)
