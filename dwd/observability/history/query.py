@@ -25,6 +25,9 @@ QUERIES_MAX = 512
 POINTS_MAX = 2_000
 LABELS_MAX = 16
 TEXT_LENGTH_MAX = 256
+PATTERNS_MAX = 32
+"""So many different patterns go into one request. They are compiled on the event loop."""
+PATTERN_BYTES_MAX = 64 * 1024
 SECONDS_MAX = 400 * 86_400
 
 Labels = tuple[tuple[str, str], ...]
@@ -196,11 +199,15 @@ class MetricHistory(Protocol):
 @lru_cache(maxsize=256)
 def _pattern(text: str) -> Any:
     options = re2.Options()
-    options.log_errors = False
+    options.log_errors, options.max_mem = False, PATTERN_BYTES_MAX
+    if re.search(r"\\[pP]", text):  # to read a few dozen of these takes longer than a turn of the loop may
+        raise _bad(f"{text!r} names a class of Unicode", r"use a class like [a-z] or \w")
     try:
         return re2.compile(text, options)
     except re2.error:
-        raise _bad(f"{text!r} is not a pattern", "write it in RE2's syntax, such as 5.. or get|put") from None
+        raise _bad(
+            f"{text!r} is not a pattern, or too large a one", "write it in RE2's syntax, such as 5.. or get|put"
+        ) from None
 
 
 def _check_label(label: str) -> None:

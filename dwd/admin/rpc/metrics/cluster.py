@@ -11,6 +11,7 @@ from dwd.admin.rpc.metrics.messages import (
     query_of,
     request_message,
     require_few,
+    require_modest,
     span_of,
 )
 from dwd.base.clock import Clock
@@ -79,7 +80,7 @@ class ClusterHistory:
 
     async def tell(self, request: pb.TellMetricsRequest, deadline: float) -> pb.TellMetricsReply:
         """Answers another node. Raises DwError."""
-        require_few(len(request.asked.queries))
+        require_modest(request.asked)
         queries, span = [query_of(one) for one in request.asked.queries], span_of(request.asked)
         name = self._names()[self._node]
         return partials_message(await self._local.tell(name, queries, span, request.now_unix_ms, deadline))

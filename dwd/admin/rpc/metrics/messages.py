@@ -9,7 +9,7 @@ from typing import TypeVar
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.observability.history.evaluation import Partial
 from dwd.observability.history.packing import column_bytes, column_of
-from dwd.observability.history.query import QUERIES_MAX, Combine, Match, Matcher, Query, Read, Span
+from dwd.observability.history.query import PATTERNS_MAX, QUERIES_MAX, Combine, Match, Matcher, Query, Read, Span
 from dwd.pb.admin.v1 import metrics_pb2 as pb
 
 Word = TypeVar("Word", bound=StrEnum)
@@ -57,6 +57,15 @@ def span_of(request: pb.QueryMetricsRequest) -> Span:
 def require_few(queries: int) -> None:
     if queries > QUERIES_MAX:
         raise InvalidArgument("metrics.query", f"{queries} queries are too many", hint=f"send {QUERIES_MAX} at most")
+
+
+def require_modest(request: pb.QueryMetricsRequest) -> None:
+    """Call it before any query of the request is read. Raises InvalidArgument."""
+    require_few(len(request.queries))
+    patterns = {one.value for query in request.queries for one in query.where if one.match.endswith("~")}
+    if len(patterns) > PATTERNS_MAX:
+        message = f"{len(patterns)} patterns are too many"
+        raise InvalidArgument("metrics.query", message, hint=f"send {PATTERNS_MAX} different ones at most")
 
 
 def partials_message(partials: Sequence[Partial]) -> pb.TellMetricsReply:

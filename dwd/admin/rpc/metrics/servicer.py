@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 
 from dwd.admin.rpc.metrics.cluster import ClusterHistory
-from dwd.admin.rpc.metrics.messages import query_message, query_of, require_few, span_of
+from dwd.admin.rpc.metrics.messages import query_message, query_of, require_modest, span_of
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
@@ -60,7 +60,7 @@ class MetricsServicer(metrics_pb2_grpc.MetricsServicer):
     async def QueryMetrics(self, request: pb.QueryMetricsRequest, context: Context) -> pb.QueryMetricsReply:
         if not request.queries:
             raise InvalidArgument("metrics.query", "no query was given", hint="name a metric in `queries`")
-        require_few(len(request.queries))
+        require_modest(request)
         queries, span = tuple(map(_checked, request.queries)), span_of(request)
         seconds = SPAN_SECONDS if span.points > 1 else NOW_SECONDS
         answer = await self._history.ask(queries, span, self._clock.monotonic() + seconds)

@@ -129,6 +129,8 @@ async def test_query_is_refused_when_its_answer_would_be_too_large(
         lambda: Query(metric="m", window_seconds=-1),
         lambda: Query(metric="m", by=("a) or (b",)),
         lambda: Matcher("a", "(", Match.PATTERN),
+        lambda: Matcher("a", ".{1000}" * 36, Match.PATTERN),
+        lambda: Matcher("a", r"(?i)\PL{0}", Match.PATTERN),
         lambda: Matcher("a", "x" * 1000),
         lambda: Span(seconds=86_400, step_seconds=1),
         lambda: Span(seconds=500 * 86_400),
