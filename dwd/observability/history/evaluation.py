@@ -44,6 +44,13 @@ _Range = tuple[int, int, int, float, float]
 """A point, the slice of slots that touch its window, and the shares of the first and the last that lie outside it."""
 
 
+@dataclass(slots=True)
+class Held:
+    """Counts the numbers that the evaluations of one call hold together."""
+
+    values: int = 0
+
+
 @dataclass(slots=True, kw_only=True)
 class Evaluation:
     """Reduces the chunks of one node, which are given one after the other, the oldest first.
@@ -54,8 +61,8 @@ class Evaluation:
     query: Query
     node: str
     windows: Sequence[tuple[float, float]]
+    held: Held = field(default_factory=Held)
     _read: dict[Labels, Parts] = field(default_factory=dict)
-    _values: int = 0
     _effort: int = 0
 
     def take(self, chunk: Chunk, until: float = math.inf) -> Work[None]:
@@ -118,8 +125,8 @@ class Evaluation:
     def _column(self, labels: Labels, part: str) -> Column:
         parts = self._read.setdefault(labels, {})
         if part not in parts:
-            self._values += len(self.windows)
-            if self._values > 4 * VALUES_MAX:
+            self.held.values += len(self.windows)
+            if self.held.values > 4 * VALUES_MAX:
                 raise too_large(self.query)
             parts[part] = gaps(len(self.windows))
         return parts[part]

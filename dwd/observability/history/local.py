@@ -20,7 +20,7 @@ from dwd.base.work import Work
 from dwd.observability import metrics
 from dwd.observability.history.archive import Archive
 from dwd.observability.history.columns import Chunk
-from dwd.observability.history.evaluation import VALUES_MAX, Evaluation, Partial, size, too_large
+from dwd.observability.history.evaluation import VALUES_MAX, Evaluation, Held, Partial, size, too_large
 from dwd.observability.history.query import Query, Read, Span
 from dwd.observability.history.recent import Recent
 from dwd.observability.history.resolutions import FINEST, resolution_for
@@ -32,6 +32,8 @@ DISK_SECONDS = 5.0
 """How long a sample waits for the disk. It is less than a step, so that the next sample is on time."""
 HUNG_SECONDS = 25.0
 READS_MAX = 32
+WINDOWS_MAX = 50_000
+"""Bounds the queries of one call times their points."""
 SKEW_SECONDS_MIN = 5.0
 """A smaller difference to the asker's clock may be the time that its call took."""
 SLOTS_A_WINDOW = 60
@@ -104,8 +106,10 @@ class LocalHistory:
         self, node: str, queries: Sequence[Query], span: Span, asker_unix_ms: int, deadline: float
     ) -> list[Partial]:
         """Returns this node's partial answers. Raises InvalidArgument (too large), Busy and DeadlineExceeded."""
-        ends = self._ends(span, asker_unix_ms)
-        evaluations = [Evaluation(query=one, node=node, windows=_windows(one, span, ends)) for one in queries]
+        if len(queries) * span.points > WINDOWS_MAX:
+            raise too_large(queries[0])
+        ends, held = self._ends(span, asker_unix_ms), Held()
+        evaluations = [Evaluation(query=q, node=node, windows=_windows(q, span, ends), held=held) for q in queries]
         old = {
             number: one
             for number, one in enumerate(evaluations)
@@ -113,7 +117,8 @@ class LocalHistory:
         }
         saved_until = await self._read(list(old.values()), span, deadline) if old else None
         if saved_until is None:
-            evaluations = [Evaluation(query=one.query, node=node, windows=one.windows) for one in evaluations]
+            held = Held()
+            evaluations = [Evaluation(query=e.query, node=node, windows=e.windows, held=held) for e in evaluations]
         since = [(saved_until or 0) if number in old else 0 for number in range(len(queries))]
         return await self._turns(self._finish(evaluations, since, span))
 

@@ -121,6 +121,15 @@ async def test_query_is_refused_when_its_answer_would_be_too_large(
         await node.ask(Query(metric="level"), Span(seconds=100))
 
 
+@pytest.mark.parametrize(("tanks", "queries"), [(100, 20), (0, 500)])
+async def test_queries_of_one_call_share_one_bound_on_memory(node: HistoryNode, tanks: int, queries: int) -> None:
+    node.levels = {str(tank): 1 for tank in range(tanks)}
+    await node.tick()
+    asked, span = [Query(metric="level")] * queries, Span(seconds=19_990, step_seconds=10)
+    with pytest.raises(InvalidArgument, match="too large"):
+        await node.local.tell("n1", asked, span, node.clock.unix_ms(), node.clock.monotonic() + 5)
+
+
 @pytest.mark.parametrize(
     "make",
     [
