@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Protocol
 
+import structlog
+
 from dwd.alerting.core.conditions.condition import Doubt, Findings, Need, Readings
 from dwd.alerting.core.judgement import Judgement
 from dwd.alerting.core.rule import Rule
@@ -27,6 +29,8 @@ PAUSE_SECONDS = 20.0
 """Whoever has not evaluated for so long has not led control meanwhile."""
 JUDGEMENTS_IN_WAIT = 10
 """A rule that waits long before it fires or resolves is judged only so often in that time."""
+
+_log = structlog.get_logger("dwd.alerting")
 
 
 class Judge(Protocol):
@@ -107,7 +111,11 @@ async def _judge(rule: Rule, readings: Readings, failures: dict[Span, str]) -> F
     spans = {need.span for need in rule.condition.needs()}
     if failed := spans & failures.keys():
         return Findings(doubts=tuple(Doubt(reason=failures[span]) for span in failed))
-    if spans == {NOW}:
-        await asyncio.sleep(0)
-        return rule.condition.judge(readings)
-    return await asyncio.to_thread(rule.condition.judge, readings)  # days of thousands of devices take long
+    try:
+        if spans == {NOW}:
+            await asyncio.sleep(0)
+            return rule.condition.judge(readings)
+        return await asyncio.to_thread(rule.condition.judge, readings)  # days of thousands of devices take long
+    except Exception as error:  # noqa: BLE001 - one rule that trips over its numbers must not silence all others
+        _log.exception("a rule met an unexpected error", rule=rule.name)
+        return Findings(doubts=(Doubt(reason=f"it met an unexpected {type(error).__name__}; see the log"),))

@@ -9,10 +9,11 @@ import pytest
 
 from dwd.alerting.core.conditions.anomaly import SAMPLES_MIN, score
 from dwd.alerting.core.conditions.condition import Verdict
+from dwd.alerting.core.conditions.limits import Threshold
 from dwd.alerting.core.judgement import Judgement
 from dwd.alerting.core.rule import Rule
 from dwd.alerting.evaluator import PAUSE_SECONDS, SETTLE_SECONDS, Evaluator
-from dwd.alerting.rules.signals import DAY, HOUR, WEEK
+from dwd.alerting.rules.signals import DAY, HOUR, MEMBER_DOWN, WEEK
 from dwd.alerting.rules.table import RULES
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import GIB
@@ -216,6 +217,14 @@ async def test_slow_conditions_are_judged_seldom_and_the_others_share_a_call(wat
         watched.clock.advance(2)
     assert (judged.count("NodeDown"), judged.count("DeviceFullSoon"), judged.count("TrafficUnusual")) == (30, 1, 1)
     assert sum(span == NOW for _, span in watched.history.asked) == 30
+
+
+async def test_other_rules_are_judged_when_one_has_a_bug(watched: Watched) -> None:
+    watched.kill("n2")
+    broken = replace(RULE["NodeDown"], name="Broken", condition=Threshold(MEMBER_DOWN, says="{typo}"))
+    judged = await watched.evaluator.evaluate([broken, RULE["NodeDown"]])
+    assert [one.verdict(N2) for one in judged] == [UNKNOWN, HOLDS]
+    assert "KeyError" in judged[0].unjudged
 
 
 class Refusing(MemoryHistory):
