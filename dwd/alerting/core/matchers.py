@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 
 from dwd.base.errors import InvalidArgument
 
@@ -23,10 +22,7 @@ class Matcher:
 
     def holds(self, labels: Mapping[str, str]) -> bool:
         found = labels.get(self.label, "")
-        if self.operator.endswith("~"):
-            same = fnmatchcase(found, re.sub(r"[?\[]", r"[\g<0>]", self.value))
-        else:
-            same = found == self.value
+        same = _fits(found, self.value) if self.operator.endswith("~") else found == self.value
         return same != self.operator.startswith("!")
 
     def __str__(self) -> str:
@@ -43,6 +39,19 @@ def parse_matchers(texts: Iterable[str]) -> tuple[Matcher, ...]:
 
 def all_match(matchers: Iterable[Matcher], labels: Mapping[str, str]) -> bool:
     return all(matcher.holds(labels) for matcher in matchers)
+
+
+def _fits(text: str, pattern: str) -> bool:
+    """Compiles nothing: `fnmatch` would do that on the event loop, and keep thousands of any reader's patterns."""
+    first, *rest = pattern.split("*")
+    if not rest or not text.startswith(first):
+        return text == pattern
+    at = len(first)
+    for piece in rest[:-1]:
+        if (at := text.find(piece, at)) < 0:
+            return False
+        at += len(piece)
+    return text.endswith(rest[-1], at)
 
 
 def _parse(text: str) -> Matcher:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from fnmatch import fnmatchcase
+from itertools import product
 from typing import Any
 
 import pytest
@@ -104,6 +106,12 @@ def test_channel_takes_its_severities_and_labels() -> None:
 )
 def test_only_a_star_is_special_in_a_matcher(text: str, holds: bool) -> None:
     assert all_match(parse_matchers([text]), {"b": "logs[1]"}) is holds
+
+
+def test_stars_match_as_in_a_shell() -> None:
+    texts, patterns = (["".join(one) for n in range(5) for one in product(signs, repeat=n)] for signs in ("ab", "ab*"))
+    for text, pattern in product(texts, patterns):
+        assert all_match(parse_matchers([f"b=~{pattern}"]), {"b": text}) is fnmatchcase(text, pattern), (text, pattern)
 
 
 def test_cut_splits_neither_a_character_nor_an_escape() -> None:
