@@ -16,7 +16,7 @@ from dwd.alerting.core.conditions.forecast import Forecast
 from dwd.alerting.core.conditions.limits import Rate, Ratio, Threshold
 from dwd.alerting.core.conditions.signal import MEMBER, Signal
 from dwd.alerting.core.rule import Rule, filled
-from dwd.alerting.rules.signals import UPTIME
+from dwd.alerting.rules.signals import STARTS, UPTIME
 from dwd.alerting.rules.table import SECTIONS
 from dwd.observability.history.promql import duration, promql, selector
 from dwd.observability.history.query import NODE
@@ -116,6 +116,8 @@ def _gain(signal: Signal) -> str:
     """A counter appears with its first count, which `increase` does not see. So a new series counts in full."""
     query = signal.query
     series, window = selector(query), duration(query.window_seconds)
+    if signal == STARTS:  # each process counts only its own start, but the uptime falls with every new one
+        return f'max by ({CLUSTER}, {NODE}) (resets({selector(UPTIME.query)}{{gateway_worker=""}}[{window}]))'
     new = f"({series} unless {series} offset {window}) and on ({CLUSTER}, {NODE}) {selector(UPTIME.query)}"
     gains = f"({new} offset {window}) or increase({series}[{window}])"
     return f"{query.combine} by ({', '.join((CLUSTER, *query.by))}) ({gains})"

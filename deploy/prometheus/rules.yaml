@@ -26,14 +26,13 @@ groups:
       command: dwctl why node/{{ $labels.node }}
       runbook: docs/how-to/size-a-cluster.md
   - alert: NodeRestarting
-    expr: max by (cluster, node) (dwd_process_uptime_seconds) < 300
-    for: 15m
+    expr: max by (cluster, node) (resets(dwd_process_uptime_seconds{gateway_worker=""}[15m])) >= 4
     keep_firing_for: 1m
     labels:
       severity: warning
     annotations:
       summary: Node {{ $labels.node }} restarts again and again
-      description: For a quarter of an hour no daemon of this node has run for five minutes. Each restart breaks off requests and causes elections.
+      description: The daemon of this node has started four times or more within a quarter of an hour. Each restart breaks off requests and causes elections.
       command: dwctl events --node {{ $labels.node }} --since 1h
       runbook: docs/how-to/collect-a-support-bundle.md
   - alert: NodeNotReturned

@@ -19,6 +19,7 @@ from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
 from dwd.node.ports import Ports
 from dwd.runtime.descriptors import DescriptorLimit
 from dwd.runtime.notify import notifier_from
+from dwd.runtime.process_metrics import STARTS
 from dwd.runtime.threads import put_threads_behind, started_pool
 
 _log = structlog.get_logger("dwd.node")
@@ -33,6 +34,7 @@ def run_daemon(settings: Settings, ports: Ports | None = None) -> int:
     Returns 0 after an orderly stop, 1 when the node had to stop by itself. Raises DwError when it could not start.
     """
     _say_descriptors(settings, prepare_process(settings))
+    STARTS.add(1)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         return runner.run(_serve(settings, ports or Ports()))
 

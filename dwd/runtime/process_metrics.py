@@ -27,6 +27,12 @@ _THREADS = gauge(
     "dwd.process.threads", "Threads of the process, native ones too", "{thread}", needed_by=Audience.DEVELOPERS
 )
 _UPTIME = gauge("dwd.process.uptime", "Time since the process started", "s", needed_by=Audience.ON_CALL)
+STARTS = counter(
+    "dwd.process.starts",
+    "Starts of the daemon. Only the history adds them up: Prometheus sees 1 from each process",
+    "{start}",
+    needed_by=Audience.ON_CALL,
+)
 
 _DESCRIPTORS, _TASKS = Path("/proc/self/fd"), Path("/proc/self/task")
 

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from dwd.alerting.core.conditions.anomaly import Anomaly
 from dwd.alerting.core.rule import Rule
+from dwd.alerting.rules.signals import STARTS
 from dwd.alerting.rules.table import RULES
 from dwd.observability.history.query import Query
 
@@ -21,7 +22,12 @@ def hurried_rules() -> tuple[Rule, ...]:
 
 
 def _short(part: T) -> T:
-    """Cuts the window of every query in a condition. An anomaly's window is the step of its past, and stays."""
+    """Cuts the window of every query in a condition. An anomaly's window is the step of its past, and stays.
+
+    So does the window of starts, for a busy machine cannot start a daemon so often in a short one.
+    """
+    if part is STARTS:
+        return part
     if isinstance(part, Query):
         return replace(part, window_seconds=min(part.window_seconds, WINDOW_SECONDS))
     if not is_dataclass(part) or isinstance(part, Anomaly | type):

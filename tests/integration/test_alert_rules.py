@@ -38,8 +38,8 @@ pytestmark = pytest.mark.campaign
 BODY = os.urandom(1_200_000)
 """Too large to share a block with others."""
 FIRING_SECONDS_MAX = 30
-QUIET = {"NodeRestarting", "EventLoopSlow", "DeviceFilling"}
-"""These may be pending on a healthy cluster: its daemons are young, and the machine may be busy or nearly full."""
+QUIET = {"EventLoopSlow", "DeviceFilling"}
+"""These may be pending on a healthy cluster: the machine may be busy or nearly full."""
 LOOPBACK = ("--allow-network", "127.0.0.0/8")
 _keys = count()
 
@@ -126,7 +126,7 @@ def nowhere() -> str:
 def test_nothing_fires_when_a_cluster_is_healthy_idle_or_loaded(
     make_cluster: Callable[..., Cluster], nodes: int
 ) -> None:
-    """The rules are as shipped. Nothing is even pending at the end, but that the daemons are young."""
+    """The rules are as shipped. Nothing is even pending at the end, but what is the machine's fault."""
     cluster = make_cluster(nodes)
     cluster.wait_healthy()
     alerts, client = AlertWatch(cluster), client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])
@@ -143,7 +143,6 @@ def test_nothing_fires_when_a_cluster_is_healthy_idle_or_loaded(
             client.put_object(Bucket="load", Key=f"k{worker}", Body=BODY[: 1 << next(_keys) % 21])
             client.get_object(Bucket="load", Key=f"k{worker}")["Body"].read()
 
-    until("NodeRestarting is pending", lambda: alerts.do("alert", "list").json["alerts"])
     until("all rules are judged", judged, seconds=360)
     until("the shard rests all the same", lambda: any(group["hibernating"] for group in cluster.status()["groups"]))
     with ThreadPoolExecutor(3) as pool:
@@ -286,11 +285,9 @@ def test_elections_rot_and_what_operators_forget_raise_alerts(alerts: AlertWatch
 
 
 @on(1)
-@proves("DeviceFailed", "DeviceErrors", "FragmentsCorrupt", "RepairsFailing", "NodeRestarting")
+@proves("DeviceFailed", "DeviceErrors", "FragmentsCorrupt", "RepairsFailing")
 def test_device_that_rots_and_vanishes_raises_alerts(alerts: AlertWatch, tmp_path: Path) -> None:
     cluster: Any = alerts.cluster
-    alerts.fires("NodeRestarting", node="n1")
-    alerts.tune("NodeRestarting", 30)
     alerts.do("bucket", "create", "bare", "--profile", "none")
     cluster.client("n1").put_object(Bucket="bare", Key="k", Body=BODY)
     for volume in (cluster.device("n1") / "volumes").iterdir():
@@ -304,7 +301,20 @@ def test_device_that_rots_and_vanishes_raises_alerts(alerts: AlertWatch, tmp_pat
     alerts.fires("DeviceFailed", node="n1")
     alerts.fires("DeviceErrors", node="n1")
     shutil.move(tmp_path / "away", cluster.device("n1"))
-    alerts.resolve("DeviceFailed", "DeviceErrors", "FragmentsCorrupt", "RepairsFailing", "NodeRestarting")
+    alerts.resolve("DeviceFailed", "DeviceErrors", "FragmentsCorrupt", "RepairsFailing")
+
+
+@on(1)
+@proves("NodeRestarting")
+def test_third_restart_of_a_daemon_raises_an_alert(alerts: AlertWatch) -> None:
+    """A higher threshold stands for the quarter of an hour that has to pass."""
+    for _ in range(3):
+        assert "NodeRestarting" not in {one["rule"] for one in alerts.do("alert", "list").json["alerts"]}
+        alerts.cluster.act("stop", "n1")
+        alerts.cluster.act("start", "n1")
+    assert "started 4 times" in alerts.fires("NodeRestarting", node="n1")["explanation"]
+    alerts.tune("NodeRestarting", 5)
+    alerts.resolve("NodeRestarting")
 
 
 @on(1, DWD_S3_REQUESTS_MAX="16", DWD_LIMITS_CONNECTIONS_PER_ADDRESS_MAX="16")

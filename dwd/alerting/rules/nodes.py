@@ -6,7 +6,7 @@ from dwd.alerting.core.conditions.composite import Absence, Both
 from dwd.alerting.core.conditions.limits import Is, Rate, Ratio, Threshold
 from dwd.alerting.core.conditions.signal import MEMBER, Signal, Unit
 from dwd.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.alerting.rules.signals import HOUR, LEADERLESS, MEMBER_DOWN, MINUTE, UPTIME, flag, gain, level
+from dwd.alerting.rules.signals import HOUR, LEADERLESS, MEMBER_DOWN, MINUTE, STARTS, flag, gain, level
 from dwd.observability.history.query import NODE, Query, Read
 
 _UP = Threshold(MEMBER_DOWN, Is.BELOW, 1)
@@ -72,12 +72,12 @@ RULES = (
     ),
     Rule(
         name="NodeRestarting",
-        condition=Threshold(UPTIME, Is.BELOW, 5 * MINUTE, "Its daemon has run for {value}"),
+        condition=Rate(STARTS, 4, "Its daemon has started {value} times"),
         severity=Severity.WARNING,
-        for_seconds=15 * MINUTE,
+        for_seconds=0,
         clear_seconds=MINUTE,
         summary="Node {node} restarts again and again",
-        meaning="For a quarter of an hour no daemon of this node has run for five minutes.",
+        meaning="The daemon of this node has started four times or more within a quarter of an hour.",
         impact="Each restart breaks off requests and causes elections.",
         diagnosis="Read the node's events, and the last lines of its log before each start.",
         command="dwctl events --node {node} --since 1h",

@@ -44,6 +44,7 @@ def _matchers(where: dict[str, str]) -> tuple[Matcher, ...]:
 
 
 UPTIME = level("dwd.process.uptime", NODE, unit=Unit.SECONDS)
+STARTS = gain("dwd.process.starts", NODE, seconds=15 * MINUTE)
 LEADERLESS = level("dwd.raft.leaderless", NODE)
 """Every node has this series for as long as it reports its state at all."""
 MEMBER_DOWN = flag("dwd.cluster.member.down", MEMBER, of_leader=True)

@@ -72,6 +72,8 @@ def test_thresholds_rates_ratios_and_absences_fire_and_end(tmp_path: Path) -> No
             {requests + '"200"}': "0+90x40", requests + '"503"}': "0+10x19 190x20"},
             {"3m": None, "15m": N2, "35m": None},
         ),
+        story("NodeRestarting", {up: "0+60x30"}, {"1m": None, "20m": None}),
+        story("NodeRestarting", {up: "900 9 69 9 69 9 69 9+60x30"}, {"6m": None, "8m": N2, "25m": None}),
         story("MetadataRot", {up: "0+60x200", rot: "_x70 1x130"}, {"65m": None, "75m": f'{N2}, group="1"', "3h": None}),
         story("MetadataRot", {up: "9999+60x30", rot: "5x30"}, {"10m": None}),  # it was counted before Prometheus began
     )
