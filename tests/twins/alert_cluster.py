@@ -93,6 +93,7 @@ class AlertCluster:
             self.machine.send(SetVersion(version=version), None, unix_ms=0)
         self.receivers = {channel.name: Receiver(channel=channel) for channel in channels}
         self.holding: set[tuple[str, tuple[tuple[str, str], ...]]] = set()
+        self.explanation = "It is bad."
         self.blind = False
         """No rule can be judged."""
         self.maintenance: list[Silence] = []
@@ -233,7 +234,8 @@ class AlertNode:
     async def evaluate(self, rules: Sequence[Rule]) -> list[Judgement]:
         def findings(rule: Rule) -> Findings:
             own = sorted(labels for name, labels in self.cluster.holding if name == rule.name)
-            return Findings(instances=tuple(Instance(labels=one, value=1, explanation="It is bad.") for one in own))
+            says = self.cluster.explanation
+            return Findings(instances=tuple(Instance(labels=one, value=1, explanation=says) for one in own))
 
         doubt = Findings(doubts=(Doubt(reason="no numbers"),))
         judgements = [Judgement(rule=rule, findings=doubt if self.cluster.blind else findings(rule)) for rule in rules]

@@ -30,7 +30,9 @@ ALERTS_PER_RULE_SURE = 20
 """Each rule may have so many whatever the total is, so that a storm crowds out no other alert."""
 EXPLANATION_CHARACTERS_MAX = 300
 EXPLAIN_MS = 5 * 60 * 1000
-"""The figures of an open alert are written anew at most so often."""
+"""The figures of an alert that has fired are written anew at most so often."""
+EXPLAIN_PENDING_MS = 20 * 1000
+"""Most alerts are pending for less than EXPLAIN_MS, and would show their first figures all the while."""
 ALERT_BYTES = 560
 """What the record of an alert takes beside its texts."""
 PIECE = 100
@@ -160,7 +162,8 @@ def _next(draft: Draft, rule: Rule, alert: Alert, verdict: Verdict, instance: In
         case Verdict.HOLDS:
             if pending and now - alert.since_steady_ms >= rule.for_seconds * 1000:
                 return _fired(draft, rule, _explained(draft, alert, instance))
-            if not alert.explanation or now - alert.explained_steady_ms >= EXPLAIN_MS:
+            stale = now - alert.explained_steady_ms >= (EXPLAIN_PENDING_MS if pending else EXPLAIN_MS)
+            if stale or not alert.explanation:
                 alert = _explained(draft, alert, instance)
             return alert if alert.clear_steady_ms is None else replace(alert, clear_steady_ms=None)
         case Verdict.UNKNOWN:

@@ -44,6 +44,16 @@ async def test_alert_goes_through_all_states_and_into_the_history(cluster: Alert
 
 
 @story
+async def test_pending_alert_shows_fresh_figures(cluster: AlertCluster) -> None:
+    await cluster.change(lambda draft: tuning.tune(draft, DISK, Tuning(rule="Disk", for_seconds=600), reset=False))
+    cluster.hold(DISK, disk="1")
+    await sleep(5)
+    cluster.explanation = "It is worse."
+    await sleep(25)
+    assert [(one.state, one.explanation) for one in (await cluster.desk.look()).alerts] == [("pending", "It is worse.")]
+
+
+@story
 async def test_nothing_is_sent_twice_or_early_when_a_condition_flaps(cluster: AlertCluster) -> None:
     for holds_seconds, expected in ((6, []), (SETTLED, ["trigger"])):
         for _ in range(4):
