@@ -67,7 +67,8 @@ def explained(standing: Standing, found: TallyRowsAnswer, period: Period, now: i
 
     def consumers(dimension: Dimension) -> tuple[Consumer, ...]:
         named = [Consumer(name=one.name, bad=one.bad) for one in found.causes if one.dimension is dimension]
-        rest = bad - sum(one.bad for one in named)
+        # A bad second need not concern any bucket or node, so what is left over is nobody's.
+        rest = 0 if standing.objective.unit is Unit.SECONDS else bad - sum(one.bad for one in named)
         return (*named, Consumer(name=OTHER, bad=rest)) if named and rest > 0 else tuple(named)
 
     episodes = sorted(_episodes(standing.objective, found.rows), key=lambda one: (-one.bad, -one.start))

@@ -122,6 +122,15 @@ async def test_exposure_takes_minutes_off_the_budget_and_is_explained(site: Site
     assert [(one.name, one.bad) for one in (*told.nodes, *told.codes)] == [("n3", 30), ("blocks.degraded", 30)]
 
 
+async def test_no_bucket_is_blamed_for_seconds_that_concern_none(site: Site) -> None:
+    await site.tick()
+    for sample in (Sample(codes=("meta.voter_down",)), Sample(codes=("blocks.degraded",), buckets=("photos",))):
+        site.exposure = sample
+        await site.tick(6)
+    told = await site.ledger.explain(await site.standing("exposure"), site.ledger.rolling())
+    assert [(one.name, told.share(one.bad)) for one in told.buckets] == [("photos", 0.5)]
+
+
 async def test_maintenance_consumes_no_budget_and_is_told(site: Site) -> None:
     now = site.ledger.now
     site.windows = [Exclusion(start=now + 60, end=now + 120, why="new switches")]
