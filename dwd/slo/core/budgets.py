@@ -8,12 +8,12 @@ Source: The Site Reliability Workbook, chapter 5, "Multiwindow, multi-burn-rate 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
-from dwd.base.units import DAY_SECONDS
+from dwd.base.units import DAY_SECONDS, first_few
 from dwd.meta.core.control.tallies.commands import MINUTE, QUARTER, SeriesSums, TallySpan, TallySum
 from dwd.meta.core.control.tallies.table import MINUTES_KEPT_SECONDS
 from dwd.slo.core.objectives import Objective, Unit
@@ -83,6 +83,17 @@ class Standing:
         if self.budget_left < LOW:
             return State.LOW if self.budget_left > 0 else State.EXHAUSTED
         return State.BURNING if self.burning else State.OK
+
+
+def below_target(standings: Iterable[Standing]) -> str:
+    """Says why objectives that miss their targets so far have budget left. It is empty where there are none."""
+    names = [
+        one.objective.name
+        for one in standings
+        if one.attained is not None and one.attained < one.objective.target and (one.budget_left or 0) > 0
+    ]
+    why = "A budget is for the whole period, and only a part of that has been counted."
+    return f"Below the target so far, but within the budget: {first_few(names)}. {why}" if names else ""
 
 
 def spans_of(period: Period, now: int) -> tuple[TallySpan, ...]:

@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.policy import TIERS
 from dwd.meta.core.control.events.commands import EventRow, Severity
 from dwd.meta.core.control.tallies.commands import QUARTER, SeriesSums, TallyRow, TallyRowsAnswer, TallySum
-from dwd.slo.core.budgets import Standing, State, standing
+from dwd.slo.core.budgets import below_target, Standing, State, standing
 from dwd.slo.core.explanation import Episode, explained, with_event
 from dwd.slo.core.objectives import Indicator, Objective, of_tier
 from dwd.slo.core.periods import calendar_month, month_named, rolling
@@ -49,6 +49,8 @@ def test_budget_follows_the_share_of_failures_once_30_days_are_counted() -> None
 def test_young_cluster_spends_no_more_than_the_time_it_has_run() -> None:
     found = stands(*[(1, 1)] * 6, since=NOW - 30)
     assert (found.seconds_left, found.burning) == (pytest.approx(43.2 * 60 - 30), ())
+    assert "within the budget: a." in below_target([found])
+    assert below_target([stands((0, 0)), stands((10**6, 500)), stands((10**6, 2_000))]) == ""
 
 
 @pytest.mark.parametrize(

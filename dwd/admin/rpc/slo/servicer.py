@@ -25,6 +25,7 @@ from dwd.pb.admin.v1 import slos_pb2 as pb
 from dwd.pb.admin.v1 import slos_pb2_grpc
 from dwd.rpc.guard import peer_of
 from dwd.slo.admission import Admission
+from dwd.slo.core.budgets import below_target
 from dwd.slo.core.objectives import Objective
 from dwd.slo.core.openslo import read_objectives
 from dwd.slo.ledger import Ledger
@@ -71,6 +72,8 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
             )
             if blocker := self._admission.blocker(standings):
                 notes.append(f"Rebalancing and risky jobs wait for {blocker}.")
+        if remark := below_target(standings):
+            notes.append(remark)
         return pb.SloStatus(
             period=period_message(period),
             objectives=[standing_message(one, running=running) for one in standings],
@@ -92,6 +95,8 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         message = explanation_message(found, period, running=running)
         message.maintenance.extend(excluded_messages(maintenance))
         message.notes.extend(self._doubts() if running else ())
+        if remark := below_target([found.standing]):
+            message.notes.append(remark)
         return message
 
     async def ListSloReports(self, request: pb.ListSloReportsRequest, context: Context) -> pb.ListSloReportsReply:
