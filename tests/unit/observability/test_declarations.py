@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import ast
 import re
+import subprocess
+import sys
 from collections import Counter
 from collections.abc import Iterator
 from functools import cache
@@ -54,6 +56,13 @@ def test_each_metric_is_declared_once_and_as_soon_as_its_module_is_imported() ->
     assert [name for name, times in names_in_sources().items() if times > 1] == []
     assert {one.name for one in ours()} == set(names_in_sources())
     assert len({family_name(one.name, one.unit) for one in ours()}) == len(ours()) > 150
+
+
+def test_daemon_knows_every_metric_from_its_start() -> None:
+    """Otherwise `dwctl metrics` would deny a metric until something has loaded its module."""
+    code = "import dwd.node.main, dwd.observability.metrics as m; print(*(one.name for one in m.instruments()))"
+    known = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
+    assert set(names_in_sources()) - set(known) == set()
 
 
 def test_each_declaration_has_a_meaning_a_unit_and_somebody_who_needs_it() -> None:

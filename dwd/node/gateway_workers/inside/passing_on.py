@@ -17,18 +17,9 @@ from dwd.gateway.exchange import Reply
 from dwd.gateway.telemetry import AccessRecord
 from dwd.node.gateway_workers.calls import Line, Verb
 from dwd.node.gateway_workers.messages import Passed, Step, decode_head
-from dwd.observability import metrics, tracing
-from dwd.observability.metrics import Audience
+from dwd.observability import tracing
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
-
-_PASSED = metrics.counter(
-    "dwd.gateway.passed_on",
-    "Requests that gateway workers left to the daemon",
-    "{request}",
-    labels=("operation",),
-    needed_by=Audience.PLANNERS,
-)
 
 
 class PassingOn:
@@ -45,7 +36,6 @@ class PassingOn:
         _ = await self._line.call(Verb.KEEP_RATE, payload=caller.encode())
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
-        _PASSED.add(1, operation=record.operation)
         with tracing.span("gateway.pass_on") as span:
             answer = self._answer(Passed(target, headers, record, traced=span is not None), body)
             reply, streams, spans = decode_head(bytes(await anext(answer)), record)

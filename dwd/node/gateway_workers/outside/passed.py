@@ -12,13 +12,22 @@ from dwd.base.units import KIB
 from dwd.gateway.server import S3Server
 from dwd.node.gateway_workers.calls import CALL_SECONDS, STALL_SECONDS, Called, Handlers, Verb
 from dwd.node.gateway_workers.messages import Passed, Step, encode_head
-from dwd.observability import tracing
+from dwd.observability import metrics, tracing
+from dwd.observability.metrics import Audience
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
 PIECE_BYTES = 256 * KIB
 WORKING_SECONDS = CALL_SECONDS / 3
 """A request that takes long says this often that it is still being worked on."""
+
+_PASSED = metrics.counter(
+    "dwd.gateway.passed_on",
+    "Requests that gateway workers left to the daemon",
+    "{request}",
+    labels=("operation",),
+    needed_by=Audience.PLANNERS,
+)
 
 
 class PassedRequests:
@@ -43,10 +52,9 @@ class PassedRequests:
         return b""
 
     async def _begin(self, call: Called) -> bytes:
-        request = _Request()
-        task = self._tasks.spawn(
-            request.run(self._server, Passed.decode(call.payload), self._server.clock), name="passed on"
-        )
+        request, passed = _Request(), Passed.decode(call.payload)
+        _PASSED.add(1, operation=passed.record.operation)
+        task = self._tasks.spawn(request.run(self._server, passed, self._server.clock), name="passed on")
         self._open[call.subject] = request, task
         task.add_done_callback(lambda _: self._open.pop(call.subject))
         return await request.next_step()
