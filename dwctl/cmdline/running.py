@@ -8,7 +8,7 @@ from typing import Any
 
 import typer
 
-from dwctl.cmdline import tree
+from dwctl.cmdline import effects, tree
 from dwctl.output import print_exact
 from dwctl.terminal import has_colours, width_of
 from dwd.base.errors import InvalidArgument
@@ -39,7 +39,7 @@ def run(load: Load, words: Sequence[str]) -> int:
     except typer.Exit as ended:
         return ended.exit_code
     except UsageError as error:
-        hint = f"see `{name} --help`" if tree.is_verb(command) else f"options follow the verb; see `{name} --help`"
+        hint = _usage_hint(name, command)
         raise InvalidArgument("dwctl.usage", error.format_message().rstrip("."), hint=hint) from error
     except UnicodeEncodeError as error:  # the name of a file may be any bytes, but nothing that a request carries
         if error.encoding != "utf-8" or not any(error.object in word for word in rest):
@@ -59,6 +59,17 @@ def asks_for_help(command: Any, words: Sequence[str]) -> bool:
         if word in valued:
             next(remaining, None)
     return False
+
+
+def _usage_hint(name: str, command: Any) -> str:
+    """Gives an example only of a verb that changes nothing, for people paste what a hint says."""
+    from dwctl.cmdline.pages import page_of
+
+    see = f"see `{name} --help`"
+    if not tree.is_verb(command):
+        return f"options follow the verb; {see}"
+    examples = page_of(name, command).examples if effects.only_reads(name.removeprefix("dwctl ")) else ()
+    return f"write it like `{examples[0]}`, or {see}" if examples else see
 
 
 def _print_help(name: str, command: Any) -> None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.output import print_exact
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
@@ -93,7 +94,7 @@ def apply(
     output(as_json).value(as_document(found), "\n".join([*lines, verdict]))
 
 
-@app.command(epilog="Example: dwctl slo report --month last --out slo.pdf; dwctl slo report --list")
+@app.command(epilog="Example: dwctl slo report --month this --out slo.pdf; dwctl slo report --list")
 def report(
     month: Annotated[str, typer.Option(help="Like 2026-11, this or last.")] = "this",
     out: Annotated[
@@ -103,7 +104,7 @@ def report(
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Show the report of a calendar month as Markdown, or write it as files."""
+    """Show the report of a calendar month as Markdown, or write it as PDF, HTML or Markdown."""
     sink, files = output(as_json), out or []
     if any(path.suffix.lower() not in FORMATS for path in files):
         raise InvalidArgument("slo.format", "the name of a report ends in .md, .html or .pdf", hint="rename the file")
@@ -123,7 +124,11 @@ def report(
             _write(path, fetch(found.month, FORMATS[path.suffix.lower()]).content)
     text = found.content.decode(errors="replace").rstrip()
     document = {"month": found.month, "final": found.final, "markdown": text, "files": [str(path) for path in files]}
-    sink.value(document, "\n".join(f"wrote the report of {found.month} to {path}" for path in files) or text)
+    if files or as_json:
+        sink.value(document, "\n".join(f"wrote the report of {found.month} to {path}" for path in files))
+    else:
+        print_exact(text)  # a table of Markdown does not survive broken lines
+        sink.note(f"this is Markdown; for a PDF: dwctl slo report --month {found.month} --out slo.pdf")
 
 
 def _status_row(one: pb.ObjectiveStanding) -> tuple[str, ...]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from dwd.pb.admin.v1 import slos_pb2 as pb
 from tests.unit.dwctl.conftest import Node, Ran
 
@@ -67,3 +69,9 @@ def test_report_is_written_in_the_format_of_each_name(dwctl: Callable[..., Ran],
     assert [(one.month, one.format) for _, one in node.asked] == [("last", "markdown"), ("2026-11", "pdf")]
     assert (tmp_path / "a.PDF").read_bytes() == b"# Report"
     assert (dwctl("slo", "report").out, dwctl("slo", "report", "--list").out) == ("# Report\n", "month\n2026-11\n")
+
+
+@pytest.mark.parametrize("words", ["", "--month", "--month --out a.pdf", "--pdf", "--output pdf", "2026-11"])
+def test_report_says_how_to_get_a_pdf(dwctl: Callable[..., Ran], node: Node, words: str) -> None:
+    node.answers["GetSloReport"] = pb.SloReportFile(month="2026-11", content=b"# Report")
+    assert "--out slo.pdf" in dwctl("slo", "report", *words.split()).err
