@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.policy import TIERS
 from dwd.meta.core.control.events.commands import EventRow, Severity
 from dwd.meta.core.control.tallies.commands import QUARTER, SeriesSums, TallyRow, TallyRowsAnswer, TallySum
-from dwd.slo.core.budgets import below_target, Standing, State, standing
+from dwd.slo.core.budgets import Standing, State, below_target, standing
 from dwd.slo.core.explanation import Episode, explained, with_event
 from dwd.slo.core.objectives import Indicator, Objective, of_tier
 from dwd.slo.core.periods import calendar_month, month_named, rolling
