@@ -51,6 +51,11 @@ def describe(state: State) -> NodeStatus:
     )
 
 
+def follower_lag(state: State) -> int:
+    matches = [peer.match for peer in state.progress.values()] + [peer.match for peer in _relayed(state)]
+    return max(0, state.commit - min(matches, default=state.commit))
+
+
 def _relayed(state: State) -> Iterator[PeerStatus]:
     for replica, distant in state.tree.distant.items() if state.tree else ():
         if replica not in state.progress:

@@ -24,7 +24,7 @@ from dwd.raft.core import (
     transfer,
 )
 from dwd.raft.core import read as reading
-from dwd.raft.core.describe import describe
+from dwd.raft.core.describe import describe, follower_lag
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.elect import reset_patience
 from dwd.raft.core.invariants import check
@@ -251,6 +251,14 @@ class Node:
     def take_effects(self) -> Effects:
         """Return what has gathered since the last call; see `Effects` for the duties."""
         return gather.take_effects(self._state)
+
+    def commit(self) -> LogIndex:
+        """Returns the commit index. It is cheap, unlike `status`: a gauge asks every group."""
+        return self._state.commit
+
+    def follower_lag(self) -> int:
+        """Returns, on the leader, how many committed entries the slowest peer lacks. It is as cheap as `commit`."""
+        return follower_lag(self._state)
 
     def status(self) -> NodeStatus:
         return describe(self._state)

@@ -145,16 +145,16 @@ class HostView:
 
         def apply_lags() -> Reading:
             return [
-                (max(0, replica.core.status().commit - replica.applier.applied), {"group": group})
+                (max(0, replica.core.commit() - replica.applier.applied), {"group": group})
                 for group, replica in replicas.items()
                 if not replica.witness
             ]
 
         def follower_lags() -> Reading:
-            led = [replica.core.status() for replica in replicas.values() if replica.soft.role is Role.LEADER]
             return [
-                (max([0, *(status.commit - peer.match for peer in status.peers)]), {"group": status.group})
-                for status in led
+                (replica.core.follower_lag(), {"group": group})
+                for group, replica in replicas.items()
+                if replica.soft.role is Role.LEADER
             ]
 
         watches = ExitStack()

@@ -100,6 +100,17 @@ def test_all_follow_and_are_known_when_the_leader_feeds_only_the_top() -> None:
     assert all(peer.answers and peer.caught_up and peer.match == status.last for peer in status.peers)
 
 
+def test_follower_lag_counts_a_member_that_only_a_relay_feeds() -> None:
+    many = grown()
+    many.tick(PATIENCE)
+    assert many.nodes[1].follower_lag() == 0
+    many.down.add(17)
+    many.propose()
+    many.tick(4)
+    assert 17 not in fed_by(many, 1)
+    assert many.nodes[1].follower_lag() == 1
+
+
 def test_relay_passes_nothing_on_when_it_is_not_committed() -> None:
     many = grown()
     many.down |= {2, 3}
