@@ -54,7 +54,9 @@ def unpack_chunk(packed: bytes) -> Chunk:
 
 
 def pack_samples(samples: Mapping[str, Sample]) -> bytes:
-    return _compress(_json({metric: list(sample.items()) for metric, sample in samples.items()}))
+    """Encodes one metric at a time: the encoder holds the interpreter's lock, and so the event loop, until it ends."""
+    members = (_json(metric) + b":" + _json(list(sample.items())) for metric, sample in samples.items())
+    return _compress(b"{" + b",".join(members) + b"}")
 
 
 def unpack_samples(packed: bytes) -> dict[str, Sample]:
