@@ -1,4 +1,4 @@
-"""What it costs to be seen: a scrape of 10,000 series, and a 4 KiB PUT and a node's memory beside an earlier tree.
+"""What it costs to be seen: a scrape of 10,000 series, and a PUT, an idle cluster and memory beside an earlier tree.
 
     python -m perf.bench_seeing --against TREE
 
@@ -17,6 +17,7 @@ import os
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
 from urllib.request import Request, urlopen
@@ -36,6 +37,8 @@ SERIES = 10_000
 SCRAPES = 15
 SCRAPE_MS_MAX, TURN_MS_MAX = 50.0, 20.0
 PUT_SHARE_MAX, MEMORY_MIB_MAX = 0.05, 40.0
+SETTLE_SECONDS, IDLE_SECONDS = 10.0, 20.0
+"""A new cluster is busy at first. History and most rules have periods that divide the idle time."""
 
 
 def declare_series(kind: str) -> list[metrics.Counter | metrics.Histogram]:
@@ -96,6 +99,13 @@ async def scrapes() -> bool:
     return met
 
 
+def rest_together(systems: list[System]) -> list[float]:
+    """Returns the cores that each system uses when idle. They rest at once, so that the machine is the same for all."""
+    time.sleep(SETTLE_SECONDS)
+    with ThreadPoolExecutor(len(systems)) as threads:
+        return list(threads.map(lambda system: system.rest(IDLE_SECONDS), systems))
+
+
 def puts(options: argparse.Namespace) -> bool:
     """Prints what a PUT and a node cost in each system. Returns whether this tree meets the aims."""
     with tempfile.TemporaryDirectory(prefix="dwd-seeing-") as scratch, contextlib.ExitStack() as ending:
@@ -114,18 +124,21 @@ def puts(options: argparse.Namespace) -> bool:
             ending.callback(cluster.down)
             clusters.append(cluster)
             systems.append(System(cluster, folder))
-        idle = [system.rest(options.seconds) for system in systems]
+        idle = rest_together(systems)
+        idle_mib = [cluster.memory().now_mib for cluster in clusters]
         kind = Kind(verb="put", size=4 * KIB, concurrency=16, seconds=options.seconds)
         rounds = argparse.Namespace(rounds=options.rounds, no_counts=True, functions=0, flame=None)
         times = [cost.ms for cost in measure(systems, kind, rounds)]
         memories = [cluster.memory().now_mib for cluster in clusters]
     met = True
-    print(f"\n{f'{options.nodes} nodes':<20}{'ms a PUT':>9}{'more':>8}{'MiB':>7}{'more':>6}{'idle % of a core':>18}")
-    for name, ms, mib, cores in zip(wanted, times, memories, idle, strict=True):
-        share, more = ms / times[0] - 1, mib - memories[0]
-        missed = name == "this tree" and (share > PUT_SHARE_MAX or more > MEMORY_MIB_MAX)
+    heads = f"{'ms a PUT':>9}{'more':>8}{'MiB':>7}{'more':>6}{'idle: % of a core':>20}{'more':>7}{'MiB':>7}{'more':>6}"
+    print(f"\n{f'{options.nodes} nodes':<12}{heads}")
+    for name, ms, mib, cores, resting in zip(wanted, times, memories, idle, idle_mib, strict=True):
+        share, more, more_resting = ms / times[0] - 1, mib - memories[0], resting - idle_mib[0]
+        missed = name == "this tree" and (share > PUT_SHARE_MAX or max(more, more_resting) > MEMORY_MIB_MAX)
         met = met and not missed
-        print(f"{name:<20}{ms:9.3f}{share:8.1%}{mib:7.0f}{more:6.0f}{cores * 100:18.1f}{' !' * missed}")
+        at_rest = f"{cores * 100:20.1f}{(cores - idle[0]) * 100:7.1f}{resting:7.0f}{more_resting:6.0f}"
+        print(f"{name:<12}{ms:9.3f}{share:8.1%}{mib:7.0f}{more:6.0f}{at_rest}{' !' * missed}")
     print(f"The aims are {PUT_SHARE_MAX:.0%} and {MEMORY_MIB_MAX:g} MiB. Memory is that of the largest daemon.")
     print("Processor time is that of all daemons. A PUT's is the least of all rounds, less what they use when idle.")
     return met
@@ -136,7 +149,7 @@ def main() -> None:
     parser.add_argument("--against", type=Path, metavar="TREE", help="an earlier tree of this project")
     parser.add_argument("--traced", action="store_true", help="also measure this tree with tracing on")
     parser.add_argument("--nodes", type=int, default=3)
-    parser.add_argument("--rounds", type=int, default=6)
+    parser.add_argument("--rounds", type=int, default=4)
     parser.add_argument("--seconds", type=float, default=10.0, help="of a round; history samples once in 10 s")
     options = parser.parse_args()
     print(f"load average at the start: {os.getloadavg()[0]:.2f}")
