@@ -10,6 +10,8 @@ from dwd.base.errors import InvalidArgument
 
 MATCHERS_MAX = 16
 _FORM = re.compile(r"([a-zA-Z_][a-zA-Z0-9_]{0,63})(=~|!~|!=|=)([^\x00-\x1f\x7f]{0,256})")
+_REGULAR = re.compile(r"\.[*+]|\||^\^|\$$")
+"""What people write after "=~" who know it from Prometheus, or from `dwctl metrics`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,4 +60,7 @@ def _parse(text: str) -> Matcher:
     if (found := _FORM.fullmatch(text)) is None:
         hint = "write it like node=n1, rule!=NodeDown or 'bucket=~logs-*'"
         raise InvalidArgument("alert.matcher", f"{text[:64]!r} is not a matcher", hint=hint)
+    if found[2].endswith("~") and _REGULAR.search(found[3]):
+        message = f"{text[:64]!r} looks like a regular expression, and would fit other alerts than you mean"
+        raise InvalidArgument("alert.matcher", message, hint="only * is special, for any text: 'bucket=~logs-*'")
     return Matcher(label=found[1], operator=found[2], value=found[3])

@@ -108,6 +108,12 @@ def test_only_a_star_is_special_in_a_matcher(text: str, holds: bool) -> None:
     assert all_match(parse_matchers([text]), {"b": "logs[1]"}) is holds
 
 
+@pytest.mark.parametrize("text", ["rule=~Backup.*", "node=~n1|n2", "node!~.+", "node=~^n1"])
+def test_regular_expression_is_refused_rather_than_fitting_nothing(text: str) -> None:
+    with pytest.raises(InvalidArgument, match="regular expression"):
+        parse_matchers([text])
+
+
 def test_stars_match_as_in_a_shell() -> None:
     texts, patterns = (["".join(one) for n in range(5) for one in product(signs, repeat=n)] for signs in ("ab", "ab*"))
     for text, pattern in product(texts, patterns):
