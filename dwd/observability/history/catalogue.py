@@ -7,6 +7,7 @@ from difflib import get_close_matches
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.observability import metrics
 from dwd.observability.history.query import NODE, Query, Read
+from dwd.observability.naming import prometheus_name
 
 PREFIX = "dwd."
 ADDED_LABELS = ("gateway_worker", "overflow")
@@ -14,9 +15,11 @@ ADDED_LABELS = ("gateway_worker", "overflow")
 
 
 def declared(name: str) -> metrics.Instrument:
-    """Finds a metric by its name, with or without `dwd.` in front. Raises NotFound."""
+    """Finds a metric by its name, with or without `dwd.` in front, or by its name in Prometheus. Raises NotFound."""
     by_name = {one.name: one for one in metrics.instruments()}
     if found := by_name.get(name) or by_name.get(PREFIX + name):
+        return found
+    if found := next((one for one in by_name.values() if prometheus_name(one) == name), None):
         return found
     close = get_close_matches(PREFIX + name.removeprefix(PREFIX), by_name, n=1, cutoff=0.8)
     hint = f"did you mean {close[0]}? " if close else ""

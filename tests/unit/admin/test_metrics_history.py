@@ -87,6 +87,7 @@ async def test_dead_node_is_named_and_only_probed_until_it_is_back(three: Three)
     [
         ({"metric": "test.history.sen"}, "did you mean dwd.test.history.sent"),
         ({"metric": "test.history.sent", "read": "value"}, "rate, increase"),
+        ({"metric": "dwd_test_history_sent_bytes_total", "read": "value"}, "rate, increase"),
         ({"metric": "test.history.sent", "read": "median"}, "quantile"),
         ({"metric": "test.history.sent", "by": ["regoin"]}, "region, node"),
         ({"metric": "test.history.sent", "where": [{"label": "node", "match": "<"}]}, "=~"),
