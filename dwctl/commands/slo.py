@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -14,7 +13,7 @@ from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import MIB, format_duration
+from dwd.base.units import MIB, format_duration, percent_down
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import slos_pb2 as pb
@@ -195,8 +194,7 @@ def _maintenance(found: pb.SloStatus | pb.ObjectiveExplanation) -> Iterator[str]
 
 
 def _percent(share: float, digits: int) -> str:
-    """Rounds down, so that 100% means that nothing was bad."""
-    return f"{math.floor(round(share * 100 * 10**digits, 6)) / 10**digits:.{digits}f}%"
+    return f"{percent_down(share, digits):.{digits}f}%"
 
 
 def _rate(rate: float) -> str:

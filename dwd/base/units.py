@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
@@ -66,6 +67,12 @@ def format_duration(seconds: float) -> str:
         return f"{minutes} min" + (f" {rest} s" if rest else "")
     hours, minutes = divmod(minutes, 60)
     return f"{hours} h" + (f" {minutes} min" if minutes else "")
+
+
+def percent_down(share: float, digits: int) -> float:
+    """Returns a share in percent, rounded down. So 100 means all, and a target is never met by rounding."""
+    scale = 10.0**digits
+    return math.floor(round(share * 100 * scale, 6)) / scale
 
 
 def time_left(seconds: float) -> str:

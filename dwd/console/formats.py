@@ -9,7 +9,16 @@ from urllib.parse import quote, urlencode
 
 from markupsafe import Markup
 
-from dwd.base.units import counted, first_few, format_bytes, format_duration, format_instant, format_time, time_left
+from dwd.base.units import (
+    counted,
+    first_few,
+    format_bytes,
+    format_duration,
+    format_instant,
+    format_time,
+    percent_down,
+    time_left,
+)
 from dwd.console.options import ROOT
 
 UNKNOWN = "\N{EN DASH}"
@@ -55,11 +64,7 @@ def optional(message: Any, name: str) -> Any:
 
 
 def percent(share: float | None, digits: int = 0) -> str:
-    """Renders a share. One that is just short of all is never rounded up to 100 %."""
-    if share is None:
-        return UNKNOWN
-    shown = min(share * 100, 100 - 10**-digits) if share < 1 else share * 100
-    return f"{shown:.{digits}f}\N{NO-BREAK SPACE}%"
+    return UNKNOWN if share is None else f"{percent_down(share, digits):.{digits}f}\N{NO-BREAK SPACE}%"
 
 
 def fill_tone(used: float) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import dropwhile
 
-from dwd.base.units import counted, first_few, format_duration
+from dwd.base.units import counted, first_few, format_duration, percent_down
 from dwd.papers.sheet import Bar, Section, Sheet
 from dwd.slo.core.budgets import Standing, below_target
 from dwd.slo.core.explanation import Consumer, Explanation
@@ -138,8 +138,7 @@ def _figures(standing: Standing) -> tuple[str, ...]:
 
 
 def _good(bad: int, total: int) -> str:
-    """Rounds down, so that 100 % means that nothing was bad."""
-    return f"{(total - bad) * 100_000 // total / 1000:g} %"
+    return f"{percent_down(1 - bad / total, 3):g} %"
 
 
 def _bad(standing: Standing, bad: int, total: int) -> str:
