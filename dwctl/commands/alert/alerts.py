@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.alert.outbox import STALE, deliveries_table
+from dwctl.commands.alert.channels import NOBODY_IS_TOLD
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, printable, table
 from dwctl.text import when
@@ -37,7 +38,7 @@ def list_(matchers: MatchersArgument = None, context: ContextOption = None, as_j
     if found.more:
         sink.note("there are more alerts: choose some with a matcher, like rule=NodeDown")
     if not found.channels:
-        sink.note("nobody is told of alerts: see `dwctl alert channels add --help`")
+        sink.note(NOBODY_IS_TOLD)
     if found.dead_letters:
         sink.note(f"{counted(found.dead_letters, 'message')} could not be delivered: see `dwctl alert outbox list`")
     if found.stale:

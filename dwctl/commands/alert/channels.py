@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import alert_channels_pb2
 
 app = typer.Typer(no_args_is_help=True)
+NOBODY_IS_TOLD = "nobody is told of alerts: see `dwctl alert channels add --help`"
 TEST_EXAMPLE = "Example: dwctl alert test pager"
 SEVERITIES = 3
 Texts = list[str] | None
@@ -109,7 +110,7 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     sink = output(as_json)
     sink.table(table("channels", columns, rows), as_document(found))
     if not found.channels:
-        sink.note("nobody is told of alerts: see `dwctl alert channels add --help`")
+        sink.note(NOBODY_IS_TOLD)
 
 
 @app.command(epilog="Example: dwctl alert channels show pager")
@@ -173,9 +174,8 @@ def try_out(
     for one in found.results:
         if one.hint:
             sink.note(f"{one.channel}: {one.hint}")
-    sink.note(
-        f"{found.node} sent the test; " + ("resolve it at the vendor" if leave_open else "any node may send alerts")
-    )
+    after = "resolve it at the vendor" if leave_open else "any node may send alerts"
+    sink.note(f"{found.node} sent the test; {after}" if found.results else NOBODY_IS_TOLD)
     if not found.results or any(one.outcome != "delivered" for one in found.results):
         raise typer.Exit(Exit.FAILED)
 
