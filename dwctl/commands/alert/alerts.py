@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.commands.alert.outbox import STALE, deliveries_table
 from dwctl.commands.alert.channels import NOBODY_IS_TOLD
+from dwctl.commands.alert.outbox import STALE, deliveries_table
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, printable, table
 from dwctl.text import when
