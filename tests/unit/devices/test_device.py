@@ -321,7 +321,7 @@ async def test_writes_are_refused_when_less_than_the_reserve_is_free(
         device = await only_device(cluster)
         monkeypatch.setattr(type(cluster.files), "free_bytes", staticmethod(lambda _: (10 << 30, 100 << 30)))
         device._looked_at = float("-inf")
-        device._space._sizes = replace(device._options, reserve_share=share).sizes
+        device.space._sizes = replace(device._options, reserve_share=share).sizes
         if refused:
             with pytest.raises(NoSpace):
                 await device.put([fragment(device, 0)])

@@ -96,6 +96,8 @@ def test_somebody_may_call_each_method_and_what_changes_is_not_for_readers(metho
     assert access.roles or access.nodes or access.joiners
     assert not access.roles or Role.ADMIN in access.roles, "admins may do everything"
     name = method.rpartition("/")[2]
+    if name == "CreateLink":
+        return  # it signs its caller in to the console, with the caller's own role
     if name.startswith(("Create", "Set", "Delete", "Put", "Apply", "Drop", "Add", "Revoke", "Change", "Compact")):
         readers = {Role.AUDITOR, Role.BACKUP} if name != "SetJob" else {Role.AUDITOR}
         assert not access.roles & readers

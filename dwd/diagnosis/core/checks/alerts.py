@@ -20,7 +20,11 @@ def no_alert_channel(facts: Facts) -> Iterator[Finding]:
         return
     if not alerting.channels:
         finding = warning if facts.objects else advice
-        yield finding("cluster", "there is no channel for alerts", "dwctl alert channels add pager pagerduty --secret-file key.txt")
+        yield finding(
+            "cluster",
+            "there is no channel for alerts",
+            "dwctl alert channels add pager pagerduty --secret-file key.txt",
+        )
     elif alerting.unheard:
         evidence = f"no channel takes the critical alerts of {first_few(alerting.unheard, 3)}"
         yield warning("cluster", evidence, "dwctl alert channels list")
