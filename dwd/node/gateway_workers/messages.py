@@ -107,13 +107,14 @@ class Passed:
 
     def encode(self) -> bytes:
         record = self.record
-        sender = asdict(record.sender)
-        return json.dumps([self.target, self.headers, record.request_id, record.method, sender, self.traced]).encode()
+        noted = [record.request_id, record.method, record.operation, asdict(record.sender)]
+        return json.dumps([self.target, self.headers, noted, self.traced]).encode()
 
     @classmethod
     def decode(cls, encoded: bytes) -> Passed:
-        target, headers, request_id, method, sender, traced = json.loads(encoded)
-        return cls(target, headers, AccessRecord(request_id=request_id, method=method, sender=Sender(**sender)), traced)
+        target, headers, (request_id, method, operation, sender), traced = json.loads(encoded)
+        record = AccessRecord(request_id=request_id, method=method, operation=operation, sender=Sender(**sender))
+        return cls(target, headers, record, traced)
 
 
 def encode_head(reply: Reply, record: AccessRecord, spans: bytes) -> bytes:
