@@ -157,9 +157,9 @@ def _come_back(stage: Stage) -> None:
         sys.exit(f"the pager has {stage.pager.incidents}, and refused {stage.pager.invalid}")
     record.say("The alerts resolve by themselves, and so do their incidents. The node had exactly one.")
     record.show("dwctl alert history")
-    record.say("The nodes keep the history of their metrics, so the outage can be drawn without Prometheus.")
+    record.say("The nodes keep the history of their metrics, so no Prometheus is needed for a graph.")
     record.show("dwctl metrics graph gateway.requests --since 5m --height 8")
-    stage.look("/ui/alerts", sees="NodeDown", name="alerts")
+    stage.look("/ui/alerts", sees=f"Node {VICTIM} is down", name="alerts")
 
 
 def _report(stage: Stage, visitors: Visitors) -> None:
