@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
+from botocore.exceptions import ClientError
 
 from tests.integration.faulty import Faulty
 from tests.integration.harness import Cluster, running, until
@@ -36,7 +38,8 @@ def test_history_outlives_a_kill_a_full_disk_a_wrong_clock_and_a_frozen_node(tmp
         n3 = cluster.node("n3")["id"]
 
         def counted(requests: int) -> None:
-            client.list_buckets()
+            with suppress(ClientError):  # a full node cannot follow control and refuses; that is counted too
+                client.list_buckets()
             words = ("--read", "increase", "--window", "1h", "--where", "node=n3", "--where", "operation=ListBuckets")
             until("it is counted", lambda: by_node(cluster, "gateway.requests", *words) == {"n3": requests})
 
