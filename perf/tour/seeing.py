@@ -91,8 +91,8 @@ def _set_up(record: Record, pager: PagerDuty) -> None:
     )
     (record.folder / "routing-key").write_text(pager.key)
     record.show(
-        "dwctl alert channels add pager pagerduty --secret-file routing-key "
-        f"--endpoint {pager.endpoint} --allow-network 127.0.0.1"
+        "dwctl alert channels add pager pagerduty --secret-file routing-key \\\n"
+        f"    --endpoint {pager.endpoint} --allow-network 127.0.0.1"
     )
 
 
