@@ -105,7 +105,7 @@ def _group(draft: Draft, scene: Scene, newcomers: Sequence[Alert]) -> Work[None]
             channels=policies.route(policy, alert, scene.channels),
             labels=tuple(pair for pair in alert.labels if pair[0] in apart),
         )
-        if group not in joinable and group not in joining:
+        if group.channels and group not in joinable and group not in joining:
             group = group if per_rule[alert.rule] < PER_RULE_MAX else replace(group, labels=())
             per_rule[alert.rule] += 1
         if group.channels:

@@ -174,3 +174,13 @@ async def test_nothing_changes_when_a_silence_or_a_policy_is_bad(cluster: AlertC
             await attempt
         assert (refused.value.code, bool(refused.value.hint)) == (code, True)
     assert cluster.writes == writes
+
+
+@story
+async def test_alerts_keep_their_groups_when_many_others_go_to_no_channel(cluster: AlertCluster) -> None:
+    for receiver in cluster.receivers.values():
+        receiver.channel = replace(receiver.channel, matchers=parse_matchers(["node=~z*"]))
+    for node in (*(f"m{number}" for number in range(incidents.PER_RULE_MAX)), "z1", "z2"):
+        cluster.hold(NODE, node=node)
+    await sleep(SETTLED)
+    assert [message.title for message in cluster.receivers["chat"].messages] == ["Node z1 is down", "Node z2 is down"]
