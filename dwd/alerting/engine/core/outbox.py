@@ -175,7 +175,7 @@ def dead_letters(deliveries: Iterable[Delivery]) -> Counter[str]:
     return Counter(one.channel for one in deliveries if one.dead)
 
 
-def failed_channels(deliveries: Collection[Delivery]) -> Findings:
+def failed_channels(deliveries: Collection[Delivery], *, above: float) -> Findings:
     """Judges FAILED_RULE. It needs no metric, so it works whatever else does not."""
     errors = {one.channel: one.error for one in deliveries if one.dead}
     return Findings(
@@ -186,6 +186,7 @@ def failed_channels(deliveries: Collection[Delivery]) -> Findings:
                 explanation=f"{counted(count, 'message')} could not be delivered: {errors[channel]}.",
             )
             for channel, count in dead_letters(deliveries).items()
+            if count > above
         )
     )
 

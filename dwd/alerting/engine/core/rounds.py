@@ -19,7 +19,8 @@ def play(draft: Draft, scene: Scene, judgements: Sequence[Judgement]) -> Work[bo
     outbox.tidy(draft, {channel.name for channel in scene.channels})
     muting.forget_ended(draft)
     if failed := rules.get(outbox.FAILED_RULE):
-        judgements = (*judgements, Judgement(rule=failed, findings=outbox.failed_channels(draft.deliveries.values())))
+        findings = outbox.failed_channels(draft.deliveries.values(), above=failed.threshold or 0)
+        judgements = (*judgements, Judgement(rule=failed, findings=findings))
     by_rule: dict[str, list[Alert]] = {}
     for alert in draft.alerts.values():
         by_rule.setdefault(alert.rule, []).append(alert)

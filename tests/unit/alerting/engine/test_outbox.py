@@ -11,9 +11,10 @@ import pytest
 
 from dwd.alerting.channels.core.notification import Action, Attachment, Delivered, Notification, Outcome, Refused, Retry
 from dwd.alerting.core.rule import Severity
-from dwd.alerting.engine.core import outbox
+from dwd.alerting.engine.core import outbox, tuning
+from dwd.alerting.engine.core.values import Tuning
 from dwd.base.errors import Conflict, InvalidArgument, NoSpace
-from tests.twins.alert_cluster import CHAT, DISK, NODE, AlertCluster
+from tests.twins.alert_cluster import CHAT, DISK, NODE, TEST_RULES, AlertCluster
 from tests.unit.alerting.engine.stories import SETTLED, acknowledge, silence, states_of, story
 
 
@@ -251,3 +252,14 @@ async def test_leader_that_is_cut_off_sends_nothing(cluster: AlertCluster) -> No
     cluster.elect(cluster.nodes[1], deluded=old)
     await sleep(12)
     assert pager.actions == ["trigger"]
+
+
+@story
+async def test_dead_letters_alert_only_above_the_threshold_when_it_is_tuned(cluster: AlertCluster) -> None:
+    change = Tuning(rule=outbox.FAILED_RULE, threshold=1)
+    await cluster.change(lambda draft: tuning.tune(draft, TEST_RULES[change.rule], change, reset=False))
+    cluster.receivers["pager"].outcome = refusing
+    for node, alerts in (("n8", 1), ("n9", 3)):
+        cluster.hold(NODE, node=node)
+        await sleep(2 * SETTLED)
+        assert await states_of(cluster) == ["firing"] * alerts
