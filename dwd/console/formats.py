@@ -23,21 +23,15 @@ from dwd.console.options import ROOT
 
 UNKNOWN = "\N{EN DASH}"
 _TONES = {
-    "good": "active closed delivered done enabled healthy kept leader met ok passed replicate resolved succeeded up",
-    "warn": "at_risk behind blocked burning degraded draining full low missed paused pending probe read_only warning",
-    "bad": "critical cut dead down exhausted expired failed firing hung lost missing not_kept quarantined revoked "
-    "unavailable unreachable",
-    "info": "acknowledged advice info maintenance rebuilding running snapshot",
+    "good": "active closed current delivered done enabled healthy kept leader met ok passed replicate resolved "
+    "succeeded successful up whole",
+    "warn": "at_risk behind blocked burning cancelling degraded different doubtful draining full lagging low missed "
+    "overdue parked paused pending probe read_only retrying throttled unaware unsure waiting warning",
+    "bad": "abandoned critical cut dead down exhausted expired exposed failed fenced firing hung lost missing not_kept "
+    "quarantined refused revoked timed_out unavailable unhealthy unreachable unreadable",
+    "info": "acknowledged advice info maintenance move planned predicting queued rebuilding running sending snapshot",
 }
-_TONES_OF_WORK = {
-    "good": "current successful whole",
-    "warn": "cancelling different doubtful lagging overdue parked retrying throttled unaware unsure waiting",
-    "bad": "abandoned exposed fenced refused timed_out unhealthy unreadable",
-    "info": "move planned predicting queued sending",
-}
-_TONE_OF = {
-    word.replace("_", " "): tone for tone, words in (*_TONES.items(), *_TONES_OF_WORK.items()) for word in words.split()
-}
+_TONE_OF = {word.replace("_", " "): tone for tone, words in _TONES.items() for word in words.split()}
 _STRONG = re.compile(r"\*\*(.+?)\*\*")
 _QUOTED = re.compile(r"`([^`]+)`")
 

@@ -11,8 +11,6 @@ from string import Formatter
 from dwd.alerting.core.conditions.condition import Condition
 from dwd.observability.history.query import Labels
 
-PAGE = "docs/alerts.md"
-
 
 class Severity(IntEnum):
     INFO = 1
@@ -60,10 +58,6 @@ class Rule:
     group_by: tuple[str, ...] = ()
 
     @property
-    def page(self) -> str:
-        return f"{PAGE}#{self.name.lower()}"
-
-    @property
     def threshold(self) -> float | None:
         """The number in the condition that operators may tune, in the unit of its metric."""
         return self.condition.limit
@@ -80,16 +74,6 @@ class Rule:
         """Fills in the labels, quoted for a shell. A label that is missing stands in capitals."""
         values = dict(labels)
         return filled(self.command, lambda name: shlex.quote(values.get(name, name.upper())))
-
-    def group_of(self, labels: Labels) -> Labels:
-        return tuple(pair for pair in labels if pair[0] in self.group_by)
-
-    def mutes(self, own: Labels, rule: str, other: Labels) -> bool:
-        """Whether an alert of this rule with the labels `own` mutes the alert of `rule` with the labels `other`."""
-        here, there = dict(own), dict(other)
-        return any(
-            one.rule == rule and all(here.get(name) == there.get(name) for name in one.equal) for one in self.inhibits
-        )
 
 
 def filled(template: str, value_of: Callable[[str], str]) -> str:

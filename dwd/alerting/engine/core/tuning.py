@@ -20,10 +20,8 @@ SECONDS_MAX = 7 * DAY_SECONDS
 def tuned(rule: Rule, tuning: Tuning | None) -> Rule:
     if tuning is None:
         return rule
-    # A later release may have taken the threshold away.
-    limit = None if rule.threshold is None else tuning.threshold
     return replace(
-        rule if limit is None else rule.with_threshold(limit),
+        rule if tuning.threshold is None else rule.with_threshold(tuning.threshold),
         severity=tuning.severity or rule.severity,
         for_seconds=rule.for_seconds if tuning.for_seconds is None else tuning.for_seconds,
         clear_seconds=rule.clear_seconds if tuning.clear_seconds is None else tuning.clear_seconds,

@@ -6,7 +6,6 @@ import asyncio
 from contextlib import aclosing, suppress
 
 from dwd.base import wire
-from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.units import KIB
 from dwd.gateway.server import S3Server
@@ -54,7 +53,7 @@ class PassedRequests:
     async def _begin(self, call: Called) -> bytes:
         request, passed = _Request(), Passed.decode(call.payload)
         _PASSED.add(1, operation=passed.record.operation)
-        task = self._tasks.spawn(request.run(self._server, passed, self._server.clock), name="passed on")
+        task = self._tasks.spawn(request.run(self._server, passed), name="passed on")
         self._open[call.subject] = request, task
         task.add_done_callback(lambda _: self._open.pop(call.subject))
         return await request.next_step()
@@ -90,11 +89,11 @@ class _Request:
         self.fed = asyncio.Queue[bytes | DwError](1)
         self._steps = asyncio.Queue[bytes | Exception](1)
 
-    async def run(self, server: S3Server, passed: Passed, clock: Clock) -> None:
+    async def run(self, server: S3Server, passed: Passed) -> None:
         """Returns once the worker has taken the last step, or has taken none for STALL_SECONDS."""
         last: bytes | Exception = bytes([Step.END])
         try:
-            with tracing.recording(clock, "daemon.carry_out", wanted=passed.traced) as recording:
+            with tracing.recording(server.clock, "daemon.carry_out", wanted=passed.traced) as recording:
                 reply = await server.carry_out(passed.target, passed.headers, self, passed.record)
             head = encode_head(reply, passed.record, recording.encode() if recording else b"")
             if reply.stream is None:

@@ -53,10 +53,9 @@ def test_label_cannot_add_a_command_when_it_is_filled_in() -> None:
 
 
 def test_dead_node_mutes_its_own_devices_and_no_others() -> None:
-    down, own = RULE["NodeDown"], (("node", "n2"),)
-    assert down.mutes(own, "DeviceFailed", (("device", "d"), ("node", "n2")))
-    assert not down.mutes(own, "DeviceFailed", (("device", "d"), ("node", "n3")))
-    assert not down.mutes(own, "BlocksUnreadable", ())
+    equal = {one.rule: one.equal for one in RULE["NodeDown"].inhibits}
+    assert equal["DeviceFailed"] == ("node",)
+    assert "BlocksUnreadable" not in equal
 
 
 def test_no_rules_mute_each_other() -> None:
