@@ -102,3 +102,8 @@ def first_few(names: Iterable[object], most: int = 6) -> str:
     every = [str(name) for name in names]
     more = len(every) - most
     return ", ".join(every[:most]) + (f" and {more:,} more" if more > 0 else "")
+
+
+def natural(name: str) -> tuple[int, str]:
+    """Returns a key that sorts n2 before n10."""
+    return len(name), name

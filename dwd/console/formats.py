@@ -100,11 +100,6 @@ def tame(text: str, keep: str = "") -> str:
     return "".join(one if one.isprintable() or one in keep else ascii(one)[1:-1] for one in text)
 
 
-def natural(name: str) -> tuple[int, str]:
-    """Sorts n2 before n10."""
-    return len(name), name
-
-
 def sentence(text: str) -> str:
     """Begins a message with a capital, unless its first word is a name, and ends it with a full stop."""
     first = text.partition(" ")[0]

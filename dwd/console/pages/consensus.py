@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Any
 
 from dwd.base.errors import NotFound
-from dwd.console.formats import natural
+from dwd.base.units import natural
 from dwd.console.page import Page, Part, Section, Values, View
 from dwd.console.pages.lists import ROWS, window
 

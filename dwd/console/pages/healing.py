@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.base.units import counted
-from dwd.console.formats import natural
+from dwd.base.units import counted, natural
 from dwd.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.console.pages.lists import ROWS
 from dwd.console.pages.trends import trend

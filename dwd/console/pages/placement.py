@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.console.formats import natural
+from dwd.base.units import natural
 from dwd.console.page import Page, Part, Section, Values, View
 
 

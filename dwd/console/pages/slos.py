@@ -9,6 +9,7 @@ from dwd.console.graph import Graph, Line
 from dwd.console.history import SPANS, chosen_span, recorded
 from dwd.console.options import ROOT
 from dwd.console.page import Door, Page, Part, Section, Transfer, Values, View
+from dwd.console.pages.downloads import attachment
 from dwd.gateway.exchange import Reply
 
 FORMATS = {"pdf": "pdf", "html": "html", "markdown": "md"}
@@ -62,9 +63,7 @@ async def _report(transfer: Transfer) -> Reply:
     if (wanted := arguments["format"]) not in FORMATS:
         raise InvalidArgument("console.format", "there is no such format", hint=f"choose one of {', '.join(FORMATS)}")
     report = await transfer.view.call("Slos/GetSloReport", month=arguments["month"], format=wanted)
-    disposition = f'attachment; filename="slo-report-{report.month}.{FORMATS[wanted]}"'
-    headers = {"Content-Type": "application/octet-stream", "Content-Disposition": disposition}
-    return Reply(headers=headers, body=report.content)
+    return Reply(headers=attachment(f"slo-report-{report.month}.{FORMATS[wanted]}"), body=report.content)
 
 
 PAGES = (

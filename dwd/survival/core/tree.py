@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.policy import Goal
+from dwd.base.units import natural
 from dwd.meta.core.absences import Absence, AbsenceKind, absences
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeRow, NodeStanding
 from dwd.survival.core.outlook import Cost, Outlook
@@ -81,7 +82,7 @@ class _Grower:
         return _parent("zone", name, children, self._outlook.cost(Goal.ZONE, name))
 
     def _nodes(self, rows: Iterable[NodeRow]) -> list[Branch]:
-        return [self._node(row) for row in sorted(rows, key=lambda row: _natural(row.name))]
+        return [self._node(row) for row in sorted(rows, key=lambda row: natural(row.name))]
 
     def _node(self, row: NodeRow) -> Branch:
         devices = [self._device(one, row) for one in self._devices.get(row.node, ())]
@@ -133,9 +134,4 @@ def _grouped(things: Iterable[T], name: Callable[[T], str]) -> list[tuple[str, l
     found: dict[str, list[T]] = {}
     for thing in things:
         found.setdefault(name(thing), []).append(thing)
-    return sorted(found.items(), key=lambda one: _natural(one[0]))
-
-
-def _natural(name: str) -> tuple[int, str]:
-    """Sorts n2 before n10."""
-    return len(name), name
+    return sorted(found.items(), key=lambda one: natural(one[0]))

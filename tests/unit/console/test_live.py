@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
@@ -14,13 +13,8 @@ from dwd.console import sessions
 from dwd.console.live import STREAMS_MAX, STREAMS_PER_SESSION_MAX, Live
 from dwd.console.sessions import LIFE_SECONDS, SESSIONS_PER_PERSON_MAX
 from dwd.meta.core.control.rows import Role
+from tests.twins.waiting import until
 from tests.unit.console.rig import IDLE_SECONDS, PAGE, Browser, Rig, event
-
-
-async def until(holds: Callable[[], object]) -> None:
-    async with asyncio.timeout(30):
-        while not holds():  # noqa: ASYNC110 - nothing signals it
-            await asyncio.sleep(0.001)
 
 
 async def test_part_is_rendered_once_for_all_viewers_and_only_while_they_look(rig: Rig) -> None:

@@ -19,7 +19,7 @@ from dwd.alerting.engine.core.outbox import dead_letters
 from dwd.base.errors import DwError
 from dwd.base.ids import hex_id, job_name, stamp_ms
 from dwd.base.json_form import from_json
-from dwd.base.units import DAY_MS, first_few
+from dwd.base.units import DAY_MS, first_few, natural
 from dwd.diagnosis.core.facts import (
     Alerting,
     Backup,
@@ -101,7 +101,7 @@ async def machines(context: AdminContext) -> Addition:
         except DwError:
             return None
 
-    rows = sorted(context.meta.view.topology().nodes, key=lambda row: (len(row.name), row.name))
+    rows = sorted(context.meta.view.topology().nodes, key=lambda row: natural(row.name))
     told = tuple(one for one in await asyncio.gather(*map(ask, rows)) if one is not None)
     heard = {one.node for one in told}
     return lambda facts: replace(facts, machines=told, missing=_with_silent(context, facts, Source.MACHINES, heard))
