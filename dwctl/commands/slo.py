@@ -120,7 +120,8 @@ def report(
 
         found = fetch(month, "markdown")
         for path in files:
-            _write(path, fetch(found.month, FORMATS[path.suffix.lower()]).content)
+            form = FORMATS[path.suffix.lower()]
+            _write(path, (found if form == "markdown" else fetch(found.month, form)).content)
     text = found.content.decode(errors="replace").rstrip()
     document = {"month": found.month, "final": found.final, "markdown": text, "files": [str(path) for path in files]}
     if files or as_json:

@@ -303,6 +303,10 @@ def instruments() -> tuple[Instrument, ...]:
         return tuple(_instruments[name] for name in sorted(_instruments))
 
 
+def named(name: str) -> Instrument | None:
+    return _instruments.get(name)
+
+
 @lru_cache(maxsize=16_384)
 def canonical(key: Key) -> Key:
     """The label set in one order with string values, however the caller wrote it."""

@@ -16,9 +16,9 @@ ADDED_LABELS = ("gateway_worker", "overflow")
 
 def declared(name: str) -> metrics.Instrument:
     """Finds a metric by its name, with or without `dwd.` in front, or by its name in Prometheus. Raises NotFound."""
-    by_name = {one.name: one for one in metrics.instruments()}
-    if found := by_name.get(name) or by_name.get(PREFIX + name):
+    if found := metrics.named(name) or metrics.named(PREFIX + name):
         return found
+    by_name = {one.name: one for one in metrics.instruments()}
     if found := next((one for one in by_name.values() if prometheus_name(one) == name), None):
         return found
     close = get_close_matches(PREFIX + name.removeprefix(PREFIX), by_name, n=1, cutoff=0.8)

@@ -116,7 +116,7 @@ class LocalHistory:
             if not _is_live(one.query, span) and one.windows[0][0] <= self._recent.start
         }
         saved_until = await self._read(list(old.values()), span, deadline) if old else None
-        if saved_until is None:
+        if old and saved_until is None:
             held = Held()
             evaluations = [Evaluation(query=e.query, node=node, windows=e.windows, held=held) for e in evaluations]
         since = [(saved_until or 0) if number in old else 0 for number in range(len(queries))]
