@@ -150,7 +150,6 @@ groups:
   - alert: ControlQuorumLost
     expr: min by (cluster) (dwd_raft_control_leaderless) > 0
     for: 15s
-    keep_firing_for: 30s
     labels:
       severity: critical
     annotations:
@@ -388,7 +387,7 @@ groups:
       severity: warning
     annotations:
       summary: New objects do not get the profile {{ $labels.wanted }}
-      description: Too few devices are up for the profile, and the bucket allows another one to stand in. Those objects may survive less until they are encoded anew.
+      description: Too few devices are up for the profile, so another one stands in. They are encoded anew later. They survive less only where the bucket allows a fallback.
       command: dwctl device list
       runbook: docs/how-to/choose-a-profile.md
 - name: 'dwd: requests'

@@ -18,7 +18,7 @@ T_LIMITS = {4: 7.17, 5: 5.89, 6: 5.21, 7: 4.79, 8: 4.50, 10: 4.14, 15: 3.73}
 NOISE_MIN = 0.05
 """Rounds that follow each other do not show how a machine differs from one day to the next."""
 NOISE_MAX = 0.5
-"""A figure with more noise would pass at half its speed, so it is reported as not judged."""
+"""A figure with more noise would pass at half its speed, so it is marked as too noisy."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -188,7 +188,7 @@ def _minutes_left(record: Record) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--out", type=Path, default=PAGE, help="it is written only if the whole tour went well")
+    parser.add_argument("--out", type=Path, default=PAGE, help="it is written after a good tour, its pictures at once")
     page = parser.parse_args().out
     with tempfile.TemporaryDirectory() as folder, closing(Record(Path(folder).resolve())) as record:
         take(record, page.with_suffix(""))

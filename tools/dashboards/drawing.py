@@ -90,7 +90,7 @@ def _variables(query: Query, line: Line) -> list[str]:
 
 
 def _widths(panels: tuple[Panel, ...]) -> list[int]:
-    """Numbers share a line. Of the others, four or fewer than three stand two abreast, and more three abreast."""
+    """Numbers share a line. Of the others, a multiple of three stand three abreast, and else two."""
     numbers = sum(panel.look is Look.NUMBER for panel in panels)
     others = len(panels) - numbers
     abreast = 3 if others % 3 == 0 else min(2, others)

@@ -97,14 +97,14 @@ RULES = (
     Rule(
         name="WritesWeakened",
         condition=Rate(
-            gain("dwd.blocks.writes.fallback", "wanted", seconds=10 * MINUTE), 1, "Blocks written weaker: {value}"
+            gain("dwd.blocks.writes.fallback", "wanted", seconds=10 * MINUTE), 1, "Blocks with another profile: {value}"
         ),
         severity=Severity.WARNING,
         for_seconds=5 * MINUTE,
         clear_seconds=MINUTE,
         summary="New objects do not get the profile {wanted}",
-        meaning="Too few devices are up for the profile, and the bucket allows another one to stand in.",
-        impact="Those objects may survive less until they are encoded anew.",
+        meaning="Too few devices are up for the profile, so another one stands in.",
+        impact="They are encoded anew later. They survive less only where the bucket allows a fallback.",
         diagnosis="See which devices are missing.",
         command="dwctl device list",
         mitigation="Bring them back, or choose a profile that fits the cluster.",

@@ -7,8 +7,6 @@ from dwd.alerting.core.rule import Inhibition, Rule, Severity
 from dwd.alerting.rules.signals import HOUR, LEADERLESS, MINUTE, flag, gain, level
 from dwd.observability.history.query import NODE, Combine
 
-_NEED_CONTROL = ("GroupsWithoutLeader", "MetricsMissing", "WorkerFailing")
-
 RULES = (
     Rule(
         name="ControlQuorumLost",
@@ -17,7 +15,7 @@ RULES = (
         ),
         severity=Severity.CRITICAL,
         for_seconds=15,
-        clear_seconds=30,
+        clear_seconds=0,
         summary="Control has lost its quorum",
         meaning="Most voters of control are down or cut off. The nodes that are left send this alert themselves.",
         impact="Requests are refused, nothing can be changed, and no other alert is raised or resolved.",
@@ -25,7 +23,6 @@ RULES = (
         command="dwctl status",
         mitigation="Start the missing nodes, or mend the network. Recover the quorum only if they are lost for good.",
         runbook="docs/how-to/recover-a-lost-quorum.md",
-        inhibits=tuple(Inhibition(rule=name) for name in _NEED_CONTROL),
     ),
     Rule(
         name="GroupsWithoutLeader",
