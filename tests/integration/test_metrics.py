@@ -64,6 +64,7 @@ def test_nodes_serve_the_golden_signals_with_the_labels_that_are_declared(cluste
         until("the PUT is an exemplar", lambda: {"request_id": id_of(put)} in exemplars(families(cluster, "n1")))
     found = [family for node in cluster.names for family in families(cluster, node).values()]
     assert {family.name for family in found} >= {f"dwd_{name}" for name in GOLDEN.split()}
+    assert families(cluster, "n1")["dwd_process_memory_bytes"].samples[0].value > 1e6
     labels = {family_name(one.name, one.unit): set(one.labels) for one in declared()}
     for family in found:
         for sample in family.samples:
