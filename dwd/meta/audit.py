@@ -51,6 +51,8 @@ class Audit:
         self._host = host
         self._rot: dict[GroupId, tuple[ReplicaId, str]] = {}
         self._suspicions: set[GroupId] = set()
+        self.to_rescan: set[GroupId] = set()
+        """Groups that are or were in quarantine, and whose new state has not been scanned for that."""
 
     async def testify(self, group: GroupId, replica: ReplicaId, index: LogIndex) -> Evidence:
         """Raises NotFound when that replica is not here, Unavailable."""
@@ -65,6 +67,7 @@ class Audit:
         self._require(group, replica)
         await self._host.quarantine(group, reason[:REASON_CHARACTERS_MAX])
         self._rot.pop(group, None)
+        self.to_rescan.add(group)  # the quarantine may be over before anybody looks
 
     def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
         """Somebody doubts a replica of a group that this node may lead."""

@@ -88,7 +88,6 @@ class CheckpointWorker:
         self._clock = clock
         self._rescan = rescan
         self._watched: dict[GroupId, _Watch] = {}
-        self._quarantined: set[GroupId] = set()
 
     async def work(self) -> Progress:
         """One group's trouble keeps no other waiting."""
@@ -113,9 +112,9 @@ class CheckpointWorker:
     def _mind_quarantine(self, status: GroupStatus) -> None:
         """A state that has just been replaced is read at once, whole."""
         if status.quarantined is not None:
-            self._quarantined.add(status.group)
-        elif status.group in self._quarantined:
-            self._quarantined.discard(status.group)
+            self._audit.to_rescan.add(status.group)
+        elif status.group in self._audit.to_rescan:
+            self._audit.to_rescan.discard(status.group)
             self._rescan()
 
     async def _report_rot(self, status: GroupStatus) -> None:

@@ -160,6 +160,15 @@ async def test_follower_gets_the_leaders_state_when_a_row_of_it_rots(tmp_path: P
         assert wrong.audit.rot_of(SHARD) is None
 
 
+async def test_new_state_is_scanned_when_its_quarantine_ends_between_two_looks(tmp_path: Path) -> None:
+    async with audited(tmp_path, 3) as auditors:
+        wrong = follower_of(auditors)
+        await wrong.audit.quarantine(SHARD, wrong.node.host.status(SHARD).replica, "for the sake of it")
+        await until(lambda: wrong.node.host.status(SHARD).quarantined is None)
+        await wrong.checkpoint.work()
+        assert wrong.rescans == 1
+
+
 async def test_leader_hands_over_and_gets_the_others_state_when_a_row_of_it_rots(tmp_path: Path) -> None:
     async with audited(tmp_path, 3) as auditors:
         wrong = leader_of(auditors)
