@@ -244,6 +244,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "[s3]",
         f"default_profile = {json.dumps(plan.profile)}",
         "customer_keys_over_http = true",
+        "signature_v2 = true",
         "",
         "[blocks]",
         "layout_settle_seconds = 0.5",

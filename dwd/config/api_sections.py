@@ -79,6 +79,11 @@ class S3(Section):
         default=False,
         description="Accept keys of customers (SSE-C) without TLS: where something in front of the gateway does it.",
     )
+    signature_v2: bool = Field(
+        default=False,
+        description="Accept presigned URLs and upload forms of the old Signature Version 2, which uses SHA-1 and sets "
+        "no limit to a URL's life. boto3 and aws-cli 1 make them for us-east-1 unless they are told to use s3v4.",
+    )
     header_line_bytes_max: Size = Field(
         default=16 * KIB, ge=8 * KIB, le=64 * KIB, description="Longest header line of a request."
     )

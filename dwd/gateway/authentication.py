@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from dwd.access.facts import RequestFacts
 from dwd.base.clock import Clock
-from dwd.base.errors import Unauthenticated
+from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.passing import passing
 from dwd.connections.http import Sender
 from dwd.gateway.core.head import RequestHead, bucket_of_host
@@ -19,6 +19,7 @@ from dwd.gateway.core.post_policy import read_form_claim, verify_form
 from dwd.gateway.core.sigv2 import is_query_signed, read_query_claim, verify_query
 from dwd.gateway.core.sigv4 import is_signed, read_claim, verify
 from dwd.gateway.core.verification import ChunkSigning
+from dwd.gateway.options import GatewayOptions
 from dwd.objects.authentication import Credential, Credentials
 from dwd.objects.values import Caller
 from dwd.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, SigningKeys
@@ -34,13 +35,14 @@ class Identity:
 
 
 class Authenticator:
-    """Verifies SigV4 requests for one region."""
+    """Verifies SigV4 requests for one region, and those of version 2 where the options allow it."""
 
-    def __init__(self, credentials: Credentials, clock: Clock, *, region: str, domains: tuple[str, ...] = ()) -> None:
+    def __init__(self, credentials: Credentials, clock: Clock, options: GatewayOptions) -> None:
         self._credentials = credentials
         self._clock = clock
-        self._region = region
-        self._domains = domains
+        self._region = options.region
+        self._domains = options.domains
+        self._takes_version_2 = options.signature_v2
         self._keys = SigningKeys()
 
     async def authenticate(self, head: RequestHead, sender: Sender) -> Identity:
@@ -80,18 +82,30 @@ class Authenticator:
         claim = read_form_claim(fields)
         if claim is None:
             return nobody
+        if not claim.date:
+            self._require_version_2()
         credential = await self._find(claim.access_key)
         verify_form(claim, fields["policy"], secret=credential.secret)
         version = ALGORITHM if claim.date else "AWS"
         return _caller(credential.caller, replace(nobody.facts, auth_type="POST", signature_version=version))
 
     async def _version_2(self, head: RequestHead, sender: Sender, now_ms: int) -> Identity:
+        self._require_version_2()
         claim = read_query_claim(head, now_seconds=now_ms // 1_000)
         credential = await self._find(claim.access_key)
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
         verify_query(head, claim, credential.secret, host_bucket=host_bucket)
         facts = _facts(head, sender, now_ms, auth_type="REST-QUERY-STRING", version="AWS")
         return Identity(caller=_caller(credential.caller, facts), payload=claim.payload, signing=None)
+
+    def _require_version_2(self) -> None:
+        """The first two sentences are those of AWS. Some clients know them, and sign again with version 4."""
+        if not self._takes_version_2:
+            raise InvalidArgument(
+                "s3.invalid_request",
+                f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}. "
+                "For boto3 and aws-cli, set signature_version to s3v4.",
+            )
 
     async def _find(self, access_key: str) -> Credential:
         credential = await self._credentials.find(access_key)

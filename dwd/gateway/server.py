@@ -81,9 +81,7 @@ class S3Server:
         self._objects = objects
         self._clock = clock
         self._options = options or GatewayOptions()
-        self._authenticator = Authenticator(
-            credentials, clock, region=self._options.region, domains=self._options.domains
-        )
+        self._authenticator = Authenticator(credentials, clock, self._options)
         self._filling = ByteBudget(clock, self._options.filling_bytes_max, name="bodies being received")
         self._executor = started_pool(HASH_THREADS, "dwd-gateway-hash")
         self._id_prefix = secrets.token_hex(5).upper()

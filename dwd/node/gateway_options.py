@@ -31,6 +31,7 @@ def gateway_options(
         bucket_log_seconds=settings.s3.bucket_log_seconds,
         rate=rate if rate.per_second else None,
         customer_keys_over_http=settings.s3.customer_keys_over_http,
+        signature_v2=settings.s3.signature_v2,
         header_line_bytes_max=settings.s3.header_line_bytes_max,
     )
 

@@ -14,8 +14,9 @@ from botocore.config import Config
 from dwd.base.errors import DwError
 from dwd.gateway.core.head import RequestHead, bucket_of_host, parse_head
 from dwd.gateway.core.sigv2 import is_query_signed, query_string_to_sign, read_query_claim, verify_query
-
-SECRET = "secret"
+from dwd.gateway.options import GatewayOptions
+from tests.twins.gateway import ACCESS_KEY, SECRET_KEY, gateway
+from tests.unit.gateway.test_post_object import post
 
 
 def client(config: Config | None = None, *, endpoint: str = "http://store:9") -> Any:
@@ -23,8 +24,8 @@ def client(config: Config | None = None, *, endpoint: str = "http://store:9") ->
         "s3",
         endpoint_url=endpoint,
         region_name="us-east-1",
-        aws_access_key_id="AKID",
-        aws_secret_access_key=SECRET,
+        aws_access_key_id=ACCESS_KEY,
+        aws_secret_access_key=SECRET_KEY,
         config=config,
     )
 
@@ -47,7 +48,7 @@ def presigned(operation: str, **parameters: object) -> RequestHead:
 )
 def test_url_is_accepted_when_boto3_made_it(head: RequestHead) -> None:
     assert is_query_signed(head)
-    verify_query(head, read_query_claim(head, now_seconds=0), SECRET)
+    verify_query(head, read_query_claim(head, now_seconds=0), SECRET_KEY)
 
 
 BUCKET_OPERATIONS = [
@@ -73,7 +74,7 @@ def test_url_of_a_bucket_is_accepted_with_its_last_slash_or_without(
     for path in {parts.path, parts.path.rstrip("/") or "/", parts.path.rstrip("/") + "/"}:
         head = parse_head(method, f"{path}?{parts.query}", {"host": parts.netloc}, ("store.example",))
         assert (head.bucket, head.key) == ("bkt", "")
-        verify_query(head, read_query_claim(head, now_seconds=0), SECRET, host_bucket=in_host)
+        verify_query(head, read_query_claim(head, now_seconds=0), SECRET_KEY, host_bucket=in_host)
 
 
 @pytest.mark.parametrize(
@@ -81,14 +82,14 @@ def test_url_of_a_bucket_is_accepted_with_its_last_slash_or_without(
 )
 def test_url_is_refused_when_a_slash_makes_it_another_thing(signed: str, sent: str) -> None:
     text = query_string_to_sign(parse_head("GET", signed, {}), "9", path=signed)
-    signature = quote(base64.b64encode(hmac.digest(SECRET.encode(), text.encode(), "sha1")))
+    signature = quote(base64.b64encode(hmac.digest(SECRET_KEY.encode(), text.encode(), "sha1")))
     query = f"?AWSAccessKeyId=AKID&Expires=9&Signature={signature}"
     good, other = (parse_head("GET", path + query, {}) for path in (signed, sent))
     claim = read_query_claim(good, now_seconds=0)
-    verify_query(good, claim, SECRET)
+    verify_query(good, claim, SECRET_KEY)
     assert (good.bucket, good.key) != (other.bucket, other.key)
     with pytest.raises(DwError, match="does not match"):
-        verify_query(other, claim, SECRET)
+        verify_query(other, claim, SECRET_KEY)
 
 
 def test_url_is_refused_when_changed_expired_or_signed_by_another() -> None:
@@ -102,8 +103,20 @@ def test_url_is_refused_when_changed_expired_or_signed_by_another() -> None:
     ]
     for other in changed:
         with pytest.raises(DwError, match="does not match"):
-            verify_query(other, claim, SECRET)
+            verify_query(other, claim, SECRET_KEY)
     with pytest.raises(DwError, match="does not match"):
         verify_query(head, claim, "other")
     with pytest.raises(DwError, match="expired"):
         read_query_claim(head, now_seconds=int(claim.expires) + 1)
+
+
+@pytest.mark.parametrize("is_set", [False, True])
+async def test_url_and_form_are_refused_unless_version_2_is_set(*, is_set: bool) -> None:
+    made = client(endpoint="http://s3")
+    url = urlsplit(made.generate_presigned_url("list_objects_v2", Params={"Bucket": "bkt"}))
+    async with gateway(GatewayOptions(port=0, signature_v2=True) if is_set else None) as s3:
+        await s3.call("PUT", "/bkt")
+        await s3.send(f"GET {url.path}?{url.query} HTTP/1.1\r\nHost: s3\r\n\r\n".encode())
+        answers = [await s3.receive(), await post(s3, made.generate_presigned_post("bkt", "k")["fields"])]
+    assert [one.status for one in answers] == ([200, 204] if is_set else [400, 400])
+    assert all((b"set signature_version to s3v4" in one.body) != is_set for one in answers)
