@@ -1,0 +1,1 @@
+"""What the trail decides and how its commands look, free of I/O."""

@@ -1,0 +1,76 @@
+"""What the rest of the daemon asks of the audit trail. The twin of both ports is `tests/twins/memory_trail.py`."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from dwd.audit.core.queries import Head, Page, Query
+from dwd.base.audit.acts import Act
+from dwd.base.audit.records import Record
+from dwd.base.audit.roots import Root
+
+
+class Trail(Protocol):
+    """Takes acts, on the event loop. An act may come as the bytes of `encode_act`."""
+
+    def note(self, act: Act | bytes) -> None:
+        """Never waits and never raises. The act is in the trail soon, or waits in this node's spool."""
+        ...
+
+    async def record(self, act: Act | bytes) -> None:
+        """Returns once a quorum holds the act. Raises Unavailable ("audit.unavailable") within a few seconds
+        otherwise. The act may still reach the trail then.
+        """
+        ...
+
+    def available(self) -> bool:
+        """Tells from memory whether `record` is likely to succeed."""
+        ...
+
+
+class TrailReader(Protocol):
+    """Reads the trail from any node, and checks the hashes of what it returns.
+
+    Every method raises Unavailable when no replica answers, and Corrupt ("audit.chain_broken") when none that answers
+    is sound. Only `head(fresh=True)`, `root_now` and `trim` wake the group or need its quorum.
+    """
+
+    async def head(self, *, fresh: bool = False) -> Head:
+        """A fresh head includes all that was recorded before the call, and all that this node had noted. Later reads
+        on this node reach at least as far as any head that it was given.
+        """
+        ...
+
+    async def read(self, first: int, limit: int) -> tuple[Record, ...]:
+        """Returns consecutive records from `first` on. They may be fewer than `limit`, and are none only past the
+        end. Raises NotFound ("audit.trimmed") for a record that is trimmed.
+        """
+        ...
+
+    async def query(self, query: Query, *, cursor: int = 0, limit: int = 1000) -> Page:
+        """Returns records in the order of the chain. A cursor is the sequence number at which to begin."""
+        ...
+
+    async def roots(self, first: int, limit: int) -> tuple[Root, ...]:
+        """Returns signed roots from the number `first` on. Roots are never trimmed."""
+        ...
+
+    async def root_of(self, sequence: int) -> Root | None:
+        """Returns the signed root that covers a record, if there is one yet."""
+        ...
+
+    async def root_now(self) -> Root | None:
+        """Has all records covered by signed roots, and returns the newest. An empty trail has none."""
+        ...
+
+    async def public_key(self) -> bytes:
+        """Returns the 32 raw bytes of the Ed25519 key that signs the roots."""
+        ...
+
+    async def trim(self, root: int) -> None:
+        """Deletes the records that the signed roots up to this number cover. The caller keeps them elsewhere."""
+        ...
+
+    def leads(self) -> bool:
+        """Tells from memory whether this node leads the group. Work that one node should do may go by it."""
+        ...

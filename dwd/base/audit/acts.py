@@ -1,0 +1,124 @@
+"""An act is what somebody did or tried, as the door that saw it tells it. This module gives it one form in bytes.
+
+    u8 version = 1 | u64 at_ms | 16 x u16 length | 16 texts in UTF-8          numbers are big-endian
+
+The texts are the fields of `Act` from `kind` on, in their order.
+
+Invariant: an act has one encoding, and `encode_act(decode_act(body)) == body`.
+Hazard: nothing here looks for secrets. Whoever makes an act leaves them out, and the contents of objects too.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import struct
+from dataclasses import fields
+from enum import StrEnum
+from itertools import accumulate, pairwise
+from operator import attrgetter
+
+from dwd.base.errors import Corrupt
+from dwd.base.passing import passing
+
+VERSION = 1
+TEXT_BYTES_MAX = 24_576
+"""A longer text is cut, and ends with the SHA-256 of the whole. The largest bucket policy fits."""
+
+
+class Kind(StrEnum):
+    ADMIN = "admin"
+    """An administrative act, also a change of a bucket or its policy through S3."""
+    SIGN_IN = "sign-in"
+    KEY_USE = "key-use"
+    READ = "read"
+    WRITE = "write"
+    SYSTEM = "system"
+    """What the cluster did by itself: a lockout, a self-test, a note about lost acts."""
+
+
+class Outcome(StrEnum):
+    OK = "ok"
+    REFUSED = "refused"
+    """The caller was not known, or was not allowed."""
+    FAILED = "failed"
+    BEGUN = "begun"
+    """The act was allowed and is about to be done. A later record with the same request id tells its end."""
+
+
+@passing
+class Act:
+    """A field that does not apply is empty."""
+
+    at_ms: int
+    """Unix milliseconds, by the clock of the node that saw it."""
+    kind: Kind
+    outcome: Outcome
+    action: str
+    """Such as "s3:PutObject" or "admin:CreateUser"."""
+    door: str = ""
+    """Such as "s3", "rest", "admin" or "console"."""
+    user: str = ""
+    credential: str = ""
+    """The id of the access key, token or session, never its secret."""
+    certificate: str = ""
+    address: str = ""
+    """The caller's IP address, without a port."""
+    bucket: str = ""
+    target: str = ""
+    """The key of the object, or the name of whatever else was acted on."""
+    request_id: str = ""
+    code: str = ""
+    """The code of the error, unless the outcome is good."""
+    purpose: str = ""
+    before: str = ""
+    after: str = ""
+    detail: str = ""
+
+
+TEXT_FIELDS = tuple(field.name for field in fields(Act))[1:]
+
+_HEAD = struct.Struct(f">BQ{len(TEXT_FIELDS)}H")
+_texts = attrgetter(*TEXT_FIELDS)
+
+
+def encode_act(act: Act) -> bytes:
+    """Returns the canonical bytes. What is no valid Unicode is written with backslashes."""
+    texts = _texts(act)
+    joined = "".join(texts)
+    if joined.isascii() and len(joined) <= TEXT_BYTES_MAX:
+        return _HEAD.pack(VERSION, act.at_ms, *map(len, texts)) + joined.encode()
+    encoded = [_bounded(text.encode(errors="backslashreplace")) for text in texts]
+    return _HEAD.pack(VERSION, act.at_ms, *map(len, encoded)) + b"".join(encoded)
+
+
+def decode_act(body: bytes) -> Act:
+    """Raises Corrupt for whatever `encode_act` cannot have made."""
+    at_ms, (kind, outcome, *texts) = split_act(body)
+    try:
+        rest = dict(zip(TEXT_FIELDS[2:], texts, strict=True))
+        return Act(at_ms=at_ms, kind=Kind(kind), outcome=Outcome(outcome), **rest)
+    except ValueError as error:
+        raise _malformed() from error
+
+
+def split_act(body: bytes) -> tuple[int, list[str]]:
+    """Returns an act's time, and its texts in the order of `TEXT_FIELDS`. Raises Corrupt."""
+    try:
+        version, at_ms, *lengths = _HEAD.unpack_from(body)
+        ends = list(accumulate(lengths, initial=_HEAD.size))
+        if version != VERSION or ends[-1] != len(body) or max(lengths) > TEXT_BYTES_MAX:
+            raise _malformed()
+        return at_ms, [body[start:end].decode() for start, end in pairwise(ends)]
+    except (struct.error, UnicodeDecodeError) as error:
+        raise _malformed() from error
+
+
+def _bounded(text: bytes) -> bytes:
+    if len(text) <= TEXT_BYTES_MAX:
+        return text
+    ending = b"... sha256:" + hashlib.sha256(text).hexdigest().encode()
+    return text[: TEXT_BYTES_MAX - len(ending)].decode(errors="ignore").encode() + ending
+
+
+def _malformed() -> Corrupt:
+    return Corrupt("audit.malformed", "these bytes are no act of the audit trail")

@@ -1,0 +1,54 @@
+"""A record is an act with its place in the chain.
+
+    u8 version = 1 | u64 sequence | u64 stamp | u64 node | 32 bytes previous | the act      numbers are big-endian
+
+A record's hash is the SHA-256 of a zero byte and these bytes. So it covers every field, and it is the record's leaf in
+the Merkle tree as well.
+
+Source: RFC 9162, section 2.1.1, for the zero byte.
+"""
+
+from __future__ import annotations
+
+import struct
+from hashlib import sha256
+
+from dwd.base.audit.acts import Act, decode_act
+from dwd.base.ids import NodeId, Stamp
+from dwd.base.passing import passing
+
+VERSION = 1
+HASH_BYTES = 32
+GENESIS = bytes(HASH_BYTES)
+"""What the first record, and the first root, name as the one before."""
+
+_LEAF_HEAD = struct.Struct(">xBQQQ32s")
+
+
+@passing
+class Record:
+    sequence: int
+    """The first record has 1, and no number is left out."""
+    stamp: Stamp
+    """When the trail took the record. Stamps never fall, while the times of acts may."""
+    node: NodeId
+    """The node that told the act."""
+    previous: bytes
+    body: bytes
+    """The act, as `encode_act` makes it."""
+    hash: bytes
+
+    @property
+    def act(self) -> Act:
+        """Decodes the body anew at each use. Raises Corrupt."""
+        return decode_act(self.body)
+
+
+def record_hash(sequence: int, stamp: int, node: int, previous: bytes, body: bytes) -> bytes:
+    return sha256(_LEAF_HEAD.pack(VERSION, sequence, stamp, node, previous) + body).digest()
+
+
+def chained(sequence: int, stamp: Stamp, node: NodeId, previous: bytes, body: bytes) -> Record:
+    """Returns the record of these fields, with its hash."""
+    digest = record_hash(sequence, stamp, node, previous, body)
+    return Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest)

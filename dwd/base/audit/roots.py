@@ -1,0 +1,61 @@
+"""A root is the cluster's signed statement about a run of records. These bytes are signed with Ed25519:
+
+    "dwd audit root 1", newline | 32 bytes cluster | u64 number | u64 first | u64 last | u64 stamp
+    | 32 bytes tree | 32 bytes head | 32 bytes previous                                    numbers are big-endian
+
+Invariant: roots leave no record out. Each begins right after the last record of the one before, and names its digest.
+"""
+
+from __future__ import annotations
+
+import struct
+from dataclasses import dataclass
+from hashlib import sha256
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
+from dwd.base.ids import ClusterId, Stamp
+
+ROOT_RECORDS_MAX = 1 << 18
+"""A busy hour has several roots, so that a proof or a sealed segment is of bounded size."""
+
+_PREFIX = b"dwd audit root 1\n"
+_NUMBERS = struct.Struct(">QQQQ")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Root:
+    cluster: ClusterId
+    number: int
+    """The first root has 1."""
+    first: int
+    last: int
+    """The sequence numbers of the records that it covers, both included."""
+    stamp: Stamp
+    """The stamp of the last record."""
+    tree: bytes
+    """The root of the Merkle tree over the hashes of these records."""
+    head: bytes
+    """The hash of the last record."""
+    previous: bytes
+    """The digest of the root before, or GENESIS."""
+    signature: bytes = b""
+
+    @property
+    def message(self) -> bytes:
+        """The bytes that are signed."""
+        numbers = _NUMBERS.pack(self.number, self.first, self.last, self.stamp)
+        return b"".join((_PREFIX, self.cluster.encode(), numbers, self.tree, self.head, self.previous))
+
+    @property
+    def digest(self) -> bytes:
+        return sha256(self.message).digest()
+
+    def signed_by(self, public_key: bytes) -> bool:
+        """Tells whether the signature is that of the key, which is given as its 32 raw bytes."""
+        try:
+            Ed25519PublicKey.from_public_bytes(public_key).verify(self.signature, self.message)
+        except (InvalidSignature, ValueError):
+            return False
+        return True
