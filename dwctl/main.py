@@ -33,6 +33,10 @@ GROUPS = {
     "scrub": ("dwctl.commands.scrub", "Verifying what is stored: start, status, period."),
     "alert": ("dwctl.commands.alert.verbs", "What is wrong, and who is told: list, ack, silence, channels."),
     "slo": ("dwctl.commands.slo", "Objectives and error budgets: status, explain, report, apply."),
+    "compliance": (
+        "dwctl.commands.compliance.verbs",
+        "HIPAA, PCI-DSS, SOC 2, ISO 27001: enable, status, test, report.",
+    ),
     "job": ("dwctl.commands.job", "Long work: list, start, show, watch, cancel, pause, resume."),
     "raft": ("dwctl.commands.raft", "The consensus groups: status, member, transfer, compact."),
     "shard": ("dwctl.commands.shard.verbs", "Ranges of keys: load, hot keys, forecast, split, merge, move."),

@@ -1,0 +1,1 @@
+"""dwctl compliance: what is enforced, and the evidence of it."""

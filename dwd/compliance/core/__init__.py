@@ -1,0 +1,1 @@
+"""What compliance decides, free of I/O."""
