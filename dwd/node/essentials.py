@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from dwd.base.clock import Clock, Rng
 from dwd.config.descriptors import Shares, shares
 from dwd.config.settings import Settings
+from dwd.doors.seam import Seam
 from dwd.meta.core.control.rows import Domain
 from dwd.node.paths import DataClaim, Paths, claim_data, paths_of
 from dwd.node.ports import Ports
@@ -54,6 +55,8 @@ class Essentials(Basics):
     """How many connections there are descriptors for."""
     on_fatal: Callable[[BaseException], None]
     ports: Ports
+    seam: Seam = field(default_factory=Seam)
+    """Where checks and observers are plugged into all doors."""
 
 
 def essentials_of(settings: Settings, ports: Ports, on_fatal: Callable[[BaseException], None]) -> Essentials:

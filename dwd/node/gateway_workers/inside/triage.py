@@ -17,6 +17,7 @@ from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.store.guest import GuestDatabases
 from dwd.meta.view import ControlView
+from dwd.node.doors import is_guarded
 from dwd.objects.borrowed import open_seeding
 from dwd.objects.consistency import HEADER
 
@@ -51,6 +52,8 @@ class Triage:
         try:
             row = self._view.bucket(head.bucket[:64])  # a longer name is no bucket's, and must not fill the cache
             if row is None or row.state is not BucketState.ACTIVE or self.are_running():
+                return False
+            if is_guarded(self._view, row.name):
                 return False
             federation = self._view.federation()
             return federation is None or (HEADER not in head.headers and self._is_regional(federation, row))

@@ -1,0 +1,111 @@
+"""The one place where other packages take part in the requests of all doors.
+
+A door calls `screen` before it authenticates, `admit` before the work, `release` before the first byte of the answer,
+and `finish` once, whatever happened.
+
+Invariants: a check that fails by a bug refuses the request; an observer that fails harms neither it nor the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from typing import Protocol
+
+import structlog
+
+from dwd.base.errors import DwError
+from dwd.doors.request import CHANGES, Audit, Effect, Request
+
+BROKEN_OFF = "doors.broken_off"
+"""The code of a request that was cancelled, or that met a bug."""
+
+Check = Callable[[Request], Awaitable[None] | None]
+"""Raises a DwError to refuse. What it returns is awaited, which is how it delays a request or asks somebody."""
+Demand = Callable[[Request], Audit]
+"""Says how much of the access to the request's bucket and key is recorded. The highest answer counts."""
+Observer = Callable[[Request], None]
+"""Is told of a finished request. It must not block, and should not keep the request."""
+
+_log = structlog.get_logger("dwd.doors")
+
+
+class Witness(Protocol):
+    """Makes the records for which requests wait."""
+
+    async def begin(self, request: Request) -> None:
+        """Returns once it is durable that the change is about to be made. Raises Unavailable."""
+        ...
+
+    async def conclude(self, request: Request) -> None:
+        """Records the outcome. Raises Unavailable where the request must not be answered without that."""
+        ...
+
+
+class Seam:
+    """One for each process. With nothing plugged in, it lets everything pass."""
+
+    def __init__(self) -> None:
+        self.screens: list[Check] = []
+        """They run before authentication, and see the address and the claimed credential."""
+        self.checks: list[Check] = []
+        """They run after authentication and before the work, for a request and for each of its parts."""
+        self.demands: list[Demand] = []
+        self.observers: list[Observer] = []
+        """They see each request and each part once, also those that were refused."""
+        self.suspects: list[Callable[[], frozenset[str]]] = []
+        """Each tells the addresses, networks, credentials and callers whose requests its checks want to see. Gateway
+        workers run no checks, and pass those requests on to the daemon.
+        """
+        self.witness: Witness | None = None
+
+    async def screen(self, request: Request) -> None:
+        """Raises what a screen raises."""
+        await _run(self.screens, request)
+
+    async def admit(self, request: Request) -> None:
+        """Raises what a check raises, and Unavailable where a record is demanded that cannot be made."""
+        await _run(self.checks, request)
+        if request.bucket and request.effect is not Effect.ADMIN:  # nothing may keep operators from mending the trail
+            for demand in self.demands:
+                request.audit = max(request.audit, demand(request))
+            if request.audit is Audit.STRICT and request.effect in CHANGES and self.witness is not None:
+                await self.witness.begin(request)
+
+    async def release(self, request: Request) -> None:
+        """Waits for the record of the outcome, where one is due before the answer. Raises Unavailable."""
+        if self.witness is not None:
+            await self.witness.conclude(request)
+
+    def finish(self, request: Request) -> None:
+        for observer in self.observers:
+            try:
+                observer(request)
+            except Exception:  # noqa: BLE001 - the request is over, and the other observers must still see it
+                _log.exception("an observer of requests failed", request_id=request.id)
+
+    @asynccontextmanager
+    async def passing(self, request: Request) -> AsyncIterator[None]:
+        """Admits, releases and finishes a request whose work is done inside, and whose answer leaves afterwards."""
+        try:
+            await self.admit(request)
+            yield
+            await self.release(request)
+        except DwError as error:
+            request.fail(error)
+            raise
+        except BaseException:
+            request.code = BROKEN_OFF
+            raise
+        finally:
+            self.finish(request)
+
+
+async def _run(checks: list[Check], request: Request) -> None:
+    try:
+        for check in checks:
+            if (waiting := check(request)) is not None:
+                await waiting
+    except DwError:
+        request.refused = True
+        raise
