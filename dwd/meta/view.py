@@ -10,6 +10,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Generic, TypeVar
 
+from dwd.base.classification import CLASSIFICATION, Classification, decode_classification
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
 from dwd.base.pacts import Pact
@@ -101,6 +102,10 @@ class ControlView:
     def replication(self, bucket: str) -> Replication:
         """Returns how the bucket is kept over regions. Raises VersionRefused for the settings of a later release."""
         return decode_replication(self.documents(bucket).get(REPLICATION, b""))
+
+    def classification(self, bucket: str) -> Classification:
+        """Returns the data classes of the bucket's objects. Raises Corrupt."""
+        return decode_classification(self.documents(bucket).get(CLASSIFICATION, b""))
 
     def federation(self) -> Federation | None:
         """None while this cluster is no region; the same object until the charter changes."""

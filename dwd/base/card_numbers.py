@@ -1,0 +1,86 @@
+"""Finds and masks the numbers of payment cards (primary account numbers, PANs).
+
+A number counts when an issuer uses its range and length, its Luhn digit is right, and it is written as cards are:
+plain, or in the usual groups with spaces or hyphens.
+
+Source: ISO/IEC 7812-1 (Luhn digit); PCI DSS 4.0, 3.4.1 (at most the issuer's digits and the last four are shown).
+Hazard: some 2 in 100 random numbers of 16 digits pass for a card's.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+CHARACTERS_MAX = 23
+"""The longest written form: 19 digits in five groups."""
+CONTEXT = 2
+"""So many characters on either side decide whether digits stand alone."""
+
+_RANGES = (
+    # From and to these first four digits, and the lengths that are in use.
+    ("4000", "4999", (16, 19)),  # Visa
+    ("5100", "5599", (16,)),  # Mastercard
+    ("2221", "2720", (16,)),
+    ("3400", "3499", (15,)),  # American Express
+    ("3700", "3799", (15,)),
+    ("6011", "6011", (16, 19)),  # Discover
+    ("6440", "6599", (16, 19)),
+    ("3528", "3589", (16, 19)),  # JCB
+    ("3000", "3059", (14,)),  # Diners Club
+    ("3600", "3699", (14,)),
+    ("6200", "6299", (16, 19)),  # UnionPay
+    ("2200", "2204", (16,)),  # Mir
+)
+_DOUBLED = str.maketrans("0123456789", "0246813579")
+# Nineteen plain digits are nearly always a 64-bit id, so that length counts in groups only.
+_FORMS = (
+    r"[2-6]\d{3}(?:\d{10,12}|(?P<gap>GAP)(?:\d{4}(?P=gap)\d{4}(?P=gap)\d{4}(?:(?P=gap)\d{3})?|\d{6}(?P=gap)\d{4,5}))"
+)
+# Not a piece of a word, of a decimal fraction or of a longer id with hyphens.
+_ALONE = re.compile(
+    rf"(?<![0-9A-Za-z])(?<!\d[.\-]){_FORMS.replace('GAP', '[ -]')}(?![0-9A-Za-z]|[.\-]\d)".encode(), re.ASCII
+)
+# Masking errs to the other side: letters may touch the digits, unless all of it is a hash. Paths have %20 for a space.
+_ANYWHERE = re.compile(rf"[0-9a-fA-F]{{32,}}|(?:(?<!\d)|(?<=%20)){_FORMS.replace('GAP', '[ _+-]|%20')}(?!\d)", re.ASCII)
+_LIKELY = re.compile(r"\d{4}[ _+%-]?\d{4}", re.ASCII)
+_SHAPES = bytes(48 if 48 <= byte <= 57 else 45 if byte in b" -" else 46 for byte in range(256))
+_SHAPES_OF_CARDS = (b"0" * 14, b"0000-0000-0000-0000", b"0000-000000-0000")
+
+
+def is_card_number(digits: str) -> bool:
+    """Returns whether an issuer could have given out these digits."""
+    issuer, length = digits[:4], len(digits)
+    if not any(first <= issuer <= last and length in lengths for first, last, lengths in _RANGES):
+        return False
+    return sum(map(int, digits[-1::-2] + digits[-2::-2].translate(_DOUBLED))) % 10 == 0
+
+
+def card_numbers(data: bytes) -> Iterator[tuple[int, int, str]]:
+    """Yields start, end and digits of each card number that stands alone in ASCII or UTF-8 text."""
+    shape = data.translate(_SHAPES)
+    if any(one in shape for one in _SHAPES_OF_CARDS):  # many times faster than the pattern, and mostly false
+        for found in _ALONE.finditer(data):
+            if digits := _digits(found[0].decode(), (found["gap"] or b"").decode()):
+                yield found.start(), found.end(), digits
+
+
+def masked(digits: str) -> str:
+    """Returns the first six and the last four digits, with stars between them."""
+    return digits[:6] + "*" * (len(digits) - 10) + digits[-4:]
+
+
+def mask_card_numbers(text: str) -> str:
+    """Returns the text with every card number in it masked."""
+    return _ANYWHERE.sub(_mask, text) if _LIKELY.search(text) else text
+
+
+def _mask(found: re.Match[str]) -> str:
+    digits = _digits(found[0], found["gap"] or "") if found["gap"] or found[0].isdigit() else ""
+    return masked(digits) if digits else found[0]
+
+
+def _digits(written: str, gap: str) -> str:
+    """Returns the card number that is written so, or nothing. A fifth group may be the security code behind one."""
+    digits = written.replace(gap, "")
+    return next((one for one in (digits, digits[:16] if gap else "") if is_card_number(one)), "")

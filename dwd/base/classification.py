@@ -1,0 +1,134 @@
+"""The data classes of a bucket's objects, and what keeps objects of a class from being deleted.
+
+A bucket has one such document in control. It is shared with the bucket's other regions, and saved in backups.
+
+Invariant: an object has every class whose label matches it. So a label never lowers what another one gives.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import lru_cache
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import DAY_MS
+
+CLASSIFICATION = "classification"
+"""The kind of the document."""
+VERSION = 17
+"""From this version of control on, every node goes by the document."""
+_DECODED_MAX = 1_024
+
+
+class DataClass(StrEnum):
+    PUBLIC = "public"
+    INTERNAL = "internal"
+    CONFIDENTIAL = "confidential"
+    PHI = "phi"
+    PCI = "pci"
+
+
+Classes = frozenset[DataClass]
+REGULATED: Classes = frozenset({DataClass.PHI, DataClass.PCI})
+"""Every access to these is audited, and fails closed. Neither stands above the other."""
+_RANKS = {DataClass.PUBLIC: 0, DataClass.INTERNAL: 1, DataClass.CONFIDENTIAL: 2, DataClass.PHI: 3, DataClass.PCI: 3}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Label:
+    """Gives a class to the objects under `prefix`; with a `tag` (name and value), only to those that carry it."""
+
+    data_class: DataClass
+    prefix: str = ""
+    tag: tuple[str, str] | None = None
+
+    def matches(self, key: str, tags: Mapping[str, str]) -> bool:
+        return key.startswith(self.prefix) and (self.tag is None or tags.get(self.tag[0]) == self.tag[1])
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Retention:
+    """No version of the class is deleted before it is `days` old."""
+
+    data_class: DataClass
+    days: int
+    everywhere: bool = False
+    """It was set for all buckets, so a bucket that gains the class takes it over."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Hold:
+    """No version of the class is deleted until the hold is released. `everywhere` is as in `Retention`."""
+
+    name: str
+    data_class: DataClass
+    everywhere: bool = False
+    placed_by: str = ""
+    placed_unix_ms: int = 0
+    reason: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Classification:
+    labels: tuple[Label, ...] = ()
+    retentions: tuple[Retention, ...] = ()
+    holds: tuple[Hold, ...] = ()
+
+    @property
+    def keeps(self) -> bool:
+        """Whether any object may be kept from deletion."""
+        return bool(self.retentions or self.holds)
+
+    def of(self, key: str, tags: Mapping[str, str]) -> Classes:
+        """Returns the classes of an object. There are none where it is not classified."""
+        return frozenset(one.data_class for one in self.labels if one.matches(key, tags))
+
+    def possible(self, key: str | None = None) -> Classes:
+        """Returns the classes that an object at `key` may have, whatever its tags; without a key, any object."""
+        return frozenset(one.data_class for one in self.labels if key is None or key.startswith(one.prefix))
+
+    def kept_until(self, classes: Classes, written_unix_ms: int) -> int:
+        """Returns when the retention of a version of these classes ends; 0 where it has none."""
+        days = max((one.days for one in self.retentions if one.data_class in classes), default=0)
+        return days and written_unix_ms + days * DAY_MS
+
+    def hold_on(self, classes: Classes) -> Hold | None:
+        """Returns one of the legal holds on these classes."""
+        return next((one for one in self.holds if one.data_class in classes), None)
+
+
+UNCLASSIFIED = Classification()
+
+
+def strictest(classes: Iterable[DataClass]) -> Classes:
+    """Returns the classes that no other one of them stands above. People call these the class of the object."""
+    found = frozenset(classes)
+    return frozenset(one for one in found if _RANKS[one] == max(_RANKS[other] for other in found))
+
+
+def lowers(before: Classes, after: Classes) -> bool:
+    """Returns whether an object loses a class without gaining one above it."""
+    top = max((_RANKS[one] for one in after), default=-1)
+    return any(_RANKS[one] >= top for one in before - after)
+
+
+def parse_class(text: str) -> DataClass:
+    """Raises InvalidArgument classification.no_such_class."""
+    try:
+        return DataClass(text.lower())
+    except ValueError:
+        message = f"there is no data class {text[:40]!r}"
+        raise InvalidArgument("classification.no_such_class", message, hint=f"say {', '.join(DataClass)}") from None
+
+
+def encode_classification(value: Classification) -> bytes:
+    return b"" if value == UNCLASSIFIED else to_json(value)
+
+
+@lru_cache(maxsize=_DECODED_MAX)
+def decode_classification(document: bytes) -> Classification:
+    """Raises Corrupt, so that what cannot be read is never taken for unclassified."""
+    return from_json(Classification, document) if document else UNCLASSIFIED
