@@ -1,4 +1,4 @@
-"""Guards the connections that dwd opens to addresses which people typed: webhooks and the channels of alerts.
+"""Guards the connections that dwd opens to addresses which people typed: webhooks, channels, remotes.
 
 Invariants:
 * A name is resolved once for a request, and only addresses that passed the check are dialled. So a name that answers
@@ -12,6 +12,7 @@ Source: OWASP "Server-Side Request Forgery Prevention Cheat Sheet"; IANA's regis
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import socket
 import ssl
@@ -63,6 +64,17 @@ class Reach:
             return False
         is_public = target.is_global and (target.version == 4 or target in _GLOBAL_UNICAST)
         return (self.public and is_public) or any(target in network for network in self.networks)
+
+    def open_socket(self, place: aiohttp.AddrInfoType) -> socket.socket:
+        """Is the `socket_factory` of a session that keeps its connections. Raises AddressRefused."""
+        family, kind, protocol, _, (address, *_) = place
+        if not self.permits(address):
+            raise AddressRefused(errno.EACCES, f"the address {address} is not allowed")
+        return socket.socket(family, kind, protocol)
+
+
+class AddressRefused(PermissionError):
+    """Is an OSError, so that aiohttp goes on to the next address of the name."""
 
 
 async def permitted_addresses(host: str, port: int, reach: Reach) -> tuple[str, ...]:

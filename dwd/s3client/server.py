@@ -16,9 +16,10 @@ import aiohttp
 from yarl import URL
 
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import DwError, Unavailable
+from dwd.base.errors import DwError, PermissionDenied, Unavailable
 from dwd.base.units import KIB
 from dwd.base.version import VERSION
+from dwd.connections.outgoing import PRIVATE, AddressRefused, Reach
 from dwd.runtime.files import Buffer
 from dwd.s3client.core.patience import Breather
 from dwd.s3client.core.requests import SignedRequest
@@ -29,6 +30,8 @@ SILENCE_SECONDS_MAX = 60.0
 """How long a server may neither take nor send anything."""
 HEADER_BYTES_MAX = 64 * KIB
 READ_BUFFER_BYTES = 256 * KIB
+REACH = Reach(networks=PRIVATE)
+"""Admins name the servers, and most of those stand in private networks."""
 
 
 class Server:
@@ -40,7 +43,9 @@ class Server:
         self.rng = rng
         self.breather = Breather(rng)
         self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=CONNECTIONS_MAX, ssl=authority or True),
+            connector=aiohttp.TCPConnector(
+                limit=CONNECTIONS_MAX, ssl=authority or True, socket_factory=REACH.open_socket
+            ),
             cookie_jar=aiohttp.DummyCookieJar(),
             timeout=aiohttp.ClientTimeout(
                 total=None, sock_connect=CONNECT_SECONDS, connect=None, sock_read=SILENCE_SECONDS_MAX
@@ -87,12 +92,18 @@ class Server:
 
 
 def translated(error: Exception) -> DwError:
-    """What a failure of the connection means: Unavailable, but for certificates that are not believed."""
+    """What a failure of the connection means: Unavailable, but for refused certificates and addresses."""
     if isinstance(error, aiohttp.ClientConnectorCertificateError | aiohttp.ClientConnectorSSLError):
         return DwError(
             "remote.certificate",
             f"the server's certificate is not believed: {error}",
             hint="give the authority that signed it: `dwctl remote add --ca FILE`",
+        )
+    if isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, AddressRefused):
+        return PermissionDenied(
+            "outgoing.address_refused",
+            str(error.os_error.strerror),
+            hint="link-local addresses and the metadata services of clouds are never called",
         )
     if isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
         return Unavailable("remote.unreachable", f"the server cannot be reached: {error}")
