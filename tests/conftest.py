@@ -26,7 +26,7 @@ settings.load_profile("dwd")  # neither the machine's speed nor luck decides whe
 OWN_CLUSTERS = (
     *("test_power_loss", "test_mixed_versions", "test_leaving_nodes", "test_quorum_loss", "test_history"),
     *("test_by_hand", "test_regions", "test_disaster", "test_disk_full", "test_broken_logs", "test_startup"),
-    *("test_descriptors", "test_rest"),
+    *("test_descriptors", "test_owasp", "test_rest"),
 )
 """Files that do without the shared cluster. The long ones come first, so that no worker ends alone with one."""
 SCARRING = "test_disks"
