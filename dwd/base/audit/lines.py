@@ -1,0 +1,64 @@
+"""Writes the lines of exports and proofs. `dwd.base.audit.verifier` describes the format, and reads it."""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+from collections.abc import Iterable
+from json.encoder import encode_basestring_ascii as _quoted
+
+from dwd.base.audit.acts import TEXT_FIELDS, split_act
+from dwd.base.audit.records import Record
+from dwd.base.audit.roots import Root
+from dwd.base.audit.verifier import FORMAT
+from dwd.base.ids import ClusterId, hex_id
+from dwd.base.units import format_instant
+
+CSV_HEADER = ",".join(("sequence", "time", *TEXT_FIELDS, "node", "hash")) + "\r\n"
+
+_TEXTS = ",".join(f'"{name}":%s' for name in TEXT_FIELDS)
+_RECORD = '{"sequence":%d,"unix_ms":%d,' + _TEXTS + ',"stamp":"%016x","node":"%016x","previous":"%s","hash":"%s"}\n'
+_FORMULA_STARTS = tuple("=+-@\uff1d\uff0b\uff0d\uff20")
+
+
+def header_line(cluster: ClusterId, first: int, last: int, selection: str = "") -> str:
+    return _line(export=FORMAT, cluster=cluster, first=first, last=last, selection=selection)
+
+
+def record_line(record: Record) -> str:
+    """Raises Corrupt."""
+    unix_ms, texts = split_act(record.body)
+    chain = (record.stamp, record.node, record.previous.hex(), record.hash.hex())
+    return _RECORD % (record.sequence, unix_ms, *map(_quoted, texts), *chain)
+
+
+def root_line(root: Root) -> str:
+    hashes = {name: getattr(root, name).hex() for name in ("tree", "head", "previous", "signature")}
+    stamp = f"{root.stamp:016x}"
+    return _line(root=root.number, cluster=root.cluster, first=root.first, last=root.last, stamp=stamp, **hashes)
+
+
+def closing_line(digest: bytes, signature: bytes) -> str:
+    return _line(sha256=digest.hex(), signature=signature.hex())
+
+
+def proof_lines(record: Record, path: Iterable[bytes], root: Root) -> str:
+    return _line(proof=FORMAT, path=b"".join(path).hex()) + record_line(record) + root_line(root)
+
+
+def csv_line(record: Record) -> str:
+    """Returns a row as RFC 4180 has it. Raises Corrupt.
+
+    Strangers choose keys and names. So a text that a spreadsheet would run as a formula gets an apostrophe in front.
+    Every text is quoted, because some spreadsheets part cells at semicolons.
+    """
+    unix_ms, texts = split_act(record.body)
+    cells = ("'" + text if text.lstrip().startswith(_FORMULA_STARTS) else text for text in texts)
+    row = (record.sequence, format_instant(unix_ms), *cells, hex_id(record.node), record.hash.hex())
+    csv.writer(line := io.StringIO(), quoting=csv.QUOTE_NONNUMERIC).writerow(row)
+    return line.getvalue()
+
+
+def _line(**fields: object) -> str:
+    return json.dumps(fields, separators=(",", ":")) + "\n"

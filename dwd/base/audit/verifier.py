@@ -1,0 +1,379 @@
+"""Verifies an export of dwd's audit trail, or the proof of one record. It needs Python and `cryptography` only.
+
+    python verify-audit.py trail.jsonl --key KEY [--anchor NUMBER-DIGEST ...]
+
+KEY is the cluster's public key: 64 hex digits, or a file that holds them. Get it another way than the export.
+
+An export is JSON Lines: a header, then records, each root after the last record that it covers, and a closing line.
+* A record's hash is the SHA-256 of its fields in their canonical encoding, which `Verifier._records` spells out.
+  One field is the hash of the record before.
+* A root is signed with Ed25519. It names the Merkle tree over a run of records, and the digest of the root before.
+* The closing line signs the SHA-256 of all bytes before it. So nothing can be cut off, not even at a root.
+
+A proof has three lines: the path through the Merkle tree, the record, and the root.
+
+Invariant: this file imports nothing of dwd, because it is copied to machines that have none.
+Source: RFC 9162, sections 2.1.1 and 2.1.3.2.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import struct
+import sys
+from binascii import a2b_hex
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from enum import Enum
+from hashlib import sha256
+from pathlib import Path
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
+FORMAT = "dwd audit 1"
+CLOSING_PREFIX = b"dwd audit export 1\n"
+TEXTS = (
+    *("kind", "outcome", "action", "door", "user", "credential", "certificate", "address", "bucket", "target"),
+    *("request_id", "code", "purpose", "before", "after", "detail"),
+)
+LINE_BYTES_MAX = 4 << 20
+READ_BYTES = 1 << 20
+
+_GENESIS = bytes(32)
+_ROOT_PREFIX = b"dwd audit root 1\n"
+_RECORD_HEAD = struct.Struct(f">xBQ48sBQ{len(TEXTS)}H")
+
+
+def _line(*fields: str) -> re.Pattern[bytes]:
+    """Lines are matched and not parsed, so that no field can be added, or be there twice."""
+    return re.compile((r"\{" + ",".join(fields) + r"\}").encode())
+
+
+def _number(name: str) -> str:
+    return f'"{name}":(0|[1-9][0-9]{{0,18}})'
+
+
+def _hex(name: str, digits: int = 64) -> str:
+    return f'"{name}":"([0-9a-f]{{{digits}}})"'
+
+
+def _record(text: str) -> re.Pattern[bytes]:
+    texts = (f'"{name}":"({text})"' for name in TEXTS)
+    chain = (_hex("stamp", 16), _hex("node", 16), _hex("previous"), _hex("hash"))
+    return _line(_number("sequence"), _number("unix_ms"), *texts, *chain)
+
+
+_ESCAPED = r'[^"\\]*(?:\\.[^"\\]*)*'
+_PLAIN_RECORD, _ESCAPED_RECORD = _record('[^"]*'), _record(_ESCAPED)
+_HEADER = _line(
+    f'"export":"{FORMAT}"', _hex("cluster", 32), _number("first"), _number("last"), f'"selection":"({_ESCAPED})"'
+)
+_ROOT = _line(
+    *(_number("root"), _hex("cluster", 32), _number("first"), _number("last"), _hex("stamp", 16)),
+    *(_hex("tree"), _hex("head"), _hex("previous"), _hex("signature", 128)),
+)
+_CLOSING = _line(_hex("sha256"), _hex("signature", 128))
+_PROOF = _line(f'"proof":"{FORMAT}"', r'"path":"((?:[0-9a-f]{64}){0,64})"')
+
+
+class Fault(Enum):
+    HASH_MISMATCH = "HashMismatch"
+    CHAIN_LINK_BROKEN = "ChainLinkBroken"
+    SEQUENCE_GAP = "SequenceGap"
+    SIGNATURE_INVALID = "SignatureInvalid"
+    MERKLE_ROOT_MISMATCH = "MerkleRootMismatch"
+    TRUNCATED = "Truncated"
+    ANCHOR_MISMATCH = "AnchorMismatch"
+    MALFORMED = "Malformed"
+
+
+class Broken(Exception):
+    """The first fault of a file. Nothing behind it was looked at."""
+
+    def __init__(self, fault: Fault, line: int, what: str) -> None:
+        super().__init__(f"{fault.value} in line {line}: {what}")
+        self.fault, self.line = fault, line
+
+
+@dataclass
+class Summary:
+    """What a sound file holds."""
+
+    cluster: str = ""
+    first: int = 0
+    last: int = 0
+    records: int = 0
+    roots: int = 0
+    rooted: int = 0
+    """The last record that a root in the file covers."""
+    anchors: int = 0
+    """How many of the roots were held against an anchor."""
+    selection: str = ""
+    """The filter that chose the records. It is empty if none between `first` and `last` was left out."""
+    proof: bool = False
+
+    def lines(self) -> Iterator[str]:
+        if self.proof:
+            yield f"record {self.first} is in the trail of cluster {self.cluster}, under a signed root"
+        elif self.selection:
+            yield f"intact: a signed selection of {self.records:,} records of cluster {self.cluster}"
+            yield f"only the signature vouches that these are all with {self.selection}"
+        elif not self.records:
+            yield f"intact: a signed export of cluster {self.cluster}, without records"
+        else:
+            yield f"intact: records {self.first} to {self.last} of cluster {self.cluster}"
+            yield f"signed roots: {self.roots:,}; records after the last of them: {self.last - self.rooted:,}"
+        if self.anchors:
+            yield f"roots that match their anchors: {self.anchors:,}"
+
+
+class Verifier:
+    """Takes a file in pieces of any size, in bounded memory. `feed` and `finish` raise Broken.
+
+    `anchors` are numbers and digests of roots, as they are kept outside the cluster. The file has to reach the newest
+    of them, unless it is `partial`. `kept` is given the canonical bytes of every record.
+    """
+
+    def __init__(
+        self,
+        key: bytes,
+        anchors: Iterable[tuple[int, bytes]] = (),
+        *,
+        partial: bool = False,
+        kept: list[bytes] | None = None,
+    ) -> None:
+        self._key = Ed25519PublicKey.from_public_bytes(key)
+        self._anchors: dict[int, set[bytes]] = {}
+        for number, digest in anchors:
+            self._anchors.setdefault(number, set()).add(digest)
+        self._partial, self._kept = partial, kept
+        self._summary = Summary()
+        self._rest, self._line, self._closed = b"", 0, False
+        self._file = sha256()
+        self._sequence, self._hash = 0, b""
+        self._root, self._root_digest = 0, b""
+        self._leaves = 0
+        self._peaks: list[bytes] = []
+        self._path: list[bytes] = []
+
+    def feed(self, data: bytes) -> None:
+        *lines, self._rest = (self._rest + data).split(b"\n")
+        at = 0
+        while at < len(lines):
+            end = self._records(lines, at) if self._line and not self._closed else at
+            if end < len(lines):
+                self._line += 1
+                self._file.update(b"\n".join([*lines[at:end], b""]))
+                self._other(lines[end])
+                at, end = end, end + 1
+            self._file.update(b"\n".join([*lines[at:end], b""]))
+            at = end
+        if len(self._rest) > LINE_BYTES_MAX:
+            raise Broken(Fault.MALFORMED, self._line + 1, "the line is too long")
+
+    def finish(self) -> Summary:
+        if not self._closed:
+            raise Broken(Fault.TRUNCATED, self._line + 1, "the file ends before its signed last line")
+        if self._rest:
+            raise Broken(Fault.MALFORMED, self._line + 1, "there is more after the signed last line")
+        if not (self._partial or self._summary.proof) and max(self._anchors, default=0) > self._root:
+            raise self._broken(Fault.TRUNCATED, f"root {max(self._anchors)} is anchored, and the file ends before it")
+        return self._summary
+
+    def _records(self, lines: list[bytes], start: int) -> int:
+        """Checks the records from `start` on. Returns the index of the first line that is none."""
+        plain, pack, peaks, kept = _PLAIN_RECORD.fullmatch, _RECORD_HEAD.pack, self._peaks, self._kept
+        for at in range(start, len(lines)):
+            line = lines[at]
+            escaped = b"\\" in line
+            found = _ESCAPED_RECORD.fullmatch(line) if escaped else plain(line)
+            if found is None:
+                return at
+            self._line += 1
+            number, unix_ms, *texts, stamp, node, previous, claimed = found.groups()
+            sequence, chain = int(number), a2b_hex(stamp + node + previous)
+            try:
+                texts = [_unescaped(text) for text in texts] if escaped else texts
+                encoded = pack(1, sequence, chain, 1, int(unix_ms), *map(len, texts)) + b"".join(texts)
+            except (ValueError, struct.error):
+                raise self._broken(Fault.MALFORMED, f"record {sequence} has a text that cannot be read") from None
+            leaf = sha256(encoded).digest()
+            if leaf != a2b_hex(claimed):
+                raise self._broken(Fault.HASH_MISMATCH, f"record {sequence} is not what its hash was made of")
+            if sequence != self._sequence + 1 or chain[16:] != self._hash:
+                self._leap(sequence, chain[16:])
+            self._sequence, self._hash = sequence, leaf
+            self._summary.records += 1
+            if kept is not None:
+                kept.append(encoded)
+            carry = self._leaves
+            self._leaves += 1
+            while carry & 1:
+                leaf = _parent(peaks.pop(), leaf)
+                carry >>= 1
+            peaks.append(leaf)
+        return len(lines)
+
+    def _leap(self, sequence: int, previous: bytes) -> None:
+        """Judges a record that does not follow from the one before. Only the first may, and those of a selection."""
+        summary = self._summary
+        if (summary.proof and not summary.records) or (summary.selection and sequence > self._sequence + 1):
+            return
+        if sequence != self._sequence + 1:
+            raise self._broken(Fault.SEQUENCE_GAP, f"record {sequence} stands where {self._sequence + 1} should")
+        if summary.records or (sequence == 1 and previous != _GENESIS):
+            raise self._broken(Fault.CHAIN_LINK_BROKEN, f"record {sequence} does not name the record before it")
+
+    def _other(self, line: bytes) -> None:
+        summary = self._summary
+        if self._line == 1 and (found := _HEADER.fullmatch(line)):
+            summary.cluster, summary.first, summary.last = found[1].decode(), int(found[2]), int(found[3])
+            summary.selection = found[4].decode(errors="replace")
+            self._sequence = summary.rooted = summary.first - 1
+        elif self._line == 1 and (found := _PROOF.fullmatch(line)):
+            summary.proof = True
+            self._path = [a2b_hex(found[1][at : at + 64]) for at in range(0, len(found[1]), 64)]
+        elif self._line == 1:
+            raise self._broken(Fault.MALFORMED, f"this is no export in JSON Lines of the format {FORMAT!r}")
+        elif self._closed:
+            raise self._broken(Fault.MALFORMED, "there is more after the signed last line")
+        elif found := _ROOT.fullmatch(line):
+            self._signed_root(found)
+        elif not summary.proof and (found := _CLOSING.fullmatch(line)):
+            self._close(a2b_hex(found[1]), a2b_hex(found[2]))
+        else:
+            raise self._broken(Fault.MALFORMED, "the line is neither a record nor a root")
+
+    def _signed_root(self, found: re.Match[bytes]) -> None:
+        summary, number, first, last = self._summary, int(found[1]), int(found[3]), int(found[4])
+        stamp, tree, head, previous, signature = map(a2b_hex, found.groups()[4:])
+        message = _ROOT_PREFIX + found[2] + struct.pack(">QQQ", number, first, last) + stamp + tree + head + previous
+        self._require_signed(signature, message, f"root {number}")
+        if summary.proof:
+            self._prove(first, last, tree)
+            summary.cluster = found[2].decode()
+        else:
+            self._link(number, first, last, previous)
+            # Of a root that began before the file there is only its head, to which the chain leads.
+            if head != self._hash or (first >= summary.first and tree != _tree_root(self._peaks)):
+                raise self._broken(Fault.MERKLE_ROOT_MISMATCH, f"root {number} was signed for other records")
+        self._root, self._root_digest = number, sha256(message).digest()
+        if self._anchors.get(number, {self._root_digest}) != {self._root_digest}:
+            raise self._broken(Fault.ANCHOR_MISMATCH, f"another root {number} was anchored: the trail was rewritten")
+        summary.anchors += number in self._anchors
+        summary.roots, summary.rooted = summary.roots + 1, last
+        self._leaves = 0
+        self._peaks.clear()
+
+    def _link(self, number: int, first: int, last: int, previous: bytes) -> None:
+        if last != self._sequence or max(first, self._summary.first) != self._summary.rooted + 1:
+            raise self._broken(Fault.SEQUENCE_GAP, f"root {number} covers {first} to {last}, which are not before it")
+        if self._root and (number, previous) != (self._root + 1, self._root_digest):
+            raise self._broken(Fault.CHAIN_LINK_BROKEN, f"root {number} does not name root {self._root}")
+
+    def _prove(self, first: int, last: int, tree: bytes) -> None:
+        if self._summary.records != 1 or not first <= self._sequence <= last:
+            raise self._broken(Fault.SEQUENCE_GAP, "a proof has one record, which its root covers")
+        index, end, node = self._sequence - first, last - first, self._hash
+        for sibling in self._path:
+            if index & 1 or index == end:
+                node = _parent(sibling, node)
+                while index and not index & 1:
+                    index, end = index >> 1, end >> 1
+            else:
+                node = _parent(node, sibling)
+            index, end = index >> 1, end >> 1
+        if end or node != tree:
+            raise self._broken(Fault.MERKLE_ROOT_MISMATCH, f"the path does not lead from {self._sequence} to the root")
+        self._summary.first = self._summary.last = self._sequence
+        self._closed = True
+
+    def _close(self, digest: bytes, signature: bytes) -> None:
+        self._require_signed(signature, CLOSING_PREFIX + digest, "the last line")
+        if not self._summary.selection and self._sequence < self._summary.last:
+            raise self._broken(Fault.TRUNCATED, f"records {self._sequence + 1} to {self._summary.last} are missing")
+        if digest != self._file.digest():
+            raise self._broken(Fault.HASH_MISMATCH, "the file is not the one that was signed")
+        self._closed = True
+
+    def _require_signed(self, signature: bytes, message: bytes, what: str) -> None:
+        try:
+            self._key.verify(signature, message)
+        except InvalidSignature:
+            raise self._broken(Fault.SIGNATURE_INVALID, f"{what} was altered, or another key signed it") from None
+
+    def _broken(self, fault: Fault, what: str) -> Broken:
+        return Broken(fault, self._line, what)
+
+
+def verify(chunks: Iterable[bytes], key: bytes, anchors: Iterable[tuple[int, bytes]] = ()) -> Summary:
+    """Verifies a whole file. Raises Broken."""
+    verifier = Verifier(key, anchors)
+    for chunk in chunks:
+        verifier.feed(chunk)
+    return verifier.finish()
+
+
+def read_key(text: str) -> bytes:
+    """Reads 64 hex digits, or a file that holds them. Raises ValueError, OSError."""
+    if not re.fullmatch("[0-9a-fA-F]{64}", text):
+        with Path(text).open(encoding="ascii") as file:
+            text = file.read(100)
+    key = bytes.fromhex(text)
+    if len(key) != 32:
+        raise ValueError("a key has 64 hex digits")
+    return key
+
+
+def read_anchor(name: str) -> tuple[int, bytes]:
+    """Reads NUMBER-DIGEST, also as the name of an anchor's file. Raises ValueError."""
+    found = re.fullmatch(r"(?:.*/)?([0-9]{1,20})-([0-9a-f]{64})(?:\.\w+)?", name)
+    if found is None:
+        raise ValueError("an anchor is written NUMBER-DIGEST")
+    return int(found[1]), bytes.fromhex(found[2])
+
+
+def read_chunks(path: Path) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        while chunk := file.read(READ_BYTES):
+            yield chunk
+
+
+def main() -> int:
+    """Returns 0 for a sound file and 1 for a broken one. Wrong arguments end it with 2."""
+    parser = argparse.ArgumentParser(description="Verify an export of dwd's audit trail, or the proof of a record.")
+    parser.add_argument("file", type=Path)
+    parser.add_argument("--key", required=True, help="the public key in hex, or a file that holds it")
+    parser.add_argument("--anchor", action="append", default=[], help="NUMBER-DIGEST of a root that must be there")
+    given = parser.parse_args()
+    try:
+        summary = verify(read_chunks(given.file), read_key(given.key), map(read_anchor, given.anchor))
+    except (OSError, ValueError) as error:
+        parser.error(str(error))
+    except Broken as broken:
+        sys.stdout.write(f"{broken}\n")
+        return 1
+    sys.stdout.writelines(f"{line}\n" for line in summary.lines())
+    return 0
+
+
+def _unescaped(text: bytes) -> bytes:
+    return str(json.loads(b'"' + text + b'"')).encode() if b"\\" in text else text
+
+
+def _parent(left: bytes, right: bytes) -> bytes:
+    return sha256(b"\x01" + left + right).digest()
+
+
+def _tree_root(peaks: list[bytes]) -> bytes:
+    root = b""
+    for peak in reversed(peaks):
+        root = _parent(peak, root) if root else peak
+    return root
+
+
+if __name__ == "__main__":
+    sys.exit(main())
