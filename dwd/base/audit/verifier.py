@@ -109,8 +109,8 @@ class Summary:
     roots: int = 0
     rooted: int = 0
     """The last record that a root in the file covers."""
-    anchors: int = 0
-    """How many of the roots were held against an anchor."""
+    anchors: int | None = None
+    """How many of the roots were held against an anchor. It is None if no anchor was given."""
     selection: str = ""
     """The filter that chose the records. It is empty if none between `first` and `last` was left out."""
     proof: bool = False
@@ -126,7 +126,7 @@ class Summary:
         else:
             yield f"intact: records {self.first} to {self.last} of cluster {self.cluster}"
             yield f"signed roots: {self.roots:,}; records after the last of them: {self.last - self.rooted:,}"
-        if self.anchors:
+        if self.anchors is not None:
             yield f"roots that match their anchors: {self.anchors:,}"
 
 
@@ -150,7 +150,7 @@ class Verifier:
         for number, digest in anchors:
             self._anchors.setdefault(number, set()).add(digest)
         self._partial, self._kept = partial, kept
-        self._summary = Summary()
+        self._summary = Summary(anchors=0 if self._anchors else None)
         self._rest, self._line, self._closed = b"", 0, False
         self._file = sha256()
         self._sequence, self._hash = 0, b""
@@ -164,12 +164,11 @@ class Verifier:
         at = 0
         while at < len(lines):
             end = self._records(lines, at) if self._line and not self._closed else at
-            if end < len(lines):
+            if end == at:
                 self._line += 1
-                self._file.update(b"\n".join([*lines[at:end], b""]))
-                self._other(lines[end])
-                at, end = end, end + 1
-            self._file.update(b"\n".join([*lines[at:end], b""]))
+                self._other(lines[at])
+                end += 1
+            self._file.update(b"\n".join(lines[at:end]) + b"\n")
             at = end
         if len(self._rest) > LINE_BYTES_MAX:
             raise Broken(Fault.MALFORMED, self._line + 1, "the line is too long")
@@ -263,7 +262,8 @@ class Verifier:
         self._root, self._root_digest = number, sha256(message).digest()
         if self._anchors.get(number, {self._root_digest}) != {self._root_digest}:
             raise self._broken(Fault.ANCHOR_MISMATCH, f"another root {number} was anchored: the trail was rewritten")
-        summary.anchors += number in self._anchors
+        if summary.anchors is not None:
+            summary.anchors += number in self._anchors
         summary.roots, summary.rooted = summary.roots + 1, last
         self._leaves = 0
         self._peaks.clear()
