@@ -10,7 +10,7 @@ The signed message is "dwd report 1 ", the format's name, a newline, and all byt
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from dwd.base.errors import Corrupt
 
@@ -23,8 +23,12 @@ FORMS = {
 
 def with_signature(body: bytes, form: str, sign: Callable[[bytes], bytes]) -> bytes:
     """Returns the whole file."""
-    before, after = FORMS[form]
-    return body + before + sign(_message(form, body)).hex().encode() + after
+    return _whole(body, form, sign(_message(form, body)))
+
+
+async def with_awaited_signature(body: bytes, form: str, sign: Callable[[bytes], Awaitable[bytes]]) -> bytes:
+    """Returns the whole file, for a signer that has to fetch its key."""
+    return _whole(body, form, await sign(_message(form, body)))
 
 
 def signature_of(content: bytes) -> tuple[bytes, bytes]:
@@ -33,9 +37,12 @@ def signature_of(content: bytes) -> tuple[bytes, bytes]:
         body, _, rest = content.rpartition(before)
         if found := re.fullmatch(b"([0-9a-f]{128})" + re.escape(after), rest):
             return bytes.fromhex(found[1].decode()), _message(form, body)
-    raise Corrupt(
-        "drill.unsigned", "the file does not end with a signature", hint="fetch it anew: `dwctl drill report`"
-    )
+    raise Corrupt("drill.unsigned", "the file does not end with a signature", hint="fetch it anew from the cluster")
+
+
+def _whole(body: bytes, form: str, signature: bytes) -> bytes:
+    before, after = FORMS[form]
+    return body + before + signature.hex().encode() + after
 
 
 def _message(form: str, body: bytes) -> bytes:

@@ -16,7 +16,10 @@ _MARKUP = re.compile(r"[\\`*\[\]<>|&~$]|(?<![a-z0-9])_|_(?![a-z0-9])|:(?=//)")
 def as_markdown(sheet: Sheet) -> bytes:
     lines = [f"# {_plain(sheet.title)}: {_plain(sheet.verdict)}", "", _plain(sheet.summary)]
     for section in sheet.filled():
-        lines += ["", f"## {_plain(section.title)}", "", *_table(section)]
+        lines += ["", f"## {_plain(section.title)}", "", *([_plain(section.note), ""] if section.note else [])]
+        lines += _table(section)
+    if sheet.footer:
+        lines += ["", _plain(sheet.footer)]
     return "\n".join([*lines, ""]).encode()
 
 

@@ -5,6 +5,7 @@ Hazard: paragraphs of reportlab are markup that can load files. All text goes th
 
 from __future__ import annotations
 
+from functools import partial
 from html import escape
 from io import BytesIO
 from typing import Any
@@ -13,15 +14,17 @@ from reportlab.graphics.shapes import Drawing, Rect
 from reportlab.lib.colors import HexColor
 from reportlab.lib.pagesizes import A4
 from reportlab.lib.styles import ParagraphStyle
-from reportlab.platypus import Paragraph, SimpleDocTemplate, Table
+from reportlab.platypus import CondPageBreak, Paragraph, SimpleDocTemplate, Table
 
-from dwd.papers.sheet import INK, RULE, Section, Sheet, colour
+from dwd.papers.sheet import INK, RULE, Section, Sheet, colour, visible
 
 _MARGIN = 44
 _WIDTH = A4[0] - 2 * _MARGIN - 12
 _BODY = ParagraphStyle("body", fontName="Helvetica", fontSize=9, leading=11.5, textColor=HexColor(INK))
 _BOLD = ParagraphStyle("bold", _BODY, fontName="Helvetica-Bold")
-_HEADING = ParagraphStyle("heading", _BOLD, fontSize=12, leading=16, spaceBefore=13, keepWithNext=1)
+_HEADING = ParagraphStyle("heading", _BOLD, fontSize=12, leading=16, spaceBefore=13)
+_OPENING = 90
+"""A section begins on a new page unless so many points are left for its heading and its first rows."""
 _TITLE = ParagraphStyle("title", _BOLD, fontSize=19, leading=30)
 
 
@@ -32,10 +35,20 @@ def as_pdf(sheet: Sheet) -> bytes:
         Paragraph(_plain(sheet.summary), _BODY),
     ]
     for section in sheet.filled():
-        story += [Paragraph(_plain(section.title), _HEADING), _table(section)]
+        story += [CondPageBreak(_OPENING), Paragraph(_plain(section.title), _HEADING)]
+        story += [*([Paragraph(_plain(section.note), _BODY)] if section.note else []), _table(section)]
     margins: dict[str, Any] = {f"{side}Margin": _MARGIN for side in ("left", "right", "top", "bottom")}
-    SimpleDocTemplate(stream, pagesize=A4, title=title, author="dwd", invariant=True, **margins).build(story)
+    document = SimpleDocTemplate(stream, pagesize=A4, title=title, author="dwd", invariant=True, **margins)
+    foot = partial(_foot, sheet.footer)
+    document.build(story, onFirstPage=foot, onLaterPages=foot)
     return stream.getvalue()
+
+
+def _foot(text: str, canvas: Any, document: Any) -> None:
+    if text:
+        canvas.setFont("Helvetica", 7.5)
+        canvas.drawString(_MARGIN + 6, _MARGIN / 2, _known(text))
+        canvas.drawRightString(_MARGIN + 6 + _WIDTH, _MARGIN / 2, f"Page {document.page}")
 
 
 def _table(section: Section) -> Any:
@@ -57,6 +70,11 @@ def _table(section: Section) -> Any:
 
 
 def _plain(text: str) -> str:
-    """Escapes markup, and spells out the letters that the font lacks."""
-    known = text.encode("cp1252", "backslashreplace").decode("cp1252")
-    return f'<font color="{colour(text)}">{escape(known)}</font>'
+    """Escapes markup, and keeps line breaks."""
+    lines = escape(_known(text)).replace("\n", "<br/>")
+    return f'<font color="{colour(text)}">{lines}</font>'
+
+
+def _known(text: str) -> str:
+    """Spells out the letters that the font lacks."""
+    return visible(text).encode("cp1252", "backslashreplace").decode("cp1252")

@@ -5,7 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-GOOD, BAD, INK, RULE = "#17703a", "#b3261e", "#1c2733", "#d5dae0"
+GOOD, BAD, DOUBT, INK, RULE = "#17703a", "#b3261e", "#8a5a00", "#1c2733", "#d5dae0"
+_COLOURS = {
+    **dict.fromkeys(("passed", "met", "enforced", "in place"), GOOD),
+    **dict.fromkeys(("failed", "timed out", "stopped", "missed", "violated", "not in place"), BAD),
+    **dict.fromkeys(("not assessed", "not tested"), DOUBT),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +25,8 @@ class Bar:
 class Section:
     """A table. `shares` are the widths of its columns in percent.
 
-    `bars`, one for each row, fill the rest of the width. `head` may have one more word for them.
+    `bars`, one for each row, fill the rest of the width. `head` may have one more word for them. `note` stands
+    between the title and the table.
     """
 
     title: str
@@ -28,6 +34,7 @@ class Section:
     head: tuple[str, ...]
     rows: Sequence[tuple[str, ...]]
     bars: Sequence[Bar] = ()
+    note: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,6 +43,8 @@ class Sheet:
     verdict: str
     summary: str
     sections: Sequence[Section]
+    footer: str = ""
+    """One line for the foot of every page. A PDF that has it also numbers its pages."""
 
     def filled(self) -> list[Section]:
         """Returns the tables that have rows."""
@@ -44,6 +53,11 @@ class Sheet:
 
 def colour(text: str) -> str:
     """Returns the colour of a cell."""
-    if text in {"passed", "met"}:
-        return GOOD
-    return BAD if text in {"failed", "timed out", "stopped", "missed"} else INK
+    return _COLOURS.get(text, INK)
+
+
+def visible(text: str) -> str:
+    """Spells out control characters, and those that hide text or turn it around. Line breaks stay."""
+    if text.isprintable():
+        return text
+    return "".join(one if one.isprintable() or one == "\n" else ascii(one)[1:-1] for one in text)

@@ -1,0 +1,21 @@
+"""Makes the part of a report's file that its signature covers (`dwd.base.signed_reports`)."""
+
+from __future__ import annotations
+
+import json
+
+from dwd.base.json_form import to_json
+from dwd.papers.html_form import as_html
+from dwd.papers.sheet import Sheet
+
+
+def body_of(report: object, sheet: Sheet, form: str, signer: str) -> bytes:
+    """Returns the dataclass `report` as "json", or its sheet as "html" or "pdf". Call it off the event loop."""
+    if form == "json":
+        document = {**json.loads(to_json(report)), "signer": signer}
+        return json.dumps(document, indent=2).removesuffix("\n}").encode() + b","
+    if form == "html":
+        return as_html(sheet)
+    from dwd.papers.pdf_form import as_pdf  # noqa: PLC0415 - an idle daemon does not load reportlab
+
+    return as_pdf(sheet)
