@@ -31,6 +31,8 @@ Stamp = NewType("Stamp", int)
 
 CONTROL_GROUP = GroupId(0)
 FIRST_SHARD_GROUP = GroupId(1)
+AUDIT_GROUP = GroupId(1_000_000)
+"""The group of the audit trail. No shard is given this number."""
 
 ID_BITS = 63
 BLOCK_ID_BYTES = 16
@@ -39,6 +41,11 @@ STAMP_COUNTER_BITS = 16
 _JOB = re.compile(r"j([1-9][0-9]{0,18})")
 _EVENT = re.compile(r"e([1-9][0-9]{0,17})")
 _HEX16 = re.compile(r"[0-9a-f]{16}")
+
+
+def group_kind(group: int) -> str:
+    """Returns "control", "audit" or "shard"."""
+    return "control" if group == CONTROL_GROUP else "audit" if group == AUDIT_GROUP else "shard"
 
 
 def hex_id(value: int) -> str:

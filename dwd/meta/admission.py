@@ -1,7 +1,7 @@
 """Whether a proposal of another node may go into a group's log, judged while it can still be refused.
 
 What is in the log must be carried out by every replica, and what cannot be (bytes that are no command, a command of
-the other kind of group, numbers no database holds) would end the group on all of them at once. What a command may
+another kind of group, numbers no database holds) would end the group on all of them at once. What a command may
 or may not do is not judged here: that depends on the state it meets.
 """
 
@@ -15,18 +15,22 @@ from enum import Enum
 from typing import Any
 
 from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
-from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.ids import AUDIT_GROUP, GroupId, group_kind
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.meta.codec import decode_envelope
 from dwd.meta.core.apply import Checkpoint, RegisterSession, SetVersion
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.shard.commands import ShardCommand
+from dwd.meta.core.trail.commands import TrailCommand
 from dwd.meta.core.tx import INTEGER_MAX, INTEGER_MIN
 from dwd.meta.core.versions import NEWEST
 
 _EITHER: frozenset[type[Any]] = frozenset({RegisterSession, Checkpoint, SetVersion})
-_CONTROL: frozenset[type[Any]] = _EITHER | frozenset(typing.get_args(ControlCommand))
-_SHARD: frozenset[type[Any]] = _EITHER | frozenset(typing.get_args(ShardCommand))
+_BY_KIND: dict[str, frozenset[type[Any]]] = {
+    "control": _EITHER | frozenset(typing.get_args(ControlCommand)),
+    "shard": _EITHER | frozenset(typing.get_args(ShardCommand)),
+    "audit": _EITHER | frozenset(typing.get_args(TrailCommand)),
+}
 _NO_NUMBERS = frozenset({str, bytes, bool, types.NoneType, Ellipsis})
 
 
@@ -41,7 +45,7 @@ def check_proposal(group: GroupId, payload: bytes) -> None:
     if not 0 < envelope.version <= NEWEST:
         raise VersionRefused("meta.command_version", f"a command of version {envelope.version}, known: {NEWEST}")
     command = envelope.command
-    if type(command) not in (_CONTROL if group == CONTROL_GROUP else _SHARD):
+    if type(command) not in _BY_KIND[group_kind(group)] or (group == AUDIT_GROUP and envelope.once is not None):
         raise InvalidArgument("meta.wrong_group", f"{type(command).__name__} is no command of group {group}")
     if isinstance(command, SetVersion) and command.version > NEWEST:
         raise VersionRefused("meta.version_newer", f"version {command.version} is not known here, but 1 to {NEWEST}")

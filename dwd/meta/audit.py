@@ -14,6 +14,7 @@ from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, hex_id
 from dwd.meta.core.agreement import Evidence
 from dwd.observability.metrics import Audience, counter
+from dwd.raft.core.types import NO_REPLICA
 from dwd.raft.host.host import Host
 
 ROT = counter(
@@ -53,6 +54,8 @@ class Audit:
         self._suspicions: set[GroupId] = set()
         self.to_rescan: set[GroupId] = set()
         """Groups that are or were in quarantine, and whose new state has not been scanned for that."""
+        self.scan_first: set[GroupId] = set()
+        """Groups of which a reader has met a wrong replica."""
 
     async def testify(self, group: GroupId, replica: ReplicaId, index: LogIndex) -> Evidence:
         """Raises NotFound when that replica is not here, Unavailable."""
@@ -70,7 +73,10 @@ class Audit:
         self.to_rescan.add(group)  # the quarantine may be over before anybody looks
 
     def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
-        """Somebody doubts a replica of a group that this node may lead."""
+        """Somebody doubts a replica of a group that this node may lead. With NO_REPLICA, the one here is doubted too."""
+        if replica == NO_REPLICA and group in self._host.groups():
+            self.to_rescan.add(group)
+            self.scan_first.add(group)
         if group not in self._suspicions and group in self._host.groups():
             _log.warning("a replica is suspected", group=group, suspect=hex_id(replica), reason=reason[:200])
             self._suspicions.add(group)

@@ -12,7 +12,7 @@ from typing import TypeVar, get_args
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Corrupt, InvariantViolation, NotFound, StorageFailed, Unavailable, WrongShard
-from dwd.base.ids import CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.core import shard
 from dwd.meta.core.apply import Checkpoint, SetVersion
@@ -29,6 +29,7 @@ from dwd.meta.core.shard.queries import GetCounts, KeyedQuery, ListAnswer, ListO
 from dwd.meta.core.shard.ranges import successor
 from dwd.meta.core.shard.rows import PlacedBlock, ShardCounts
 from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
+from dwd.meta.core.trail.commands import FOUNDED_KIND, TrailCommand
 from dwd.meta.freshness import Freshness
 from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.peers import Peers
@@ -118,6 +119,10 @@ class MetaClient:
     ) -> Receipt:
         """Propose to a shard by its group. `fence`: on behalf of a job, under that lease or a newer one only."""
         return await self._proposer.propose(group, command, deadline=deadline, fence=fence)
+
+    async def trail(self, command: TrailCommand, *, deadline: float) -> Receipt:
+        """Propose to the group of the audit trail."""
+        return await self._proposer.propose(AUDIT_GROUP, command, deadline=deadline)
 
     async def route(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
         """Does `Router.propose` for another process of this node, which has encoded a command under its own session."""
@@ -225,6 +230,14 @@ class MetaClient:
     def shards(self) -> tuple[GroupId, ...]:
         """All shard groups of the map; none before the cluster is initialised, or this copy of control knows of it."""
         return tuple(dict.fromkeys(r.group for r in self._view.topology().shard_map.ranges))
+
+    def has_trail(self) -> bool:
+        """Whether the group of the audit trail exists, as far as this node's copy of control knows."""
+        return self._view.topology_or_none() is not None and self._view.has_records(FOUNDED_KIND)
+
+    def groups(self) -> tuple[GroupId, ...]:
+        """All groups of the cluster: control, the shards, and the audit trail once it exists."""
+        return (CONTROL_GROUP, *self.shards(), *((AUDIT_GROUP,) if self.has_trail() else ()))
 
     def position(self, group: GroupId) -> LogIndex:
         """What this node's replica of the group has applied; 0 without one."""

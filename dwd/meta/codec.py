@@ -29,7 +29,7 @@ from dwd.meta.core.control.shared import commands as federation_commands
 from dwd.meta.core.control.tallies import commands as tally_commands
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.once import Once
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import Query, StaleQuery
 from dwd.meta.core.shard import aging_commands, class_commands, restore_commands, upload_queries
 from dwd.meta.core.shard import commands as shard_commands
 from dwd.meta.core.shard import queries as shard_queries
@@ -40,6 +40,7 @@ from dwd.meta.core.shard.resharding import commands as resharding_commands
 from dwd.meta.core.shard.shared import conflict_commands, survey_queries
 from dwd.meta.core.shard.shared import queries as shared_queries
 from dwd.meta.core.shard.strong import commands as strong_commands
+from dwd.meta.core.trail import commands as trail_commands
 from dwd.pb.blocks.v1 import rebuilds_pb2
 from dwd.pb.failover.v1 import probes_pb2
 from dwd.pb.federation.v1 import links_pb2
@@ -61,6 +62,7 @@ from dwd.pb.meta.v1 import (
     strong_pb2,
     survey_pb2,
     tallies_pb2,
+    trail_pb2,
 )
 
 V = TypeVar("V")
@@ -89,6 +91,7 @@ _MESSAGES = (
     strong_pb2,
     survey_pb2,
     tallies_pb2,
+    trail_pb2,
     tree_pb2,
     voting_pb2,
 )
@@ -245,7 +248,7 @@ def _query_kinds(*modules: types.ModuleType) -> tuple[type[Any], ...]:
         value
         for module in modules
         for value in vars(module).values()
-        if isinstance(value, type) and issubclass(value, Query) and value is not Query
+        if isinstance(value, type) and issubclass(value, Query) and value not in {Query, StaleQuery}
     )
 
 
@@ -276,6 +279,7 @@ _QUERIES = _query_kinds(
     resharding_commands,
     survey_queries,
     federation_commands,
+    trail_commands,
 )
 _COMMANDS: tuple[type[Any], ...] = (
     RegisterSession,
@@ -283,6 +287,7 @@ _COMMANDS: tuple[type[Any], ...] = (
     SetVersion,
     *typing.get_args(control_commands.ControlCommand),
     *typing.get_args(shard_commands.ShardCommand),
+    *typing.get_args(trail_commands.TrailCommand),
 )
 _fences = plan_of(Fence)
 _onces = plan_of(Once)

@@ -7,7 +7,7 @@ from typing import Any, Protocol, TypeVar
 from dwd.base.errors import InvariantViolation, NotFound, Unavailable
 from dwd.base.ids import GroupId, LogIndex, NodeId
 from dwd.meta.core.outcome import Outcome
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import Query, StaleQuery
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.store.databases import Readable
 from dwd.observability import tracing
@@ -65,7 +65,10 @@ class LocalGroups:
         return found
 
     async def answer(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
-        """Linearizable."""
+        """Linearizable, unless the query asks for less."""
+        enough = query.index_min if isinstance(query, StaleQuery) else None
+        if enough is not None and self.holds(group) and self._host.applied(group) >= max(enough, 1):
+            return await self._databases.readers(group).answer(query, index_min=enough)
         try:
             index = await self._host.read_index(group, deadline=deadline)
         except NotFound as error:

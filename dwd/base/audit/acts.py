@@ -77,7 +77,7 @@ class Act:
 
 TEXT_FIELDS = tuple(field.name for field in fields(Act))[1:]
 
-_HEAD = struct.Struct(f">BQ{len(TEXT_FIELDS)}H")
+ACT_HEAD = struct.Struct(f">BQ{len(TEXT_FIELDS)}H")
 _texts = attrgetter(*TEXT_FIELDS)
 
 
@@ -86,9 +86,9 @@ def encode_act(act: Act) -> bytes:
     texts = _texts(act)
     joined = "".join(texts)
     if joined.isascii() and len(joined) <= TEXT_BYTES_MAX:
-        return _HEAD.pack(VERSION, act.at_ms, *map(len, texts)) + joined.encode()
+        return ACT_HEAD.pack(VERSION, act.at_ms, *map(len, texts)) + joined.encode()
     encoded = [_bounded(text.encode(errors="backslashreplace")) for text in texts]
-    return _HEAD.pack(VERSION, act.at_ms, *map(len, encoded)) + b"".join(encoded)
+    return ACT_HEAD.pack(VERSION, act.at_ms, *map(len, encoded)) + b"".join(encoded)
 
 
 def decode_act(body: bytes) -> Act:
@@ -104,8 +104,8 @@ def decode_act(body: bytes) -> Act:
 def split_act(body: bytes) -> tuple[int, list[str]]:
     """Returns an act's time, and its texts in the order of `TEXT_FIELDS`. Raises Corrupt."""
     try:
-        version, at_ms, *lengths = _HEAD.unpack_from(body)
-        ends = list(accumulate(lengths, initial=_HEAD.size))
+        version, at_ms, *lengths = ACT_HEAD.unpack_from(body)
+        ends = list(accumulate(lengths, initial=ACT_HEAD.size))
         if version != VERSION or ends[-1] != len(body) or max(lengths) > TEXT_BYTES_MAX:
             raise _malformed()
         return at_ms, [body[start:end].decode() for start, end in pairwise(ends)]

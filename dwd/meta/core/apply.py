@@ -3,7 +3,7 @@
 Invariants:
 * what an entry does depends on the entry and the database alone, never on the batch it came in;
 * a command is judged in full before its first write; a refusal that wrote is an InvariantViolation, which ends the
-  replica, as is a command of the other kind of group;
+  replica, as is a command of another kind of group;
 * commands are judged by the group's active version (dwd.meta.core.versions), never by what the binary knows; one that
   came with a later version is refused before it finds no table of its own (dwd.meta.core.since);
 * a command a session sent before is answered from its memory, never executed again (dwd.meta.core.sessions);
@@ -41,6 +41,8 @@ from dwd.meta.core.shard.commands import ShardCommand
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.since import needed_version, too_early
+from dwd.meta.core.trail import apply as trail_apply
+from dwd.meta.core.trail.commands import TrailCommand
 from dwd.meta.core.tx import At, Tx
 from dwd.meta.core.versions import KNOWN, Versions
 
@@ -71,7 +73,7 @@ class SetVersion:
     version: int
 
 
-Command = ControlCommand | ShardCommand | RegisterSession | Checkpoint | SetVersion
+Command = ControlCommand | ShardCommand | TrailCommand | RegisterSession | Checkpoint | SetVersion
 Upgraded = Callable[[int], None]
 """Called with the new active version once the tables are as it wants them."""
 Record = Callable[[int], None]
@@ -178,6 +180,29 @@ class ShardCommands:
 
     def reload(self) -> None:
         self.shard = Shard(self.shard.tx)
+
+
+class TrailCommands:
+    """No job writes to the trail, and every command writes all that it changes."""
+
+    def __init__(self, tx: Tx) -> None:
+        self._tx = tx
+
+    def apply(self, command: Command, at: At) -> Receipt:
+        if not isinstance(command, TrailCommand):
+            raise InvariantViolation(f"{type(command).__name__} is no command of the audit trail")
+        return trail_apply.apply(self._tx, command, at)
+
+    def is_closed(self) -> bool:
+        return False
+
+    def check_fence(self, fence: Fence) -> None: ...
+
+    def keep_fence(self, fence: Fence) -> None: ...
+
+    def flush(self) -> None: ...
+
+    def reload(self) -> None: ...
 
 
 class Engine:

@@ -48,6 +48,7 @@ from dwd.meta.core.shard.shared import schema as shared
 from dwd.meta.core.shard.shared.commands import SharedCommand
 from dwd.meta.core.shard.strong.commands import StrongCommand
 from dwd.meta.core.shard.version_commands import VersionCommand
+from dwd.meta.core.trail import commands as trail
 from dwd.meta.core.versions import OLDEST
 
 TOO_EARLY = "meta.version_needed"
@@ -76,6 +77,7 @@ SINCE: Mapping[type[object], int] = {
     SharePart: extents.VERSION,
     DeleteSeen: DELETE_SEEN_VERSION,
     RestoreVersion: classes.DEPOTS_VERSION,
+    **dict.fromkeys(typing.get_args(trail.TrailCommand), trail.VERSION),
 }
 """Commands that not every version knows, each with the first one that does. It never changes once it was released."""
 

@@ -3,6 +3,7 @@
 Every group stores its active version, and a command of its own log (`SetVersion`) raises it by one. What a command
 does, and how the tables look, follows from the active version alone, never from the binary: so daemons of different
 age apply the same log to the same rows. A group begins at OLDEST whoever creates it: `schema/*.sql` makes its tables.
+Only the group of the audit trail begins later, so upgrades from version 18 on meet three kinds of groups.
 
 Hazard: an upgrade may depend on the rows of its transaction alone, and stays as it is once it was released.
 """
@@ -28,11 +29,12 @@ from dwd.meta.core.shard.placing import vigils
 from dwd.meta.core.shard.resharding import schema as resharding
 from dwd.meta.core.shard.shared import schema as shared_shard
 from dwd.meta.core.shard.strong import schema as strong
+from dwd.meta.core.trail import commands as trail
 from dwd.meta.core.tx import Tx
 
 OLDEST = 1
 """What new groups begin at. It rises only in a release that no longer opens older groups."""
-NEWEST = 16
+NEWEST = 17
 """No release has versions above 1 yet: what they do may still change, and then clusters that run them, of development
 trees, are made anew.
 """
@@ -89,6 +91,10 @@ def _seeing(tx: Tx) -> None:
     tallies.upgrade(tx)
 
 
+def _trust(_tx: Tx) -> None:
+    """Version 17 changes no table. It says that every node can hold the group of the audit trail."""
+
+
 UPGRADES: Mapping[int, Upgrade] = {
     2: authorities.add_table,
     3: holdings.upgrade,
@@ -105,6 +111,7 @@ UPGRADES: Mapping[int, Upgrade] = {
     bundles.VERSION: bundles.upgrade,
     events.VERSION: _operations,
     records.TOGETHER_VERSION: _seeing,
+    trail.VERSION: _trust,
 }
 
 

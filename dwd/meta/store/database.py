@@ -25,7 +25,8 @@ from dwd.base.errors import (
     Unavailable,
     VersionRefused,
 )
-from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex, Stamp, Term
+from dwd.base.ids import AUDIT_GROUP, ClusterId, GroupId, LogIndex, Stamp, Term, group_kind
+from dwd.meta.core.trail import commands as trail
 from dwd.meta.core.tx import Row, Value
 from dwd.meta.core.versions import Versions
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
@@ -36,8 +37,7 @@ from dwd.runtime.system_errors import shortage
 PAGE_BYTES = 4_096
 SCHEMA_VERSION = 1
 UPGRADE = "upgrade the dwd binary of this node"
-APPLICATION_ID_CONTROL = 0x64776463
-APPLICATION_ID_SHARD = 0x64776473
+APPLICATION_IDS = {"control": 0x64776463, "shard": 0x64776473, "audit": 0x64776461}
 STATEMENTS_CACHED = 256
 WRITER_CACHE_KIB = 8_192
 READER_CACHE_KIB = 2_048
@@ -135,14 +135,13 @@ def connect_reader(path: Path, *, vfs: str, guest: bool = False) -> apsw.Connect
 
 
 def application_id(group: GroupId) -> int:
-    return APPLICATION_ID_CONTROL if group == CONTROL_GROUP else APPLICATION_ID_SHARD
+    return APPLICATION_IDS[group_kind(group)]
 
 
 def schema_of(group: GroupId) -> str:
     """The SQL that makes an empty database of this group's kind."""
-    own = "control.sql" if group == CONTROL_GROUP else "shard.sql"
     folder = resources.files("dwd.meta.schema")
-    return (folder / "common.sql").read_text() + (folder / own).read_text()
+    return (folder / "common.sql").read_text() + (folder / f"{group_kind(group)}.sql").read_text()
 
 
 def create(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, version: int) -> None:
@@ -153,7 +152,7 @@ def create(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, v
         connection.execute(schema_of(group))
         connection.execute(
             "INSERT INTO position VALUES (1, ?, ?, 0, 0, 0, ?, ?)",
-            (cluster, group, encode_configuration(EMPTY_CONFIGURATION), version),
+            (cluster, group, encode_configuration(EMPTY_CONFIGURATION), trail.VERSION if group == AUDIT_GROUP else version),
         )
 
 

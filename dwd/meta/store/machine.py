@@ -18,9 +18,9 @@ from time import thread_time
 import apsw
 
 from dwd.base.errors import Busy, Corrupt, InvariantViolation, NoSpace, NotFound, StorageFailed
-from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ClusterId, GroupId, LogIndex, group_kind
 from dwd.meta.codec import decode_envelope
-from dwd.meta.core.apply import ControlCommands, Engine, ShardCommands
+from dwd.meta.core.apply import ControlCommands, Engine, ShardCommands, TrailCommands
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.tx import At
@@ -95,7 +95,7 @@ class SqliteMachine:
         self._on_changed = on_changed
         self._on_rest = on_rest
         self._versions = versions
-        self._meter = meter if group != CONTROL_GROUP else None
+        self._meter = meter if group_kind(group) == "shard" else None
         self._batch: list[object] = []
         """The commands of the batch that is being applied, for the meter."""
         self._generations = Generations(directory, files)
@@ -290,7 +290,8 @@ class SqliteMachine:
     def _begin(self, connection: apsw.Connection) -> _Open:
         tx = SqliteTx(connection)
         control = ControlCommands(tx) if self._group == CONTROL_GROUP else None
-        engine = Engine(tx, control or ShardCommands(tx), self._record, self._keeper.upgraded, versions=self._versions)
+        commands = control or (TrailCommands(tx) if self._group == AUDIT_GROUP else ShardCommands(tx))
+        engine = Engine(tx, commands, self._record, self._keeper.upgraded, versions=self._versions)
         return _Open(connection=connection, control=control, engine=engine)
 
     def _apply_all(self, entries: Sequence[Entry]) -> tuple[SnapshotMeta, list[Outcome | None]]:

@@ -15,12 +15,13 @@ from typing import Any, TypeVar
 import apsw
 
 from dwd.base.errors import Corrupt, StorageFailed, Unavailable
-from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex
 from dwd.meta.core.control import read as control_read
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard import answer as shard_answer
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.commands import GetShardStanding
+from dwd.meta.core.trail import read as trail_read
 from dwd.meta.core.tx import Reader
 from dwd.meta.store import database
 from dwd.meta.store.database import SqliteTx, translated
@@ -32,6 +33,7 @@ A = TypeVar("A")
 
 THREADS = 2
 """For pages, over all groups of a node."""
+_LONG = (*shard_answer.LONG, *trail_read.LONG)
 
 
 class GroupReader:
@@ -109,7 +111,7 @@ class Readers:
         return self._short.inside(work, index_min=index_min)
 
     async def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
-        if not isinstance(query, shard_answer.LONG):
+        if not isinstance(query, _LONG):
             return self._metered(self._short, query, index_min)
         reader = self._idle.pop() if self._idle else GroupReader(self._group, self._live, vfs=self._vfs)
         work = asyncio.get_running_loop().run_in_executor(self._threads, self._metered, reader, query, index_min)
@@ -140,6 +142,8 @@ class Readers:
 def _answer(group: GroupId, reader: Reader, query: Query[Any]) -> Any:
     if group == CONTROL_GROUP:
         return control_read.answer(reader, query)
+    if group == AUDIT_GROUP:
+        return trail_read.answer(reader, query)
     if not isinstance(query, GetShardStanding) and bounds.is_closed(reader):
         raise bounds.closed()
     return shard_answer.answer(reader, query)

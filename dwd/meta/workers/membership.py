@@ -13,10 +13,11 @@ import structlog
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Busy, Conflict, DeadlineExceeded, DwError, NotLeader, SafetyRefused
-from dwd.base.ids import CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId, hex_id
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId, hex_id
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow
 from dwd.meta.core.membership import Seen, Step, StepChange, next_step, wanted
+from dwd.meta.core.trail.commands import FOUNDED_KIND
 from dwd.meta.view import ControlView
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, JointChange, Member, MemberRole
 from dwd.raft.status import GroupStatus
@@ -119,6 +120,8 @@ class MembershipWorker:
         return Progress.BUSY if steps else Progress.IDLE
 
     def _needs_a_look(self, group: GroupId) -> bool:
+        if group == AUDIT_GROUP and not self._view.has_records(FOUNDED_KIND):
+            return False  # its founder may yet have to begin it anew
         resting = self._host.hibernates(group) and self._settled.get(group) is self._view.topology()
         return not resting and self._host.leads(group) and not self._is_handed_on(group)
 

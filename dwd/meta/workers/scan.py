@@ -8,6 +8,7 @@ it is found only when somebody looks.
 from __future__ import annotations
 
 from collections import deque
+from itertools import islice
 
 from dwd.base.errors import Corrupt, NotFound, Unavailable
 from dwd.base.ids import GroupId
@@ -39,6 +40,8 @@ class ScanWorker:
         self._left: deque[GroupId] = deque()
 
     async def work(self) -> Progress:
+        self._left.extendleft(self._audit.scan_first.difference(islice(self._left, 2)))
+        self._audit.scan_first.clear()
         if not self._left:
             self._left.extend(self._host.groups())
         while self._left:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import assert_never
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument
-from dwd.base.ids import GroupId, ShardEpoch
+from dwd.base.ids import AUDIT_GROUP, GroupId, ShardEpoch
 from dwd.meta.core import pins
 from dwd.meta.core.control import resharding_commands as commands
 from dwd.meta.core.control.rows import ShardRange
@@ -93,6 +93,8 @@ def _begin(control: Control, command: commands.BeginResharding) -> Resharding:
     if len(spans) == 1 and len(present.ranges) + len(present.reshardings) >= SHARDS_MAX:
         raise Busy("shard.too_many", f"a cluster has at most {SHARDS_MAX} shards")
     first = max(present.last_group, *(one.group for one in present.ranges)) + 1
+    if AUDIT_GROUP in {first, first + 1}:
+        first = AUDIT_GROUP + 1
     begun = Resharding(
         id=first, job=command.job, parents=command.parents, start=start, cut=cut, end=end, voters=command.voters
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.base.errors import NotFound
-from dwd.base.ids import GroupId, JobId, NodeId, ShardEpoch
+from dwd.base.ids import AUDIT_GROUP, GroupId, JobId, NodeId, ShardEpoch
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.shard.ranges import LAST
 
@@ -69,6 +69,6 @@ class ShardMap:
 
     def has_replaced(self, group: GroupId) -> bool:
         """Returns whether the group was a shard, and its keys are others' now."""
-        if not 0 < group <= self.last_group or any(one.group == group for one in self.ranges):
+        if group == AUDIT_GROUP or not 0 < group <= self.last_group or any(one.group == group for one in self.ranges):
             return False
         return not any(one.bears(group) for one in self.reshardings)
