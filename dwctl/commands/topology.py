@@ -139,4 +139,4 @@ def _quorum(cost: topology_pb2.LossCost) -> str:
 def _stopped(cost: topology_pb2.LossCost) -> str:
     if cost.control_stopped:
         return "control"
-    return f"{cost.groups_stopped} shard{'' if cost.groups_stopped == 1 else 's'}"
+    return f"{cost.groups_stopped} group{'' if cost.groups_stopped == 1 else 's'}"

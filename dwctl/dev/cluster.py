@@ -251,6 +251,7 @@ def unsettled(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 
     if active < nodes * devices:
         return f"devices: {active} of {nodes * devices} active"
     if len(counts) < groups or min(counts) < voters:
+        groups = max(groups, len(counts))  # the audit trail is one more, where the daemons know it
         short = groups - sum(count >= voters for count in counts)
         return f"voters: {short} of {groups} groups have fewer than {voters}"
     return "" if found.health == "healthy" else f"health: {', '.join(found.reasons) or found.health}"

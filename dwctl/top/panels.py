@@ -16,6 +16,7 @@ from dwctl.text import natural, when
 from dwctl.top import cells
 from dwctl.top.cells import UNKNOWN, Cell
 from dwctl.top.rates import Flow, Rates
+from dwd.base.ids import group_kind
 from dwd.base.units import format_bytes, format_duration
 
 if TYPE_CHECKING:
@@ -208,13 +209,17 @@ def _behind(group: admin_pb2.GroupInfo) -> dict[str, int]:
 
 
 def _shard(group: admin_pb2.GroupInfo, shard: shards_pb2.ShardInfo | None, names: Mapping[str, str]) -> Row:
-    """Control has a row too, without load or size."""
+    """Control and the audit trail have rows too, without load or size."""
     standing = _GROUP_STATES.get(group_state(group), Cell("degraded", "yellow"))
     if shard is not None and shard.job and group.leader:
         standing = Cell(_SHARD_JOBS.get(shard.job_kind, shard.job_kind), "cyan")
     voters = sorted((names.get(one.node, one.node) for one in group.members if one.role == "voter"), key=natural)
     row = (
-        *(Cell(str(group.group) if group.group else "control", "bold"), standing, Cell(names.get(group.leader, "-"))),
+        *(
+            Cell(str(group.group) if group_kind(group.group) == "shard" else group_kind(group.group), "bold"),
+            standing,
+            Cell(names.get(group.leader, "-")),
+        ),
         *_load(shard),
         cells.count(max(_behind(group).values(), default=None)),
         *(cells.count(group.term), cells.size(group.log_bytes), Cell(" ".join(voters), "dim")),

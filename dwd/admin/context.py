@@ -12,6 +12,7 @@ from dwd.addresses.finder import Finder
 from dwd.admin.gateway_workers import GatewayWorker
 from dwd.admin.rpc.metrics.cluster import ClusterHistory
 from dwd.alerting.engine.desk import AlertDesk
+from dwd.audit.core.standing import Standing as TrailStanding
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
 from dwd.blocks.latency import Latencies
@@ -220,6 +221,7 @@ class AdminContext:
     finder: Finder
     known_nodes: Callable[[], Iterable[NodeId]]
     """Of the cluster, as far as this node knows, also without a copy of control."""
+    trail_standing: Callable[[], TrailStanding] = TrailStanding
 
     def deadline(self, seconds: float = OPERATION_SECONDS) -> float:
         """Absolute, on the clock's monotonic side. While a group here has no leader an operation gets

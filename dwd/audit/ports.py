@@ -67,6 +67,10 @@ class TrailReader(Protocol):
         """Returns the 32 raw bytes of the Ed25519 key that signs the roots."""
         ...
 
+    async def sign(self, message: bytes) -> bytes:
+        """Signs with that key. The message has to begin with a prefix of its own, which says what it is."""
+        ...
+
     async def trim(self, root: int) -> None:
         """Deletes the records that the signed roots up to this number cover. The caller keeps them elsewhere."""
         ...

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from dwd.base import subjects
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Term, hex_id
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, Term, group_kind, hex_id
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
 from dwd.meta.core.control.queries import Topology
@@ -114,8 +114,9 @@ def _why_it_gave_up(
 
 def _named(groups: Sequence[GroupId]) -> str:
     """Returns "control and shards 1, 4", or "control and 800 shards"."""
-    shards = [str(group) for group in groups if group != CONTROL_GROUP]
+    shards = [str(group) for group in groups if group_kind(group) == "shard"]
     listed = f"{len(shards):,} shards" if len(shards) > GROUPS_NAMED_MAX else f"shards {', '.join(shards)}"
     parts = ["control"] if CONTROL_GROUP in groups else []
     parts += [f"shard {shards[0]}" if len(shards) == 1 else listed] if shards else []
+    parts += ["the audit trail"] if AUDIT_GROUP in groups else []
     return " and ".join(parts)

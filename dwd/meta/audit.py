@@ -73,7 +73,7 @@ class Audit:
         self.to_rescan.add(group)  # the quarantine may be over before anybody looks
 
     def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
-        """Somebody doubts a replica of a group that this node may lead. With NO_REPLICA, the one here is doubted too."""
+        """Somebody doubts a replica of a group that this node may lead. NO_REPLICA stands for all of them."""
         if replica == NO_REPLICA and group in self._host.groups():
             self.to_rescan.add(group)
             self.scan_first.add(group)

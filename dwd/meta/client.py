@@ -11,7 +11,7 @@ from functools import partial
 from typing import TypeVar, get_args
 
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import Corrupt, InvariantViolation, NotFound, StorageFailed, Unavailable, WrongShard
+from dwd.base.errors import Corrupt, DwError, InvariantViolation, NotFound, StorageFailed, Unavailable, WrongShard
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.core import shard
@@ -233,7 +233,10 @@ class MetaClient:
 
     def has_trail(self) -> bool:
         """Whether the group of the audit trail exists, as far as this node's copy of control knows."""
-        return self._view.topology_or_none() is not None and self._view.has_records(FOUNDED_KIND)
+        try:
+            return self._view.has_records(FOUNDED_KIND)
+        except DwError:  # there is no copy of control here now
+            return False
 
     def groups(self) -> tuple[GroupId, ...]:
         """All groups of the cluster: control, the shards, and the audit trail once it exists."""

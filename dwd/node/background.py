@@ -81,6 +81,7 @@ from dwd.transfer.places import Places
 _log = structlog.get_logger("dwd.node")
 
 WOKEN_BY_CONTROL = (
+    "audit.found",
     "node.announce",
     "node.certificate",
     "objects.notify",
@@ -299,6 +300,8 @@ class Background:
             UpkeepWorker(client=meta, clock=essentials.clock),
             DeletionWorker(client=meta, clock=essentials.clock),
             reporter(essentials.identity.node_id, meta, self.metadata.host, self.healing, essentials.clock),
+            self.metadata.trail_parts.founder,
+            self.metadata.trail_parts.rooting,
             self.jobs.runner,
             FenceSweeper(meta=meta, clock=essentials.clock),
             ScanWorker(host=self.metadata.host, audit=self.metadata.audit),

@@ -90,6 +90,7 @@ class Daemon:
                 paths=essentials.paths,
             )
             await raise_versions(metadata.client, bootstrap, essentials.clock)
+            await metadata.trail_parts.founder.work()
         background.workers.add(history.worker)
         background.start(listeners.addresses)
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:

@@ -174,6 +174,7 @@ def _admin_context(
         jobs=background.jobs.book,
         history=history.cluster,
         alerts=alerts,
+        trail_standing=metadata.trail_parts.recorder.standing,
         channels=network.channels,
         workers=background.workers,
         gateway_workers=crew.status,

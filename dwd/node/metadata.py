@@ -1,4 +1,4 @@
-"""Consensus and metadata of a node: host, databases, client."""
+"""Consensus and metadata of a node: host, databases, client, audit trail."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 
+from dwd.audit.parts import TrailParts
+from dwd.audit.ports import Trail, TrailReader
 from dwd.meta.audit import Audit
 from dwd.meta.client import LEAVE_SECONDS, MetaClient
 from dwd.meta.local import LocalGroups
@@ -16,6 +18,7 @@ from dwd.meta.rpc.service import MetaService
 from dwd.meta.store.databases import Databases
 from dwd.node.essentials import Essentials
 from dwd.node.network import Network
+from dwd.node.trail import open_trail
 from dwd.raft.host.host import Host
 from dwd.raft.options import HostOptions
 from dwd.raft.ports import LogStore
@@ -40,6 +43,15 @@ class Metadata:
     databases: Databases
     audit: Audit
     recovery: Execution
+    trail_parts: TrailParts
+
+    @property
+    def trail(self) -> Trail:
+        return self.trail_parts.recorder
+
+    @property
+    def trail_reader(self) -> TrailReader:
+        return self.trail_parts.reader
 
     def leave(self) -> None:
         """Begin to stop: whoever waits for a quorum that is gone is not waited for long."""
@@ -50,13 +62,7 @@ class Metadata:
     @asynccontextmanager
     async def open(cls, essentials: Essentials, network: Network, log: LogStore) -> AsyncIterator[Metadata]:
         """Recover every group of the log. Raises DwError."""
-        transport = GrpcTransport(
-            node=essentials.identity.node_id,
-            channels=network.channels,
-            epochs=essentials.epochs,
-            introduce=partial(network.introduce, essentials),
-        )
-        transport.register(network.server)
+        transport = _transport(essentials, network)
         clocks = GrpcClocks(network.channels, essentials.clock)
         clocks.register(network.server)
         databases = Databases(
@@ -79,8 +85,8 @@ class Metadata:
             on_fatal=essentials.on_fatal,
             clocks=clocks,
         )
-        audit = Audit(host)
-        network.server.add(MetaService(LocalGroups(host, databases), host, audit, essentials.clock).register)
+        audit, local = Audit(host), LocalGroups(host, databases)
+        network.server.add(MetaService(local, host, audit, essentials.clock).register)
         peers = GrpcPeers(network.channels, essentials.clock)
         client = MetaClient(
             node=essentials.identity.node_id,
@@ -95,10 +101,15 @@ class Metadata:
         try:
             await host.start()
             network.follow(essentials, client.view, client.freshness)
-            async with Tasks("metadata", lambda _name, error: essentials.on_fatal(error)) as tasks:
+            async with (
+                Tasks("metadata", lambda _name, error: essentials.on_fatal(error)) as tasks,
+                open_trail(essentials, network, host, client, local, peers, audit) as trail,
+            ):
                 _ = tasks.spawn(client.freshness.run(), name="freshness")
                 with host.watched():
-                    yield cls(host=host, client=client, databases=databases, audit=audit, recovery=recovery)
+                    yield cls(
+                        host=host, client=client, databases=databases, audit=audit, recovery=recovery, trail_parts=trail
+                    )
         finally:
             client.close()
             await peers.close()
@@ -106,6 +117,17 @@ class Metadata:
             await lanes.close()
             await bulk.close()
             databases.close()
+
+
+def _transport(essentials: Essentials, network: Network) -> GrpcTransport:
+    transport = GrpcTransport(
+        node=essentials.identity.node_id,
+        channels=network.channels,
+        epochs=essentials.epochs,
+        introduce=partial(network.introduce, essentials),
+    )
+    transport.register(network.server)
+    return transport
 
 
 def _options(essentials: Essentials) -> HostOptions:

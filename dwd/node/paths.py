@@ -21,6 +21,7 @@ data_dir/      node.json           whose data this is, written once
                log/ groups/ snapshots/
                metrics.sqlite      the history of this node's metrics (dwd.observability.history)
                slo/                counts of SLOs that control does not have yet (dwd.slo.spool)
+               audit/              acts that the audit trail does not have yet (dwd.audit.spool)
                scratch/            what backups and drills need for a while (dwd.dr)
 """
 
@@ -78,6 +79,10 @@ class Paths:
     @property
     def slo(self) -> Path:
         return self.data / "slo"
+
+    @property
+    def audit(self) -> Path:
+        return self.data / "audit"
 
     @property
     def scratch(self) -> Path:

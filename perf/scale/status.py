@@ -123,7 +123,7 @@ async def _ask_all(answers: Mapping[NodeId, bytes]) -> dict[NodeId, pb.NodeStatu
 
 def _put_together(fleet: Fleet, heard: dict[NodeId, pb.NodeStatusReply]) -> bytes:
     reply = pb.ClusterStatusReply(layout_epoch=1)
-    add_answers(reply, fleet.topology, tuple(fleet.shards), heard, buckets=1)
+    add_answers(reply, fleet.topology, (CONTROL_GROUP, *fleet.shards), heard, buckets=1)
     assert reply.health == "healthy", reply.reasons[:3]
     return reply.SerializeToString()
 

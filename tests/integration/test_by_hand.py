@@ -30,7 +30,7 @@ def test_three_nodes_become_a_cluster_when_installed_by_hand(tmp_path: Path) -> 
             found = first.dwctl("cluster", "status").good().json
             voters = [sum(m["role"] == "voter" for m in g["members"]) for g in found["groups"]]
             active = [d["state"] for d in found["devices"]]
-            return found["health"] == "healthy" and voters == [3, 3] and active == ["active"] * 3
+            return found["health"] == "healthy" and voters == [3, 3, 3] and active == ["active"] * 3
 
         until("three voters and three devices", settled)
         settings = first.s3_settings()
@@ -50,7 +50,7 @@ def issuer(tmp_path_factory: pytest.TempPathFactory):
 
 
 def test_a_new_cluster_has_the_newest_versions_when_it_is_ready(issuer: Node) -> None:
-    assert [group["version"] for group in issuer.dwctl("raft", "status").good().json["groups"]] == [NEWEST, NEWEST]
+    assert [group["version"] for group in issuer.dwctl("raft", "status").good().json["groups"]] == [NEWEST] * 3
     assert "active version raised" not in (issuer.root / "dwd.log").read_text(), "it was left to a worker"
 
 

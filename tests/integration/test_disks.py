@@ -45,10 +45,11 @@ def more(cluster: Cluster, stored: dict[str, int], name: str) -> None:
 
 
 def voter(cluster: Cluster) -> str:
-    """A node that votes in both groups and leads none."""
+    """A node that votes in control and in the shard, and leads neither."""
     found = cluster.wait_healthy()
     names = {n["id"]: n["name"] for n in found["nodes"]}
-    voting = [{m["node"] for m in g["members"] if m["role"] == "voter" and not m["leader"]} for g in found["groups"]]
+    both = [group for group in found["groups"] if group["kind"] != "audit"]
+    voting = [{m["node"] for m in g["members"] if m["role"] == "voter" and not m["leader"]} for g in both]
     return names[min(set.intersection(*voting))]
 
 

@@ -34,7 +34,7 @@ def test_status_names_leaders_terms_and_devices(cluster: Cluster) -> None:
     found = until("every node has answered, and the blocks are counted", settled)
     ids = {n["id"] for n in found["nodes"]}
     assert len(ids) == 6
-    assert {g["kind"] for g in found["groups"]} == {"control", "shard"}
+    assert {g["kind"] for g in found["groups"]} == {"control", "shard", "audit"}
     for group in found["groups"]:
         assert group["leader"] in ids
         assert group["term"] >= 1

@@ -186,7 +186,7 @@ def test_cluster_serves_while_its_nodes_are_upgraded_in_turn(
         mixed.serves("a-newer-node-leads")
         until("no version is raised yet", lambda: mixed.versions() == [OLDEST, OLDEST])
         mixed.renew("n2", "n3")
-        until("versions are raised", lambda: mixed.versions() == [NEWEST, NEWEST])
+        until("versions are raised, and the audit trail begins", lambda: mixed.versions() == [NEWEST] * 3)
         mixed.serves("all-are-newer")
         mixed.check()
         cluster.wait_whole(pages=True)
@@ -219,7 +219,7 @@ def test_cluster_serves_through_every_node_at_each_step_of_an_upgrade(
         assert mixed.versions() == [OLDEST, OLDEST]
         with mixed.load():
             mixed.renew("n2")
-            until("versions are raised", lambda: mixed.versions() == [NEWEST, NEWEST])
+            until("versions are raised, and the audit trail begins", lambda: mixed.versions() == [NEWEST] * 3)
             mixed.serves("all-are-newer")
         mixed.check()
         cluster.wait_whole(pages=True)
@@ -261,7 +261,7 @@ def test_nodes_of_both_kinds_join_go_back_and_rebuild_each_others_devices(
             older.source = None
             with older.daemon() as renewed:
                 older.wait_ready(renewed)
-                until("versions are raised", lambda: mixed.versions() == [NEWEST, NEWEST])
+                until("versions are raised, and the audit trail begins", lambda: mixed.versions() == [NEWEST] * 3)
                 late = Node(tmp_path / "late", "late", source=earlier)
                 told = mixed.join(late, by="n1", code=None)
                 assert "join.version_older" in told

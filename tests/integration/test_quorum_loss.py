@@ -75,9 +75,9 @@ def plan(cluster: Cluster) -> dict[str, Any]:
         if ran.code == 4:
             return None
         found: dict[str, Any] = ran.good().json
-        return found if len(found["groups"]) == 2 else None
+        return found if len(found["groups"]) == 3 else None
 
-    return until("both groups are without a quorum", look)
+    return until("all groups are without a quorum", look)
 
 
 def apply(cluster: Cluster, plan_hash: str) -> Any:
@@ -141,7 +141,7 @@ def test_survivor_of_three_goes_on_when_two_are_destroyed(make_cluster: Callable
     assert cluster.dwctl("cluster", "recover", "plan").code == 4, "nothing is given up while a quorum lives"
     settled, running = lose(cluster, ("n2", "n3"))
     found = plan(cluster)
-    assert [group["losses_possible"] for group in found["groups"]] == [True, True]
+    assert [group["losses_possible"] for group in found["groups"]] == [True] * 3
     assert sorted(node["name"] for node in found["gone"]) == ["n2", "n3"]
     assert apply(cluster, "0" * 32).code == 8
     assert apply(cluster, found["hash"]).good().json["finished"]
@@ -152,7 +152,7 @@ def test_survivor_of_three_goes_on_when_two_are_destroyed(make_cluster: Callable
     until("the wiped node votes again", voters(cluster, 2))
     check_kept(cluster, settled, running)
     (record,) = cluster.dwctl("cluster", "recover", "history").good().json["recoveries"]
-    assert (record["plan"], record["groups"]) == (found["hash"], 2)
+    assert (record["plan"], record["groups"]) == (found["hash"], 3)
 
 
 @pytest.mark.campaign

@@ -100,6 +100,9 @@ class MemoryTrail:
     async def public_key(self) -> bytes:
         return self.key.public_key().public_bytes_raw()
 
+    async def sign(self, message: bytes) -> bytes:
+        return self.key.sign(message)
+
     async def trim(self, root: int) -> None:
         self._require_quorum()
         if not 1 <= root <= len(self._roots):

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from dwd.admin.context import AdminContext
 from dwd.base.errors import DwError
-from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.ids import GroupId, group_kind
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 FIGURES_SECONDS = 1.0
@@ -91,7 +91,11 @@ def _told_by(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:
     """
     if answer.by_shard or not answer.HasField("usage"):
         return answer.shards
-    led = [group.group for group in answer.groups if group.group != CONTROL_GROUP and _is_led_by(group, answer.node.id)]
+    led = [
+        group.group
+        for group in answer.groups
+        if group_kind(group.group) == "shard" and _is_led_by(group, answer.node.id)
+    ]
     figures = [pb.ShardFigures(group=group, leads=True) for group in led]
     if figures:
         first, usage, redundancy = figures[0], answer.usage, answer.redundancy

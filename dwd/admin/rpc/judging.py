@@ -5,19 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from dwd.admin.why.explanation import RECOVER
-from dwd.base.ids import CONTROL_GROUP
-from dwd.base.units import format_time
+from dwd.base.ids import AUDIT_GROUP, group_kind
+from dwd.base.units import counted, format_time
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 
 def judge(reply: pb.ClusterStatusReply) -> None:
     """Fills in health, reasons, and whether all is redundant: where that is not known it stays absent."""
-    leaderless = [f"group {g.group} ({kind_of(g.group)}) has no leader" for g in reply.groups if not g.leader]
-    without_quorum = bool(leaderless)
+    unled = [group.group for group in reply.groups if not group.leader]
+    leaderless = [f"group {group} ({group_kind(group)}) has no leader" for group in unled if group != AUDIT_GROUP]
     if not reply.layout_epoch:
         leaderless.append("no layout: no device has been added")
     reasons = [*_of_nodes(reply), *leaderless, *_of_groups(reply), *_of_devices(reply), *_of_blocks(reply)]
-    if without_quorum:
+    reasons += _of_trail(reply, led=AUDIT_GROUP not in unled)
+    if unled:
         reasons.append(RECOVER)
     reply.reasons.extend(reasons)
     if reply.redundancy.HasField("blocks_degraded"):
@@ -38,12 +39,13 @@ def judge(reply: pb.ClusterStatusReply) -> None:
         for n in reply.nodes
         if n.disk_slow
     )
+    reply.reasons.extend(
+        f"node {n.name or n.id} has lost {counted(n.audit_lost, 'act')} for the audit trail since it started"
+        for n in reply.nodes
+        if n.audit_lost
+    )
     if reply.uncounted_shards and not reply.unknown_shards:
         reply.reasons.append(f"the blocks of {shards_named(reply.uncounted_shards)} are being counted")
-
-
-def kind_of(group: int) -> str:
-    return "control" if group == CONTROL_GROUP else "shard"
 
 
 def shards_named(groups: Iterable[int]) -> str:
@@ -69,7 +71,7 @@ def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
     for group in reply.groups:
         if group.leader and names and group.leader not in up:
             who = names.get(group.leader, group.leader)
-            yield f"group {group.group} ({kind_of(group.group)}): its leader, {who}, does not answer"
+            yield f"group {group.group} ({group_kind(group.group)}): its leader, {who}, does not answer"
         for member in group.members:
             if member.state in {"missing", "failed"}:
                 yield f"group {group.group}: the replica on node {member.node} is {member.state}"
@@ -78,6 +80,16 @@ def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
                 yield f"group {group.group}: the replica on node {member.node} {why}"
         if group.alarm:
             yield f"group {group.group}: {group.alarm}"
+
+
+def _of_trail(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
+    """The cluster goes on without its trail, so it is degraded and not unavailable."""
+    if not led:
+        yield f"group {AUDIT_GROUP} (audit) has no leader: access that must be audited first is refused"
+    for node in reply.nodes:
+        if node.HasField("audit_waiting"):
+            spooled = counted(node.audit_waiting, "act")
+            yield f"node {node.name or node.id} cannot reach the audit trail; its spool holds {spooled}"
 
 
 def _of_devices(reply: pb.ClusterStatusReply) -> Iterator[str]:

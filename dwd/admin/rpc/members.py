@@ -10,7 +10,7 @@ from dwd.admin.context import AdminContext
 from dwd.admin.rpc.leaders import at_leader
 from dwd.admin.rpc.raft_status import role_name
 from dwd.base.errors import InvalidArgument
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, group_kind, hex_id
 from dwd.meta.core import pins
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.naming import node_named
@@ -75,7 +75,7 @@ async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb
 
 def _voters(request: pb.ChangeMembersRequest) -> str:
     """Return the setting that stands for the voters asked for. Raises InvalidArgument."""
-    if request.voters not in {"5", THREE_AND_TWO} or request.verb != _Verb.AUTO or request.group == CONTROL_GROUP:
+    if request.voters not in {"5", THREE_AND_TWO} or request.verb != _Verb.AUTO or group_kind(request.group) != "shard":
         raise InvalidArgument(
             "raft.voters",
             "voters are 5 or 3+2, and only a shard whose members the cluster chooses has that choice",

@@ -10,9 +10,8 @@ import asyncio
 from collections.abc import Collection, Iterable
 
 from dwd.admin.context import PEER_SECONDS, AdminContext
-from dwd.admin.rpc.judging import kind_of
 from dwd.base.errors import DwError, NotFound
-from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, hex_id
+from dwd.base.ids import GroupId, LogIndex, NodeId, group_kind, hex_id
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow
 from dwd.meta.core.membership import outstanding, pin_of, wanted
@@ -83,7 +82,7 @@ def _add_aim(made: pb.RaftReplica, status: GroupStatus, topology: Topology) -> N
 def _wanted(
     context: AdminContext, groups: Collection[GroupId], heard: Iterable[pb.RaftStatusReply]
 ) -> tuple[GroupId, ...]:
-    known = {CONTROL_GROUP, *context.meta.shards(), *(GroupId(r.group) for a in heard for r in a.replicas)}
+    known = {*context.meta.groups(), *(GroupId(r.group) for a in heard for r in a.replicas)}
     unknown = sorted(set(groups) - known)
     if unknown:
         raise NotFound("raft.no_group", f"there is no group {unknown[0]}", hint="`dwctl raft status` shows the groups")
@@ -131,7 +130,7 @@ def _node_state(row: NodeRow, answered: bool) -> str:
 
 
 def _group(group: GroupId, replicas: list[pb.RaftReplica]) -> pb.RaftGroup:
-    made = pb.RaftGroup(group=group, kind=kind_of(group))
+    made = pb.RaftGroup(group=group, kind=group_kind(group))
     if not replicas:
         return made
     leading = [r for r in replicas if r.role == "leader"]

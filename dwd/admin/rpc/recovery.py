@@ -17,10 +17,9 @@ import structlog
 from dwd.addresses.core.hints import is_address
 from dwd.admin.context import OPERATION_SECONDS, PEER_SECONDS, AdminContext
 from dwd.admin.recoveries import record_command, records
-from dwd.admin.rpc.judging import kind_of
 from dwd.admin.rpc.leaders import stub_of
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
-from dwd.base.ids import CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId, Term, hex_id
+from dwd.base.ids import CONTROL_GROUP, ID_BITS, NodeId, ReplicaId, Term, group_kind, hex_id
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.raft.quorum_loss.epochs import epoch_name
 from dwd.raft.quorum_loss.plan import (
@@ -189,9 +188,8 @@ async def _ask(context: AdminContext, node: NodeId) -> _Answer | None:
 
 
 def _plan(context: AdminContext, answers: Sequence[_Answer]) -> RecoveryPlan:
-    topology = context.meta.view.topology_or_none()
-    shards = {r.group for r in topology.shard_map.ranges} if topology is not None else set()
-    plan = make_plan((answer.report for answer in answers), context.known_nodes(), sorted({CONTROL_GROUP, *shards}))
+    groups = (CONTROL_GROUP,) if context.meta.view.topology_or_none() is None else context.meta.groups()
+    plan = make_plan((answer.report for answer in answers), context.known_nodes(), sorted(groups))
     if context.node not in plan.nodes:
         raise _not_a_survivor()
     return plan
@@ -344,7 +342,7 @@ def _group_message(plan: GroupPlan, names: dict[NodeId, str]) -> pb.LostGroup:
     surviving = {survivor.replica for survivor in plan.survivors}
     made = pb.LostGroup(
         group=plan.group,
-        kind=kind_of(GroupId(plan.group)),
+        kind=group_kind(plan.group),
         chosen=hex_id(plan.chosen) if plan.chosen else "",
         committed_index=plan.committed,
         kept_index=plan.kept,

@@ -17,9 +17,9 @@ from dwd.admin.rpc.alerts.reading import count_alerts
 from dwd.admin.rpc.certificates import authority_infos, certificate_alarms, certificate_info, is_urgent
 from dwd.admin.rpc.device_state import full_since_unix_ms, state_of
 from dwd.admin.rpc.figures import add_figures, add_figures_here, buckets_known
-from dwd.admin.rpc.judging import judge, kind_of
+from dwd.admin.rpc.judging import judge
 from dwd.base.errors import DwError
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
+from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
@@ -57,6 +57,10 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
     full = context.host.full()
     if full is not None:
         reply.node.full, reply.node.full_since_unix_ms = full[0], now_ms - int(full[1] * 1000)
+    trail = context.trail_standing()
+    reply.node.audit_lost = trail.lost
+    if trail.stalled:
+        reply.node.audit_waiting = trail.waiting
     reply.groups.extend(group_info(context.host.status(group)) for group in context.host.groups())
     reply.devices.extend(
         pb.DeviceInfo(
@@ -99,7 +103,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
         reply.alerts.CopyFrom(await count_alerts(context.alerts))
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
-    add_answers(reply, topology, context.meta.shards(), heard, buckets=buckets_known(context))
+    add_answers(reply, topology, context.meta.groups(), heard, buckets=buckets_known(context))
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
     if reply.health == "healthy" and is_urgent(reply.nodes, reply.authorities):
@@ -110,7 +114,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
 def add_answers(
     reply: pb.ClusterStatusReply,
     topology: Topology,
-    shards: Sequence[GroupId],
+    groups: Sequence[GroupId],
     heard: dict[NodeId, pb.NodeStatusReply],
     *,
     buckets: int | None,
@@ -119,9 +123,9 @@ def add_answers(
     _add_nodes(reply, topology, heard)
     _add_absences(reply, topology)
     _add_devices(reply, topology, heard)
-    _add_groups(reply, (CONTROL_GROUP, *shards), heard.values())
+    _add_groups(reply, groups, heard.values())
     _add_quarantines(reply, heard)
-    add_figures(reply, shards, heard.values(), buckets=buckets)
+    add_figures(reply, [group for group in groups if group_kind(group) == "shard"], heard.values(), buckets=buckets)
     judge(reply)
 
 
@@ -186,7 +190,9 @@ def _add_groups(reply: pb.ClusterStatusReply, groups: Iterable[GroupId], answers
             rank, group = (leads, view.term, view.applied_index), view.group
             if group not in best or best[group][0] < rank:
                 best[group] = (rank, view)
-    reply.groups.extend(best[one][1] if one in best else pb.GroupInfo(group=one, kind=kind_of(one)) for one in groups)
+    reply.groups.extend(
+        best[one][1] if one in best else pb.GroupInfo(group=one, kind=group_kind(one)) for one in groups
+    )
 
 
 def _add_quarantines(reply: pb.ClusterStatusReply, heard: dict[NodeId, pb.NodeStatusReply]) -> None:
@@ -224,7 +230,7 @@ def node_info(row: NodeRow) -> pb.NodeInfo:
 def group_info(status: GroupStatus) -> pb.GroupInfo:
     info = pb.GroupInfo(
         group=status.group,
-        kind=kind_of(status.group),
+        kind=group_kind(status.group),
         leader=hex_id(status.leader_node) if status.leader_node else "",
         term=status.term,
         commit_index=status.commit,

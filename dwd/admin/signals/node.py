@@ -9,7 +9,7 @@ from dwd.admin.rpc.device_state import state_of
 from dwd.admin.signals import gauges
 from dwd.admin.signals.gauges import Values
 from dwd.base.errors import NotFound
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, group_kind, hex_id
 from dwd.base.work import Work
 from dwd.healing.walker import Walker
 from dwd.raft.core.quorum import majority
@@ -40,7 +40,7 @@ def of_groups(host: HostView, down: Collection[NodeId], uncounted: int) -> Work[
         gauges.LEADERLESS: len(leaderless),
         gauges.AT_RISK: at_risk,
         gauges.BROKEN: broken,
-        gauges.UNCOUNTED: uncounted + sum(group != CONTROL_GROUP for group in leaderless),
+        gauges.UNCOUNTED: uncounted + sum(group_kind(group) == "shard" for group in leaderless),
         gauges.NODE_FULL: host.full() is not None,
     }
     return ((instrument, count, {}) for instrument, count in counts.items())

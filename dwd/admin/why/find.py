@@ -16,7 +16,7 @@ from dwd.admin.why import alert, bucket, cluster, device, goal, group, job, node
 from dwd.admin.why.explanation import Explanation
 from dwd.admin.why.seen import Seen
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.ids import CONTROL_GROUP, parse_job_name
+from dwd.base.ids import CONTROL_GROUP, group_kind, parse_job_name
 from dwd.base.short_ids import SHORT_CHARS_MIN
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
 from dwd.meta.core.control.rows import BucketRow, BucketState
@@ -94,9 +94,10 @@ async def _group(context: AdminContext, seen: Seen, name: str) -> Explanation | 
     found = seen.group(CONTROL_GROUP) if is_control else seen.group(int(name)) if _NUMBER.fullmatch(name) else None
     if found is None:
         return None
-    if found.group != CONTROL_GROUP:
+    if group_kind(found.group) == "shard":
         return await shard.explain(context, seen, found)
-    return group.explain(seen, found, job.about(context, {str(CONTROL_GROUP), CONTROL}, arguments={"group"}))
+    names = {str(found.group), group_kind(found.group)}
+    return group.explain(seen, found, job.about(context, names, arguments={"group"}))
 
 
 async def _device(context: AdminContext, seen: Seen, name: str) -> Explanation | None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dwd.admin.why.explanation import RECOVER, Explanation, Reason
 from dwd.admin.why.seen import GroupSeen, Seen
 from dwd.base import subjects
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import group_kind
 
 FINE = frozenset({"leader", "replicate", "unknown"})
 BEHIND = frozenset({"probe", "snapshot"})
@@ -17,7 +17,7 @@ def explain(seen: Seen, group: GroupSeen, jobs: tuple[Reason, ...] = ()) -> Expl
     led = f"led by {group.leader}" if group.leader else "without a leader"
     return Explanation(
         id=str(group.group),
-        what="group" if group.group == CONTROL_GROUP else "shard",
+        what="shard" if group_kind(group.group) == "shard" else "group",
         standing=led,
         reasons=(*reasons(seen, group), *jobs),
         subjects=(subjects.group(group.group),),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import group_kind
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,7 +57,7 @@ class GroupSeen:
 
     @property
     def name(self) -> str:
-        return f"group {self.group} ({'control' if self.group == CONTROL_GROUP else 'shard'})"
+        return f"group {self.group} ({group_kind(self.group)})"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from dwd.base.audit.acts import Act
 from dwd.base.audit.records import GENESIS, Record
 
-PAGE_RECORDS_MAX = 10_000
 MATCHED = ("user", "bucket", "action", "outcome", "address", "request_id", "kind", "credential")
 """The fields that a query compares with those of an act."""
 

@@ -20,7 +20,7 @@ from dwd.base.ids import ClusterId, Stamp
 ROOT_RECORDS_MAX = 1 << 18
 """A busy hour has several roots, so that a proof or a sealed segment is of bounded size."""
 
-_PREFIX = b"dwd audit root 1\n"
+ROOT_PREFIX = b"dwd audit root 1\n"
 _NUMBERS = struct.Struct(">QQQQ")
 
 
@@ -46,7 +46,7 @@ class Root:
     def message(self) -> bytes:
         """The bytes that are signed."""
         numbers = _NUMBERS.pack(self.number, self.first, self.last, self.stamp)
-        return b"".join((_PREFIX, self.cluster.encode(), numbers, self.tree, self.head, self.previous))
+        return b"".join((ROOT_PREFIX, self.cluster.encode(), numbers, self.tree, self.head, self.previous))
 
     @property
     def digest(self) -> bytes:

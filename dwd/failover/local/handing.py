@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 import structlog
 
 from dwd.base.errors import DwError
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId
 from dwd.failover.local.core.heirs import moves_away, moves_back, takers_of
 from dwd.failover.local.history import History
 from dwd.fleet.core.facts import GroupFacts
@@ -26,6 +26,7 @@ from dwd.meta.core.control.job_queries import ListJobs
 from dwd.meta.core.control.naming import node_name
 from dwd.meta.core.leaderships import Move
 from dwd.meta.core.shard.queries import GetHoldings
+from dwd.meta.core.trail.commands import GetTrailHead
 from dwd.meta.leaderships import Leaderships
 
 AT_ONCE = 8
@@ -107,6 +108,8 @@ class Handing:
         deadline = self._clock.monotonic() + HAND_OVER_SECONDS
         if move.group == CONTROL_GROUP:
             await self._meta.read(ListJobs(limit=1), deadline=deadline)
+        elif move.group == AUDIT_GROUP:
+            await self._meta.read_group(move.group, GetTrailHead(), deadline=deadline)
         else:
             await self._meta.read_group(move.group, GetHoldings(bucket=_NO_BUCKET), deadline=deadline)
         return self._clock.monotonic() - began

@@ -152,7 +152,12 @@ def create(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, v
         connection.execute(schema_of(group))
         connection.execute(
             "INSERT INTO position VALUES (1, ?, ?, 0, 0, 0, ?, ?)",
-            (cluster, group, encode_configuration(EMPTY_CONFIGURATION), trail.VERSION if group == AUDIT_GROUP else version),
+            (
+                cluster,
+                group,
+                encode_configuration(EMPTY_CONFIGURATION),
+                trail.VERSION if group == AUDIT_GROUP else version,
+            ),
         )
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from dwd.admin.rpc import judging, status
 from dwd.admin.why.explanation import RECOVER
+from dwd.base.ids import group_kind
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 
@@ -22,7 +23,7 @@ def reply(**changes: Any) -> pb.ClusterStatusReply:
     sync = changes.get("sync", 0.0)
     made.nodes.add(name="n3", id="03", state="up", sync_seconds=sync, disk_slow=sync > 0)
     for group in (0, 1):
-        info = made.groups.add(group=group, kind=judging.kind_of(group), leader=changes.get("leader", "01"))
+        info = made.groups.add(group=group, kind=group_kind(group), leader=changes.get("leader", "01"))
         info.members.add(node="01", state="leader", leader=True)
         info.members.add(node="02", state=changes.get("member", "replicate"))
     made.devices.add(id="d1", state=changes.get("device", "active"), reason="smoke" if "device" in changes else "")

@@ -73,7 +73,9 @@ class _Chain:
         row = self.row
         if self._tree.size + len(acts) > ROOT_RECORDS_MAX or _hour(stamp) != _hour(row.stamp):
             self.cut()
-        self._tx.run("INSERT INTO chunks VALUES (?, ?, ?, ?, ?)", (row.last + 1, stamp, node, row.hash, join_acts(acts)))
+        self._tx.run(
+            "INSERT INTO chunks VALUES (?, ?, ?, ?, ?)", (row.last + 1, stamp, node, row.hash, join_acts(acts))
+        )
         digest, add_leaf = row.hash, self._tree.add
         for sequence, act in enumerate(acts, row.last + 1):
             digest = record_hash(sequence, stamp, node, digest, act)

@@ -1,8 +1,8 @@
 """How records lie in the rows of the trail, and how they travel in an answer. Numbers are big-endian.
 
-    acts of a chunk     u32 length | act, for each
-    terms of a span     u32 CRC-32 of a text, for each text that the span's acts have in a field of `INDEXED`
-    packed records      u64 sequence | u64 stamp | u64 node | 32 bytes previous | 32 bytes hash | u32 length | act
+acts of a chunk     u32 length | act, for each
+terms of a span     u32 CRC-32 of a text, for each text that the span's acts have in a field of `INDEXED`
+packed records      u64 sequence | u64 stamp | u64 node | 32 bytes previous | 32 bytes hash | u32 length | act
 """
 
 from __future__ import annotations

@@ -7,7 +7,6 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from hashlib import sha256
 from typing import Any
 
@@ -39,11 +38,10 @@ _BY_ORDER = {
     False: "SELECT * FROM chunks WHERE first BETWEEN ? AND ? ORDER BY first",
     True: "SELECT * FROM chunks WHERE first BETWEEN ? AND ? ORDER BY first DESC",
 }
-_SPANS = (
-    "SELECT first, last FROM spans WHERE first BETWEEN ? AND ? AND latest_ms >= ? AND earliest_ms < ?"
-    + " AND instr(terms, coalesce(?, terms))" * len(INDEXED)
-    + " ORDER BY first"
-)
+_SPANS = """
+SELECT first, last FROM spans WHERE first BETWEEN ? AND ? AND latest_ms >= ? AND earliest_ms < ? {terms}
+ORDER BY first {order} LIMIT ?
+"""
 
 
 def answer(reader: Reader, query: Query[Any]) -> Any:
@@ -135,16 +133,16 @@ class _Selector:
     def _end(self, low: int, high: int) -> int:
         return low if self._query.newest_first else high
 
-    def _spans(self) -> Iterator[Row]:
-        """Yields the spans that may hold a match."""
+    def _spans(self) -> list[Row]:
+        """Returns the spans that may hold a match."""
         start = self._reader.row("SELECT max(first) FROM spans WHERE first <= ?", (self._low,))
         if start is None or start[0] is None:
             raise _broken(self._low)
-        wanted = dict(self._wanted)
-        terms = [term_of(wanted[at].encode()) if at in wanted else None for at in INDEXED]
+        terms = [term_of(text.encode()) for at, text in self._wanted if at in INDEXED]
+        order = "DESC" if self._query.newest_first else "ASC"
+        statement = _SPANS.format(terms="AND instr(terms, ?) " * len(terms), order=order)
         bounds = (start[0], self._high, self._query.since_ms, self._until_ms)
-        statement = _SPANS + (" DESC" if self._query.newest_first else "")
-        return iter(list(self._reader.rows(statement + " LIMIT ?", (*bounds, *terms, SPANS_READ_MAX + 1))))
+        return list(self._reader.rows(statement, (*bounds, *terms, SPANS_READ_MAX + 1)))
 
     def _take(self, low: int, high: int) -> int:
         """Takes the matches among these records. Returns the one that filled the selection, or 0."""

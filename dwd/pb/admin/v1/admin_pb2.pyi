@@ -216,6 +216,8 @@ class NodeInfo(_message.Message):
     MAINTENANCE_UNTIL_UNIX_MS_FIELD_NUMBER: _builtins.int
     MAINTENANCE_REASON_FIELD_NUMBER: _builtins.int
     FAILED_OVER_FIELD_NUMBER: _builtins.int
+    AUDIT_WAITING_FIELD_NUMBER: _builtins.int
+    AUDIT_LOST_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     region: _builtins.str
@@ -250,6 +252,10 @@ class NodeInfo(_message.Message):
     maintenance_reason: _builtins.str
     failed_over: _builtins.bool
     """it leads nothing and serves no clients, so that it may be switched off"""
+    audit_waiting: _builtins.int
+    """acts in its spool; absent unless the audit trail is unavailable to it"""
+    audit_lost: _builtins.int
+    """acts that it could not bring into the audit trail, since its daemon started"""
     @_builtins.property
     def certificate(self) -> Global___Certificate:
         """as the node itself tells; absent of one that does not answer"""
@@ -282,11 +288,15 @@ class NodeInfo(_message.Message):
         maintenance_until_unix_ms: _builtins.int = ...,
         maintenance_reason: _builtins.str = ...,
         failed_over: _builtins.bool = ...,
+        audit_waiting: _builtins.int | None = ...,
+        audit_lost: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "certificate", b"certificate", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "loop_lag_seconds", b"loop_lag_seconds", "memory_bytes", b"memory_bytes", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "loop_lag_seconds", b"loop_lag_seconds", "memory_bytes", b"memory_bytes", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "certificate", b"certificate", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "audit_lost", b"audit_lost", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__audit_waiting: _TypeAlias = _typing.Literal["audit_waiting"]  # noqa: Y015
+    _WhichOneofArgType__audit_waiting: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting"]  # noqa: Y015
     _WhichOneofReturnType__clock_offset_seconds: _TypeAlias = _typing.Literal["clock_offset_seconds"]  # noqa: Y015
     _WhichOneofArgType__clock_offset_seconds: _TypeAlias = _typing.Literal["_clock_offset_seconds", b"_clock_offset_seconds"]  # noqa: Y015
     _WhichOneofReturnType__cpu_seconds: _TypeAlias = _typing.Literal["cpu_seconds"]  # noqa: Y015
@@ -299,6 +309,8 @@ class NodeInfo(_message.Message):
     _WhichOneofArgType__sync_seconds: _TypeAlias = _typing.Literal["_sync_seconds", b"_sync_seconds"]  # noqa: Y015
     _WhichOneofReturnType__uptime_seconds: _TypeAlias = _typing.Literal["uptime_seconds"]  # noqa: Y015
     _WhichOneofArgType__uptime_seconds: _TypeAlias = _typing.Literal["_uptime_seconds", b"_uptime_seconds"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__audit_waiting) -> _WhichOneofReturnType__audit_waiting | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__clock_offset_seconds) -> _WhichOneofReturnType__clock_offset_seconds | None: ...
     @_typing.overload
@@ -438,7 +450,7 @@ class GroupInfo(_message.Message):
     HIBERNATING_FIELD_NUMBER: _builtins.int
     group: _builtins.int
     kind: _builtins.str
-    """"control" or "shard" """
+    """"control", "shard" or "audit" """
     leader: _builtins.str
     """node id, empty when none"""
     term: _builtins.int

@@ -142,7 +142,7 @@ class RaftGroup(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     group: _builtins.int
     kind: _builtins.str
-    """"control" or "shard" """
+    """"control", "shard" or "audit" """
     leader: _builtins.str
     """node id, empty when none"""
     term: _builtins.int

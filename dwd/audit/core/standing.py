@@ -1,0 +1,33 @@
+"""How a node stands with the trail, and how that is told."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.errors import Unavailable
+from dwd.base.ids import AUDIT_GROUP
+from dwd.meta.core.trail.commands import VERSION
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Standing:
+    exists: bool = True
+    """The cluster has a trail. It has none until all its nodes run a daemon that knows it."""
+    stalled: bool = False
+    """The trail exists, and has not taken this node's batch for some seconds."""
+    waiting: int = 0
+    behind_seconds: float = 0.0
+    """So many acts wait here, the oldest for so long."""
+    lost: int = 0
+    """Acts that were lost since the daemon started."""
+
+
+def unavailable(why: str = "its group does not answer", *, exists: bool = True) -> Unavailable:
+    if not exists:
+        return Unavailable(
+            "audit.unavailable",
+            f"the audit trail begins with version {VERSION} of the metadata, which is not active yet",
+            hint="it becomes active once every node runs a daemon that knows it; see `dwctl raft status`",
+        )
+    hint = f"start the nodes that are missing; `dwctl raft status {AUDIT_GROUP}` names them"
+    return Unavailable("audit.unavailable", f"the audit trail is unavailable: {why}", hint=hint)

@@ -1,0 +1,50 @@
+"""The metrics of the trail. `dwd.alerting.rules.audit` watches them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+
+from dwd.audit.core.standing import Standing
+from dwd.observability.metrics import Audience, counter, gauge
+
+RECORDED = counter(
+    "dwd.audit.recorded", "Acts that this node brought into the trail", "{act}", needed_by=Audience.AUDITORS
+)
+LOST = counter(
+    "dwd.audit.lost",
+    "Acts that never reached the trail, because the spool overflowed or was damaged",
+    "{act}",
+    labels=("reason",),
+    needed_by=Audience.ON_CALL,
+)
+BROKEN_READS = counter(
+    "dwd.audit.broken_reads",
+    "Reads of the trail that met a replica whose rows do not fit the chain, or differ from another's",
+    "{read}",
+    needed_by=Audience.ON_CALL,
+)
+_UNAVAILABLE = gauge(
+    "dwd.audit.unavailable", "1 while the trail does not take the acts of this node", needed_by=Audience.ON_CALL
+)
+_WAITING = gauge("dwd.audit.waiting", "Acts that wait on this node for the trail", "{act}", needed_by=Audience.ON_CALL)
+_BEHIND = gauge(
+    "dwd.audit.behind",
+    "Age of the oldest act that waits on this node, once the trail exists",
+    "s",
+    needed_by=Audience.ON_CALL,
+)
+
+
+@contextmanager
+def exported(standing: Callable[[], Standing]) -> Iterator[None]:
+    """Feeds the gauges meanwhile."""
+
+    def behind(now: Standing) -> float:
+        return now.behind_seconds if now.exists else 0.0
+
+    with ExitStack() as stack:
+        stack.callback(_UNAVAILABLE.watch(lambda: [(float(standing().stalled), {})]))
+        stack.callback(_WAITING.watch(lambda: [(standing().waiting, {})]))
+        stack.callback(_BEHIND.watch(lambda: [(behind(standing()), {})]))
+        yield

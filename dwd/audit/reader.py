@@ -1,0 +1,149 @@
+"""Reads, roots and trims the trail, from any node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from operator import attrgetter
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from dwd.audit.core.queries import MATCHED, Head, Page, Query
+from dwd.audit.replicas import Replicas, broken
+from dwd.audit.rooting import Rooting
+from dwd.base.audit.acts import TEXT_FIELDS
+from dwd.base.audit.records import Record
+from dwd.base.audit.roots import ROOT_PREFIX, Root
+from dwd.base.errors import InvalidArgument, InvariantViolation, NotFound
+from dwd.meta.core.trail.chunks import unpack_records
+from dwd.meta.core.trail.commands import ListRoots, SelectRecords, TrailHead, TrimTrail
+from dwd.meta.core.trail.read import SELECTED_MAX
+from dwd.meta.core.tx import INTEGER_MAX
+
+
+class Reader:
+    """Implements `TrailReader`. `flush` waits for the acts that were noted on this node."""
+
+    def __init__(
+        self,
+        replicas: Replicas,
+        rooting: Rooting,
+        *,
+        key: Callable[[], Ed25519PrivateKey],
+        flush: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._replicas, self._rooting, self._key, self._flush = replicas, rooting, key, flush
+
+    async def head(self, *, fresh: bool = False) -> Head:
+        if fresh:
+            await self._flush()
+        head = await self._replicas.head(fresh=fresh)
+        return Head(first=head.first, last=head.last, hash=head.hash, roots=head.signed, rooted=head.rooted)
+
+    async def read(self, first: int, limit: int) -> tuple[Record, ...]:
+        head = await self._replicas.head()
+        if first < head.first:
+            raise NotFound("audit.trimmed", f"the trail begins at record {head.first}", first=head.first)
+        last = min(head.last, first + min(limit, SELECTED_MAX) - 1)
+        if last < first:
+            return ()
+        page = await self._select(SelectRecords(index_min=head.index, first=first, last=last, limit=SELECTED_MAX))
+        if len(page.records) != (page.cursor or last + 1) - first:
+            await self._replicas.doubt(f"records from {first} on are missing")
+            raise broken(f"some of the records from {first} to {last} are missing")
+        return page.records
+
+    async def query(self, query: Query, *, cursor: int = 0, limit: int = 1000) -> Page:
+        if limit < 1 or not all(0 <= number <= INTEGER_MAX for number in (cursor, query.since_ms, query.until_ms)):
+            raise InvalidArgument(
+                "audit.bad_query", "a query's times, cursor or limit mean nothing", hint="give times from 1970 on"
+            )
+        head = await self._replicas.head()
+        while True:
+            question = _question(query, head, cursor, limit)
+            if question.last < question.first:
+                return Page(records=(), cursor=0)
+            try:
+                return await self._select(question)
+            except NotFound:
+                before, head = head, await self._replicas.head(fresh=True)
+                if head.first <= before.first:
+                    raise
+
+    async def roots(self, first: int, limit: int) -> tuple[Root, ...]:
+        head = await self._replicas.head()
+        first = max(first, 1)
+        last = min(head.signed, first + limit - 1)
+        found: list[Root] = []
+        while (start := first + len(found)) <= last:
+            roots = await self._signed(ListRoots(index_min=head.index, first=start, last=last))
+            if not roots or [root.number for root in roots] != list(range(start, start + len(roots))):
+                await self._replicas.doubt(f"roots from {start} on are missing")
+                raise broken(f"some of the roots from {start} to {last} are missing")
+            found += roots
+        return tuple(found)
+
+    async def root_of(self, sequence: int) -> Root | None:
+        head = await self._replicas.head()
+        if not 1 <= sequence <= head.rooted:
+            return None
+        roots = await self._signed(ListRoots(index_min=head.index, first=1, last=head.signed, covering=sequence))
+        if not roots or not roots[0].first <= sequence <= roots[0].last:
+            await self._replicas.doubt(f"the root of record {sequence} is missing")
+            raise broken(f"the root of record {sequence} is missing")
+        return roots[0]
+
+    async def root_now(self) -> Root | None:
+        await self._flush()
+        await self._rooting.cover(await self._replicas.head(fresh=True))
+        return await self.root_of((await self._replicas.head()).rooted)
+
+    async def public_key(self) -> bytes:
+        return self._key().public_key().public_bytes_raw()
+
+    async def sign(self, message: bytes) -> bytes:
+        if message.startswith(ROOT_PREFIX):
+            raise InvariantViolation("only the trail signs roots")
+        return self._key().sign(message)
+
+    async def trim(self, root: int) -> None:
+        if not 1 <= root <= INTEGER_MAX:
+            raise InvalidArgument("audit.no_such_root", f"the trail has no signed root {root}")
+        while (await self._replicas.propose(TrimTrail(root=root))).more:
+            pass
+
+    def leads(self) -> bool:
+        return self._rooting.leads()
+
+    async def _select(self, question: SelectRecords) -> Page:
+        brief = replace(question, digest_only=True)
+        selection = await self._replicas.agreed(question, attrgetter("digest", "cursor"), brief=brief)
+        return Page(records=unpack_records(selection.records), cursor=selection.cursor)
+
+    async def _signed(self, question: ListRoots) -> tuple[Root, ...]:
+        roots = (await self._replicas.agreed(question, attrgetter("roots"))).roots
+        key = await self.public_key()
+        if forged := await asyncio.to_thread(lambda: [root.number for root in roots if not root.signed_by(key)]):
+            await self._replicas.doubt(f"root {forged[0]} does not bear the trail's signature")
+            raise broken(f"root {forged[0]} does not bear its signature")
+        return roots
+
+
+def _question(query: Query, head: TrailHead, cursor: int, limit: int) -> SelectRecords:
+    return SelectRecords(
+        index_min=head.index,
+        first=head.first if query.newest_first else max(head.first, cursor),
+        last=min(head.last, cursor) if query.newest_first and cursor else head.last,
+        limit=min(limit, SELECTED_MAX),
+        since_ms=query.since_ms,
+        until_ms=query.until_ms,
+        texts=tuple(_valid(getattr(query, name)) if name in MATCHED else "" for name in TEXT_FIELDS),
+        target_prefix=_valid(query.target_prefix),
+        newest_first=query.newest_first,
+    )
+
+
+def _valid(text: str) -> str:
+    """Writes what is no valid Unicode as `encode_act` does."""
+    return text.encode(errors="backslashreplace").decode()

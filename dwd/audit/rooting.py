@@ -1,0 +1,63 @@
+"""Has each hour's records covered by a signed root.
+
+The group itself makes the root when the first record of a later hour comes. This worker asks for it when none comes,
+and signs. An hour without records gets no root, so an idle cluster stays idle.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from dwd.audit.replicas import Replicas
+from dwd.base.clock import Clock
+from dwd.base.ids import AUDIT_GROUP, LogIndex, stamp_ms
+from dwd.meta.client import MetaClient
+from dwd.meta.core.trail.commands import CutRoot, ListRoots, SignRoot, TrailHead
+from dwd.meta.core.trail.rows import HOUR_MS
+from dwd.runtime.worker import Progress
+
+
+class Rooting:
+    """Worker "audit.roots". It works where the group is led."""
+
+    name = "audit.roots"
+    idle_seconds = 10.0
+
+    def __init__(
+        self, replicas: Replicas, *, meta: MetaClient, key: Callable[[], Ed25519PrivateKey], clock: Clock
+    ) -> None:
+        self._replicas, self._meta, self._key, self._clock = replicas, meta, key, clock
+        self._seen = LogIndex(0)
+        self._due_ms = math.inf
+
+    def leads(self) -> bool:
+        return self._meta.leads(AUDIT_GROUP) and self._meta.has_trail()
+
+    async def work(self) -> Progress:
+        position, now_ms = self._meta.position(AUDIT_GROUP), self._clock.unix_ms()
+        if not self.leads() or (position == self._seen and now_ms < self._due_ms):
+            return Progress.IDLE
+        head = await self._replicas.head()
+        due_ms = (stamp_ms(head.stamp) // HOUR_MS + 1) * HOUR_MS if head.last > head.cut else math.inf
+        await (self.cover(head) if now_ms >= due_ms else self._sign(head))
+        self._seen, self._due_ms = position, due_ms
+        return Progress.IDLE
+
+    async def cover(self, head: TrailHead) -> None:
+        """Has all records up to this head covered by signed roots. Any node may, and several at once."""
+        if head.last > head.cut:
+            await self._replicas.propose(CutRoot(through=head.last))
+            head = await self._replicas.head()
+        await self._sign(head)
+
+    async def _sign(self, head: TrailHead) -> None:
+        """Signs what two replicas agree on, so that one edited disk does not get a signature."""
+        for number in range(head.signed + 1, head.roots + 1):
+            question = ListRoots(index_min=head.index, first=number, last=number)
+            answer = await self._replicas.agreed(question, lambda found: tuple(one.digest for one in found.roots))
+            for root in answer.roots:
+                signature = self._key().sign(root.message)
+                await self._replicas.propose(SignRoot(number=number, digest=root.digest, signature=signature))
