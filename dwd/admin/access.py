@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from dwd.doors.request import Effect
 from dwd.base.errors import PermissionDenied
 from dwd.meta.core.control.rows import Role
 
@@ -32,24 +33,30 @@ NOBODY = frozenset[Role]()
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Access:
     """Who may call one method. `without_control`: also where this node's copy of control is too old to go by; such
-    methods look, or recover a quorum that is lost.
+    methods look, or recover a quorum that is lost. `effect` is needed only where `dwd.admin.rpc.door.calls`
+    would guess wrong.
     """
 
     roles: frozenset[Role] = NOBODY
     nodes: bool = False
     joiners: bool = False
     without_control: bool = False
+    effect: Effect | None = None
 
 
 _LOOK = Access(roles=EVERYBODY, without_control=True)
 _LOOK_TOO = Access(roles=EVERYBODY, nodes=True, without_control=True)
 _READ = Access(roles=EVERYBODY)
 _READ_TOO = Access(roles=EVERYBODY, nodes=True)
-_READ_CONTENTS = Access(roles=CONTENTS)
 _RUN = Access(roles=RUNNING)
 _RUN_TOO = Access(roles=RUNNING, nodes=True)
 _ADMIN = Access(roles=ADMINS)
 _NODES = Access(nodes=True)
+_LIST = Access(roles=EVERYBODY, effect=Effect.LIST)
+_STAT = Access(roles=EVERYBODY, effect=Effect.READ)
+_GET = Access(roles=CONTENTS, effect=Effect.READ)
+_PUT = Access(roles=RUNNING, effect=Effect.WRITE)
+_POLICY = Access(roles=RUNNING, effect=Effect.POLICY)
 
 METHODS: Mapping[str, Access] = {
     PREFIX + name: access
@@ -57,19 +64,19 @@ METHODS: Mapping[str, Access] = {
         "Admin/ClusterStatus": _LOOK_TOO,
         "Admin/NodeStatus": _LOOK_TOO,
         "Admin/CreateJoinToken": _ADMIN,
-        "Admin/Join": Access(joiners=True),
+        "Admin/Join": Access(joiners=True, effect=Effect.ADMIN),
         "Admin/ListWorkers": _LOOK_TOO,
         "Admin/SetWorker": _RUN_TOO,
         "Admin/ListSettings": _READ_TOO,
-        "Admin/CreateBucket": _RUN,
-        "Admin/DeleteBucket": _RUN,
+        "Admin/CreateBucket": _POLICY,
+        "Admin/DeleteBucket": _POLICY,
         "Admin/ListBuckets": _LOOK,
-        "Admin/PutObject": _RUN,
-        "Admin/GetObject": _READ_CONTENTS,
-        "Admin/StatObject": _READ,
-        "Admin/ListNeighbours": _READ,
-        "Admin/DeleteObject": _RUN,
-        "Admin/ListObjects": _READ,
+        "Admin/PutObject": _PUT,
+        "Admin/GetObject": _GET,
+        "Admin/StatObject": _STAT,
+        "Admin/ListNeighbours": _LIST,
+        "Admin/DeleteObject": Access(roles=RUNNING, effect=Effect.DELETE),
+        "Admin/ListObjects": _LIST,
         "Admin/CreateUser": _ADMIN,
         "Admin/SetUser": _ADMIN,
         "Admin/DeleteUser": _ADMIN,
@@ -101,22 +108,22 @@ METHODS: Mapping[str, Access] = {
         "Backups/SetBackupPolicy": _ADMIN,
         "Backups/ListBackupPolicies": _READ,
         "Backups/RemoveBackupPolicy": _ADMIN,
-        "Browsing/ListObjectVersions": _READ,
-        "Browsing/RestoreObjectVersion": _RUN,
-        "Browsing/ShareObject": _RUN,
+        "Browsing/ListObjectVersions": _LIST,
+        "Browsing/RestoreObjectVersion": _PUT,
+        "Browsing/ShareObject": Access(roles=RUNNING, effect=Effect.READ),
         "BucketAccess/ExplainAccess": _READ,
         "BucketAccess/ShowAccess": _READ,
         "BucketAccess/GetNewBuckets": _READ,
         "BucketAccess/SetNewBuckets": _RUN,
         "BucketRegions/GetBucketRegions": _READ,
-        "BucketRegions/SetBucketRegions": _RUN,
-        "Bulk/PutObjects": _RUN,
-        "Bulk/GetObjects": _READ_CONTENTS,
-        "Bulk/ReadObject": _READ_CONTENTS,
-        "Bulk/GetPartSizes": _READ,
-        "Bulk/OpenUpload": _RUN,
-        "Bulk/PutPart": _RUN,
-        "Bulk/CompleteUpload": _RUN,
+        "BucketRegions/SetBucketRegions": _POLICY,
+        "Bulk/PutObjects": Access(roles=RUNNING, effect=Effect.LOOK),
+        "Bulk/GetObjects": Access(roles=CONTENTS, effect=Effect.LOOK),
+        "Bulk/ReadObject": _GET,
+        "Bulk/GetPartSizes": _STAT,
+        "Bulk/OpenUpload": _PUT,
+        "Bulk/PutPart": _PUT,
+        "Bulk/CompleteUpload": _PUT,
         "ClusterSettings/ListClusterSettings": _READ,
         "ClusterSettings/ExplainSetting": _READ,
         "ClusterSettings/ListSettingVersions": _READ,
@@ -124,13 +131,13 @@ METHODS: Mapping[str, Access] = {
         "ClusterSettings/ChangeSettings": _RUN,
         "ClusterSettings/TellSettingsInUse": Access(nodes=True, without_control=True),
         "Conflicts/CountConflicts": _READ,
-        "Conflicts/ListConflicts": _READ,
-        "Conflicts/ShowConflict": _READ,
-        "Conflicts/GetConflictSide": _READ_CONTENTS,
-        "Conflicts/ResolveConflict": _RUN,
-        "Conflicts/ListConflictDecisions": _READ,
+        "Conflicts/ListConflicts": _LIST,
+        "Conflicts/ShowConflict": _STAT,
+        "Conflicts/GetConflictSide": _GET,
+        "Conflicts/ResolveConflict": _PUT,
+        "Conflicts/ListConflictDecisions": _LIST,
         "Conflicts/GetConflictStrategy": _READ,
-        "Conflicts/SetConflictStrategy": _RUN,
+        "Conflicts/SetConflictStrategy": _POLICY,
         "Consensus/RaftStatus": _LOOK_TOO,
         "Consensus/ChangeMembers": _RUN_TOO,
         "Consensus/TransferLeadership": _RUN_TOO,
@@ -142,7 +149,7 @@ METHODS: Mapping[str, Access] = {
         "Consensus/Inspect": _LOOK_TOO,
         "Consensus/PrepareRecovery": _NODES,
         "Consensus/CommitRecovery": _NODES,
-        "Console/CreateLink": _LOOK,
+        "Console/CreateLink": Access(roles=EVERYBODY, without_control=True, effect=Effect.ADMIN),
         "Devices/ListDevices": _LOOK_TOO,
         "Devices/SetScrubPeriod": _RUN,
         "Devices/OrderScrub": _NODES,
@@ -162,10 +169,10 @@ METHODS: Mapping[str, Access] = {
         "Events/GetEvent": _LOOK,
         "Geo/GeoStatus": _READ,
         "Geo/GeoLag": _READ,
-        "Geo/KeyLag": _READ_CONTENTS,
-        "Geo/ListDeadLetters": _READ_CONTENTS,
+        "Geo/KeyLag": Access(roles=CONTENTS, effect=Effect.LIST),
+        "Geo/ListDeadLetters": Access(roles=CONTENTS, effect=Effect.LIST),
         "Geo/RetryDeadLetters": _RUN,
-        "Geo/VerifyRegions": _READ_CONTENTS,
+        "Geo/VerifyRegions": Access(roles=CONTENTS, effect=Effect.LIST),
         "Geo/SyncRegions": _RUN,
         "Geo/GetBandwidth": _READ,
         "Geo/SetBandwidth": _RUN,
@@ -184,7 +191,7 @@ METHODS: Mapping[str, Access] = {
         "Keys/KeyringStatus": _LOOK,
         "Keys/CreateNamedKey": _ADMIN,
         "Keys/SetNamedKey": _ADMIN,
-        "Keys/SetBucketAtRest": _RUN,
+        "Keys/SetBucketAtRest": _POLICY,
         "Keys/SetDefaults": _RUN,
         "Layouts/ShowLayout": _LOOK,
         "Layouts/PlanLayout": _RUN,
@@ -196,10 +203,10 @@ METHODS: Mapping[str, Access] = {
         "Metrics/TellMetrics": Access(nodes=True, without_control=True),
         "Operators/AddOperator": _ADMIN,
         "Operators/ListOperators": _LOOK,
-        "Operators/RenewOperator": _READ,
+        "Operators/RenewOperator": Access(roles=EVERYBODY, effect=Effect.ADMIN),
         "Operators/RevokeOperator": _ADMIN,
         "Operators/WhoAmI": _LOOK,
-        "Operators/IssueOperator": _NODES,
+        "Operators/IssueOperator": Access(nodes=True, effect=Effect.ADMIN),
         "Restores/GetRestore": _READ,
         "Lifecycle/ListStorageClasses": _READ,
         "Lifecycle/SetLifecycleDay": _RUN,
@@ -232,7 +239,7 @@ METHODS: Mapping[str, Access] = {
         "Repositories/RemoveRepository": _ADMIN,
         "Repositories/ScheduleUpkeep": _ADMIN,
         "Repositories/ShowRepository": _READ,
-        "Placement/LocateObject": _READ,
+        "Placement/LocateObject": _STAT,
         "Profiles/ListProfiles": _LOOK,
         "Profiles/ExplainProfile": _LOOK,
         "Profiles/SetTier": _RUN,
@@ -271,7 +278,7 @@ METHODS: Mapping[str, Access] = {
         "Validation/ListFields": _LOOK,
         "Validation/TestField": _LOOK,
         "Validation/GetBucketRules": _READ,
-        "Validation/SetBucketRules": _RUN,
+        "Validation/SetBucketRules": _POLICY,
         "Validation/TestBucketRules": _READ,
     }.items()
 }

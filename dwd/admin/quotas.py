@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from dwd.doors.current import changed
 from dwd.admin.context import AdminContext
 from dwd.admin.versioned import propose
 from dwd.base.errors import NotFound
@@ -61,5 +62,8 @@ async def set_quota(
     if all_regions:  # only in a region do all nodes know that field of the command
         await context.regions.council.federation(deadline=context.deadline())
     command = SetQuota(holder=holder, name=name, quota=quota, all_regions=all_regions)
+    view = context.meta.view
+    before = view.federal_quota(holder, name) if all_regions else view.quota(holder, name)
     await propose(context, command, deadline=context.deadline())
+    changed("quota", before, quota)
     return await quota_of(context, holder, name, all_regions=all_regions)

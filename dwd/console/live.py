@@ -38,7 +38,7 @@ _log = structlog.get_logger("dwd.console")
 
 Render = Callable[[Page, Part, View], Awaitable[Markup]]
 """It shows a failure as HTML instead of raising it."""
-_Key = tuple[str, str, Role, tuple[tuple[str, str], ...]]
+_Key = tuple[str, str, Role, str, tuple[tuple[str, str], ...]]
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -180,8 +180,12 @@ class Live:
 
 
 def _key(page: Page, part: Part, view: View) -> _Key:
-    """The parts of the frame have no path, and are the same on every page."""
-    return page.path, part.name, view.role, tuple(sorted(view.arguments.items())) if page.path else ()
+    """The parts of the frame have no path, and are the same on every page.
+
+    A part without a period is each person's own: it may list objects, and every such look is checked and recorded.
+    """
+    viewer = str(view.peer) if part.seconds is None else ""
+    return page.path, part.name, view.role, viewer, tuple(sorted(view.arguments.items())) if page.path else ()
 
 
 async def _wait(event: asyncio.Event, seconds: float | None) -> None:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from dwd.doors.seam import Seam
 from dwd.base.clock import Clock
 from dwd.console.options import ConsoleOptions
 from dwd.console.sessions import Links, RoleOf
@@ -22,3 +23,4 @@ class Means:
     tokens: Tokens
     role_of: RoleOf
     ensure_fresh: Callable[[], Awaitable[None]]
+    seam: Seam = field(default_factory=Seam)

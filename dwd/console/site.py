@@ -14,6 +14,10 @@ from dataclasses import replace
 
 import structlog
 
+from dwd.admin.rpc.door.grpc_door import identify
+from dwd.doors.request import Effect
+from dwd.gateway.passage import answered
+from dwd.security.api_tokens import id_of
 from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from dwd.base.units import KIB
 from dwd.console import browsers
@@ -36,6 +40,7 @@ from dwd.rest.mounts import Visit
 
 FORM_BYTES_MAX = 64 * KIB
 FORM_SECONDS = 10.0
+VISIT = "Visit"
 HTML = "text/html; charset=utf-8"
 _OWN_ADDRESS = re.compile(rf"{ROOT}([/?][\w%/?&=+.,:~*@!-]*)?", re.ASCII)
 _log = structlog.get_logger("dwd.console")
@@ -49,7 +54,8 @@ class Site:
         self._clock = means.clock
         self._renderer = Renderer()
         self._frame = Frame(self._renderer, pages)
-        self._api = Api(means.servicers, means.ensure_fresh, means.clock)
+        self._seam, self._role_of = means.seam, means.role_of
+        self._api = Api(means.servicers, means.ensure_fresh, means.clock, means.seam)
         self._sign_in = SignIn(means.links, means.tokens, means.clock)
         self._refusals = Refusals("console", means.clock)
         self.sessions = Sessions(means.clock, means.role_of, means.options.idle_seconds)
@@ -78,6 +84,13 @@ class Site:
         return found.pop() if len(found) == 1 else None
 
     def _admit(self, visit: Visit) -> None:
+        try:
+            self._require_safe_way(visit)
+        except DwError as error:
+            self._seam.refuse(visit.request.next(VISIT, Effect.LOOK), error)
+            raise
+
+    def _require_safe_way(self, visit: Visit) -> None:
         headers = visit.head.headers
         browsers.require_host(headers.get("host", ""), self._options, secure=visit.secure)
         if not visit.private and not visit.head.raw_path.startswith(STATIC):
@@ -95,30 +108,45 @@ class Site:
         if session is None:
             raise Unauthenticated("console.no_session", "you are not signed in", hint=SIGN_IN_AGAIN)
         visit.record.caller = str(session.peer)
-        if not reads:
-            browsers.require_token(head.headers.get(browsers.CSRF_HEADER, ""), session.csrf_token)
+        await self._check(visit, session, reads=reads)
         if path == LIVE and reads:
-            return await self._stream(session, head.query.get("page", ""))
+            return await self._stream(visit, session, head.query.get("page", ""))
         if path == SIGN_OUT and not reads:
             self._end(session, "you signed out")
             return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **self._cookie(visit, "")})
         self.sessions.touch(session)
-        target, view = self._find(session, "GET" if reads else head.method, path, head.query)
+        target, view = self._find(visit, session, "GET" if reads else head.method, path, head.query)
         if isinstance(target, Door):
             return await self._transfer(target, Transfer(view=view, headers=head.headers, body=visit.body))
         return await self._show(target, view, session) if reads else await self._act(target, view, visit)
 
-    def _find(self, session: Session, method: str, path: str, query: Mapping[str, str]) -> tuple[Page | Door, View]:
+    async def _check(self, visit: Visit, session: Session, *, reads: bool) -> None:
+        """Takes the visit itself through the seam. The calls that it leads to are requests of their own."""
+        identify(visit.request, session.peer, self.sessions.role(session))
+        action = {LIVE: "Stream", SIGN_OUT: "SignOut"}.get(visit.head.raw_path.removesuffix("/"), VISIT)
+        request = visit.request.next(action, Effect.SIGN_IN if action == "SignOut" and not reads else Effect.LOOK)
+
+        async def work() -> Reply:
+            if not reads:
+                browsers.require_token(visit.head.headers.get(browsers.CSRF_HEADER, ""), session.csrf_token)
+            if request.effect is Effect.LOOK:  # nobody is kept from signing out
+                await self._seam.screen(request)
+                await self._seam.admit(request)
+            return Reply()
+
+        _ = await answered(self._seam, request, work())
+
+    def _find(self, visit: Visit, session: Session, method: str, path: str, query: Mapping[str, str]) -> tuple[Page | Door, View]:
         for route in self._routes:
             if route.method == method and (variables := route.template.match(path)) is not None:
                 asked = {name: query[name] for name in route.target.query if query.get(name)}
-                return route.target, self._view(session, path, asked | variables)
+                return route.target, self._view(visit, session, path, asked | variables)
         raise NotFound("console.no_page", "there is no such page", hint="choose one from the menu")
 
-    def _view(self, session: Session, path: str, arguments: Mapping[str, str]) -> View:
-        role = self.sessions.role(session)
+    def _view(self, visit: Visit, session: Session, path: str, arguments: Mapping[str, str]) -> View:
+        role, api = self.sessions.role(session), self._api.during(visit.request)
         return View(
-            api=self._api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments)
+            api=api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments)
         )
 
     def _static(self, name: str) -> Reply:
@@ -129,14 +157,25 @@ class Site:
 
     async def _begin(self, visit: Visit, before: Session | None) -> Reply:
         form = await _form(visit)
+        request = visit.request.next("SignIn", Effect.SIGN_IN)
+        request.credential = id_of(form["key"].strip()) or ""
+
+        async def work() -> Reply:
+            await self._seam.screen(request)
+            peer, name = await self._sign_in.identify(form, request.address)
+            identify(request, peer, self._role_of(peer))
+            await self._seam.admit(request)
+            secret = self.sessions.begin(peer, name)
+            return Reply(status=303, headers={"Location": _own(form), **self._cookie(visit, secret)})
+
         try:
-            secret = self.sessions.begin(*await self._sign_in.identify(form, visit.address))
+            reply = await answered(self._seam, request, work())
         except DwError as error:
-            self._refusals.note(error, caller=visit.address, request=visit.record.request_id)
+            self._refusals.note(error, caller=request.address, request=request.id)
             return _failed(visit, error, await self._frame.sign_in(_own(form), error))
         if before is not None:
             self._end(before, "this browser signed in anew")
-        return Reply(status=303, headers={"Location": _own(form), **self._cookie(visit, secret)})
+        return reply
 
     def _end(self, session: Session, why: str) -> None:
         self.sessions.end(session, why)
@@ -153,9 +192,9 @@ class Site:
         by_name = {part.name: html for (_, part), html in zip(parts, rendered, strict=True)}
         return _html(await self._frame.page(page, view, session, values, by_name))
 
-    async def _stream(self, session: Session, address: str) -> Reply:
+    async def _stream(self, visit: Visit, session: Session, address: str) -> Reply:
         path, _, query = address.partition("?")
-        page, view = self._find(session, "GET", path, dict(reversed(parse_query(query))))
+        page, view = self._find(visit, session, "GET", path, dict(reversed(parse_query(query))))
         if isinstance(page, Door):
             raise NotFound("console.no_page", "there is no such page", hint="choose one from the menu")
         events = self.live.events(session, view, _parts(page))
@@ -194,7 +233,7 @@ class Site:
             asked = f"{head.raw_path}?{head.raw_query}".removesuffix("?")
             return Reply(status=303, headers={"Location": with_query(SIGN_IN, next=asked if asked != ROOT else "")})
         trusted = session is not None and not session.ended and visit.record.caller
-        viewer = (session, self._view(session, head.raw_path, {})) if trusted and session is not None else None
+        viewer = (session, self._view(visit, session, head.raw_path, {})) if trusted and session is not None else None
         title = problem_of(error, "", for_operator=True).title
         return _failed(visit, error, await self._frame.error(error, title, viewer))
 

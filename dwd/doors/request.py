@@ -43,6 +43,7 @@ class Effect(StrEnum):
 
 
 CHANGES = frozenset({Effect.WRITE, Effect.DELETE, Effect.POLICY, Effect.ADMIN})
+ALWAYS_RECORDED = frozenset({Effect.POLICY, Effect.INSPECT, Effect.ADMIN, Effect.SIGN_IN})
 OF_OBJECTS = frozenset({Effect.LIST, Effect.READ, Effect.WRITE, Effect.DELETE})
 
 
@@ -58,9 +59,9 @@ class Audit(IntEnum):
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Request:
-    """The door fills it in as it learns more. Checks and observers only read it, except for `purpose` and `notes`.
+    """The door fills it in as it learns more. Checks and observers only read it, but for `purpose`, `notes` and `canary`.
 
-    Hazard: `headers` hold secrets, and a stranger chooses every text but those that say who was authenticated.
+    Hazard: `headers` and `query` hold secrets, and a stranger chooses every text but those that say who was authenticated.
     """
 
     door: Door
@@ -73,6 +74,7 @@ class Request:
     """The settings say that a proxy in front of this door does TLS."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """By lower-case name. gRPC gives its metadata here, and an upload form its fields."""
+    query: Mapping[str, str] = field(default_factory=dict, repr=False)
     action: str = ""
     """Such as "PutObject" (S3), "put_blob" (REST), "Admin/CreateUser" (admin API) or "SignIn"."""
     effect: Effect = Effect.LOOK
@@ -80,6 +82,8 @@ class Request:
     key: str = ""
     """The key of the object, or the prefix of a listing."""
     version: str = ""
+    target: str = ""
+    """The name of the user, key, job or whatever else an administrative call is about."""
     credential: str = ""
     """The access key, or the id of the token. While `who` is empty it is only claimed."""
     who: str = ""
@@ -92,6 +96,8 @@ class Request:
     """The signature came in a URL or a form, so the sender may be somebody else than the signer."""
     whole: Request | None = None
     """The request of which this is a part: one key of a batch, or the source of a copy."""
+    message: object = field(default=None, repr=False)
+    """The protobuf message of a call of the admin API. It may hold secrets."""
     fields: str = ""
     """What an administrative call asks for, as JSON without secrets."""
     before: str = ""
@@ -101,6 +107,8 @@ class Request:
     """A check may set it, and the trail keeps it."""
     notes: str = ""
     """A check may add words for the trail, such as the grant by which it let the request in."""
+    canary: bool = False
+    """A check sets it for a request of the cluster's own self-tests."""
     audit: Audit = Audit.OFF
     size: int = 0
     """The bytes of content that came or went."""
@@ -112,6 +120,10 @@ class Request:
     """The error says that the caller is not known or may not do this. Whatever a check raises counts as that."""
     unproven: bool = False
     """The error says that the key, the signature, the token or the certificate was not accepted."""
+    begun: bool = False
+    """It is durable that this change was about to be made."""
+    recorded: bool = False
+    """The trail has been told how it ended."""
 
     def fail(self, error: DwError) -> None:
         """Notes how the request ended."""
@@ -134,6 +146,7 @@ class Request:
             tls_version=self.tls_version,
             proxied=self.proxied,
             headers=self.headers,
+            query=self.query,
             action=action,
             effect=effect,
             credential=self.credential,
@@ -141,4 +154,5 @@ class Request:
             role=self.role,
             certificate=self.certificate,
             presigned=self.presigned,
+            canary=self.canary,
         )

@@ -15,7 +15,7 @@ from typing import Protocol
 import structlog
 
 from dwd.base.errors import DwError
-from dwd.doors.request import CHANGES, Audit, Effect, Request
+from dwd.doors.request import ALWAYS_RECORDED, CHANGES, Audit, Effect, Request
 
 BROKEN_OFF = "doors.broken_off"
 """The code of a request that was cancelled, or that met a bug."""
@@ -61,7 +61,8 @@ class Seam:
 
     async def screen(self, request: Request) -> None:
         """Raises what a screen raises."""
-        await _run(self.screens, request)
+        if self.screens:
+            await _run(self.screens, request)
 
     async def admit(self, request: Request) -> None:
         """Raises what a check raises, and Unavailable where a record is demanded that cannot be made."""
@@ -69,12 +70,12 @@ class Seam:
         if request.bucket and request.effect is not Effect.ADMIN:  # nothing may keep operators from mending the trail
             for demand in self.demands:
                 request.audit = max(request.audit, demand(request))
-            if request.audit is Audit.STRICT and request.effect in CHANGES and self.witness is not None:
+            if request.audit is Audit.STRICT and self.witness is not None and _changes(request):
                 await self.witness.begin(request)
 
     async def release(self, request: Request) -> None:
         """Waits for the record of the outcome, where one is due before the answer. Raises Unavailable."""
-        if self.witness is not None:
+        if self.witness is not None and (request.audit is Audit.STRICT or request.effect in ALWAYS_RECORDED):
             await self.witness.conclude(request)
 
     def finish(self, request: Request) -> None:
@@ -84,12 +85,23 @@ class Seam:
             except Exception:  # noqa: BLE001 - the request is over, and the other observers must still see it
                 _log.exception("an observer of requests failed", request_id=request.id)
 
+    def refuse(self, request: Request, error: DwError) -> None:
+        """Finishes a request that its door turns away."""
+        request.refused = True
+        request.fail(error)
+        self.finish(request)
+
     @asynccontextmanager
     async def passing(self, request: Request) -> AsyncIterator[None]:
         """Admits, releases and finishes a request whose work is done inside, and whose answer leaves afterwards."""
         try:
             await self.admit(request)
-            yield
+            try:
+                yield
+            except DwError as error:
+                request.fail(error)
+                await self.release(request)
+                raise
             await self.release(request)
         except DwError as error:
             request.fail(error)
@@ -99,6 +111,11 @@ class Seam:
             raise
         finally:
             self.finish(request)
+
+
+def _changes(request: Request) -> bool:
+    """The source of a copy counts too, because its content is elsewhere before any answer leaves."""
+    return request.effect in CHANGES or (request.whole is not None and request.whole.effect in CHANGES)
 
 
 async def _run(checks: list[Check], request: Request) -> None:

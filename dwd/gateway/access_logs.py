@@ -15,6 +15,11 @@ from datetime import UTC, datetime
 
 import structlog
 
+from aiohttp import web
+from dwd.gateway.core.access_lines import operation_name
+from dwd.gateway.core.routing import Operation
+from dwd.gateway.exchange import Reply
+from dwd.gateway.telemetry import AccessRecord
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.limits import KEY_BYTES_MAX
@@ -165,3 +170,31 @@ def _oldest(waiting: deque[bytes]) -> list[bytes]:
         taken.append(waiting.popleft())
         size += len(taken[-1])
     return taken
+
+
+def access_of(request: web.BaseRequest, record: AccessRecord, reply: Reply, seconds: float, unix_ms: int) -> Access:
+    """Returns what the bucket's own log tells of a request."""
+    head, facts = record.head, record.facts
+    return Access(
+        bucket=record.bucket,
+        unix_ms=unix_ms,
+        address=record.sender.address,
+        requester=record.caller,
+        request_id=record.request_id,
+        operation=operation_name(head, Operation(record.operation)) if head else "",
+        key=record.key,
+        request=f"{request.method} {request.raw_path} HTTP/1.1",
+        status=record.status,
+        error=record.s3_error,
+        sent=record.bytes_out,
+        size=reply.object_bytes,
+        milliseconds=round(seconds * 1_000),
+        referer=request.headers.get("referer", ""),
+        agent=request.headers.get("user-agent", ""),
+        version=reply.headers.get("x-amz-version-id", ""),
+        signature_version=facts.signature_version if facts else "",
+        auth_type=facts.auth_type if facts else "",
+        host=request.headers.get("host", ""),
+        tls_version=record.sender.tls_version,
+    )
+

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from dwd.doors.request import Request
+from dwd.doors.seam import Seam
 from dwd.access.facts import RequestFacts
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, Unauthenticated
@@ -37,7 +39,8 @@ class Identity:
 class Authenticator:
     """Verifies SigV4 requests for one region, and those of version 2 where the options allow it."""
 
-    def __init__(self, credentials: Credentials, clock: Clock, options: GatewayOptions) -> None:
+    def __init__(self, credentials: Credentials, clock: Clock, options: GatewayOptions, seam: Seam) -> None:
+        self._seam = seam
         self._credentials = credentials
         self._clock = clock
         self._region = options.region
@@ -45,20 +48,24 @@ class Authenticator:
         self._takes_version_2 = options.signature_v2
         self._keys = SigningKeys()
 
-    async def authenticate(self, head: RequestHead, sender: Sender) -> Identity:
-        """Raises Unauthenticated, InvalidArgument (malformed), Unavailable (control too old to trust)."""
+    async def authenticate(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
+        """Screens the request, and notes in it who sent it. Raises what the screens raise, Unauthenticated,
+        InvalidArgument (malformed), Unavailable (control too old to trust).
+        """
         now_ms = self._clock.unix_ms()
         now_seconds = now_ms // 1_000
         if is_query_signed(head):
-            return await self._version_2(head, sender, now_ms)
+            return await self._version_2(head, sender, now_ms, request)
         if not is_signed(head):
+            await self._seam.screen(request)
             caller = Caller(user="", access_key="", admin=False, facts=_facts(head, sender, now_ms))
             payload = head.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD)
             return Identity(caller=caller, payload=payload, signing=None)
         claim = read_claim(head, now_seconds=now_seconds, region=self._region)
-        credential = await self._find(claim.access_key)
+        credential = await self._find(claim.access_key, request)
         key = self._keys.key(credential.secret, claim.date, claim.region)
         verify(head, claim, key)
+        _proven(request, credential.caller, presigned=claim.presigned)
         return Identity(
             caller=_caller(
                 credential.caller,
@@ -75,7 +82,7 @@ class Authenticator:
             signing=ChunkSigning(key=key, stamp=claim.stamp, scope=claim.scope, seed=claim.signature),
         )
 
-    async def authenticate_form(self, fields: Mapping[str, str], nobody: Caller) -> Caller:
+    async def authenticate_form(self, fields: Mapping[str, str], nobody: Caller, request: Request) -> Caller:
         """Who signed the policy of an upload form; `nobody`, who sent it, where it is not signed. Raises as
         `authenticate` does.
         """
@@ -84,17 +91,19 @@ class Authenticator:
             return nobody
         if not claim.date:
             self._require_version_2()
-        credential = await self._find(claim.access_key)
+        credential = await self._find(claim.access_key, request)
         verify_form(claim, fields["policy"], secret=credential.secret)
+        _proven(request, credential.caller, presigned=True)
         version = ALGORITHM if claim.date else "AWS"
         return _caller(credential.caller, replace(nobody.facts, auth_type="POST", signature_version=version))
 
-    async def _version_2(self, head: RequestHead, sender: Sender, now_ms: int) -> Identity:
+    async def _version_2(self, head: RequestHead, sender: Sender, now_ms: int, request: Request) -> Identity:
         self._require_version_2()
         claim = read_query_claim(head, now_seconds=now_ms // 1_000)
-        credential = await self._find(claim.access_key)
+        credential = await self._find(claim.access_key, request)
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
         verify_query(head, claim, credential.secret, host_bucket=host_bucket)
+        _proven(request, credential.caller, presigned=True)
         facts = _facts(head, sender, now_ms, auth_type="REST-QUERY-STRING", version="AWS")
         return Identity(caller=_caller(credential.caller, facts), payload=claim.payload, signing=None)
 
@@ -107,7 +116,9 @@ class Authenticator:
                 "For boto3 and aws-cli, set signature_version to s3v4.",
             )
 
-    async def _find(self, access_key: str) -> Credential:
+    async def _find(self, access_key: str, request: Request) -> Credential:
+        request.credential, request.who = access_key[:128], ""
+        await self._seam.screen(request)
         credential = await self._credentials.find(access_key)
         if credential is None:
             raise Unauthenticated(
@@ -116,6 +127,10 @@ class Authenticator:
                 a_w_s_access_key_id=access_key[:128],
             )
         return credential
+
+
+def _proven(request: Request, caller: Caller, *, presigned: bool) -> None:
+    request.who, request.role, request.presigned = f"user/{caller.user}", "admin" if caller.admin else "user", presigned
 
 
 def _caller(found: Caller, facts: RequestFacts) -> Caller:

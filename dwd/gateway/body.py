@@ -21,6 +21,7 @@ from concurrent.futures import Executor
 from contextlib import aclosing, asynccontextmanager
 from typing import Protocol
 
+from dwd.doors.request import SAMPLE_BYTES
 from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB
@@ -100,6 +101,8 @@ class UploadBody:
         self._waiting = Pieces()
         self._taken = 0
         self._deadline = 0.0
+        self.sample = b""
+        """The first bytes, once they have come."""
 
     @property
     def length(self) -> int | None:
@@ -114,6 +117,7 @@ class UploadBody:
             self._allow(self.bytes_max)
             data = await self._read_small()
             if data:
+                self.sample = bytes(data[:SAMPLE_BYTES])
                 yield data
             return
         hashing: asyncio.Future[None] | None = None
@@ -133,6 +137,7 @@ class UploadBody:
                 if not block:
                     break
                 hashing = self._verify(block, events)
+                self.sample = self.sample or bytes(block[:SAMPLE_BYTES])
                 yield block
                 del block, events
         if hashing is not None:

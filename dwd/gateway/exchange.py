@@ -7,6 +7,9 @@ from concurrent.futures import Executor
 from dataclasses import field
 from typing import TypeVar
 
+from dwd.doors.request import Effect, Request
+from dwd.doors.seam import Seam
+from contextlib import AbstractAsyncContextManager
 from dwd.access.actions import Action
 from dwd.base.clock import Clock
 from dwd.base.passing import passing
@@ -44,6 +47,8 @@ class Exchange:
     options: GatewayOptions
     filling: ByteBudget
     executor: Executor | None
+    seam: Seam
+    request: Request
 
     @property
     def caller(self) -> Caller:
@@ -53,6 +58,10 @@ class Exchange:
     def access(self) -> AccessControl:
         """Who may use buckets and objects."""
         return self.objects.access
+
+    def part(self, effect: Effect, bucket: str, key: str, version: str) -> AbstractAsyncContextManager[None]:
+        """Has the work inside checked and recorded as the access to one more object."""
+        return self.seam.passing(self.request.part(effect, bucket, key, version))
 
     def body(self, *, own_checksum: bool = True) -> UploadBody:
         """The body, to be read at most once; x-amz-checksum-* is of these bytes unless `own_checksum` says otherwise.

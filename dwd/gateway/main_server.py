@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from dwd.doors.request import Request
 from dwd.gateway.body import BodySource
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.routing import Operation
@@ -16,6 +17,10 @@ class MainServer(Protocol):
 
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
         """Returns whether the request has to be carried out there. It is asked before anything is authenticated."""
+        ...
+
+    def suspects(self, request: Request) -> bool:
+        """Returns whether its checks want to see this caller. It is asked once the caller is authenticated."""
         ...
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:

@@ -1,8 +1,8 @@
 """The S3 listener: HTTP by aiohttp's low-level server, everything else ours.
 
 A request is served in this order: admit (else SlowDown, before its body is read), parse, route, verify
-its signature, handle, answer. A client that asked for `100 Continue` gets it when its body is first wanted, thus only
-after it was admitted and authenticated.
+its signature, ask the seam, handle, answer. A client that asked for `100 Continue` gets it when its body is first
+wanted, thus only after it was admitted and authenticated.
 
 Invariants: every answer carries x-amz-request-id; a connection is kept only when the bytes of the next request can be
 found on it; nothing waits for a client longer than `idle_seconds`.
@@ -20,19 +20,22 @@ from itertools import chain
 
 from aiohttp import web
 
+from dwd.doors.request import Request
+from dwd.doors.seam import Seam
+from dwd.gateway.passage import answered, request_of
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError, InvalidArgument, Unavailable
+from dwd.base.errors import Busy, DwError, InvalidArgument, Unauthenticated, Unavailable
 from dwd.connections.gate import Gate, grouped
 from dwd.connections.http import HttpLimits, HttpServer, can_be_kept, joined_headers, sender_of
 from dwd.connections.listener import Listener
 from dwd.connections.sockets import listening_sockets
 from dwd.gateway import native_crc64, telemetry
-from dwd.gateway.access_logs import AccessLogs
-from dwd.gateway.authentication import Authenticator
+from dwd.gateway.access_logs import AccessLogs, access_of
+from dwd.gateway.authentication import Authenticator, Identity
 from dwd.gateway.body import BodySource
 from dwd.gateway.core.access_lines import Access, operation_name
-from dwd.gateway.core.head import check_headers, parse_head
+from dwd.gateway.core.head import RequestHead, check_headers, parse_head
 from dwd.gateway.core.object_headers import check_offered
 from dwd.gateway.core.routing import Operation, route
 from dwd.gateway.cross_origin import preflight, told
@@ -76,12 +79,14 @@ class S3Server:
         clock: Clock,
         options: GatewayOptions | None = None,
         main_server: MainServer | None = None,
+        seam: Seam | None = None,
     ) -> None:
         native_crc64.install()
         self._objects = objects
         self._clock = clock
         self._options = options or GatewayOptions()
-        self._authenticator = Authenticator(credentials, clock, self._options)
+        self._seam = seam or Seam()
+        self._authenticator = Authenticator(credentials, clock, self._options, self._seam)
         self._filling = ByteBudget(clock, self._options.filling_bytes_max, name="bodies being received")
         self._executor = started_pool(HASH_THREADS, "dwd-gateway-hash")
         self._id_prefix = secrets.token_hex(5).upper()
@@ -189,7 +194,8 @@ class S3Server:
                 if record.bucket or request.raw_path != "/" or "authorization" in headers:  # else it is a probe
                     judge(self.meter, record, seconds, S3_CLASSES)
                 if reply.touched or self.logs.is_wanted(record.bucket):
-                    await in_turns(self.logs.note(self._access(request, record, reply, seconds), reply.touched))
+                    access = access_of(request, record, reply, seconds, self._clock.unix_ms())
+                    await in_turns(self.logs.note(access, reply.touched))
             finally:
                 if place:
                     place.give()
@@ -210,32 +216,6 @@ class S3Server:
     def _shed(self, request: web.BaseRequest, record: AccessRecord) -> Reply:
         telemetry.shed()
         return self._refuse(Busy("s3.slow_down", "Please reduce your request rate."), request.raw_path, record)
-
-    def _access(self, request: web.BaseRequest, record: AccessRecord, reply: Reply, seconds: float) -> Access:
-        """Returns what the bucket's own log tells of a request."""
-        head, facts = record.head, record.facts
-        return Access(
-            bucket=record.bucket,
-            unix_ms=self._clock.unix_ms(),
-            address=record.sender.address,
-            requester=record.caller,
-            request_id=record.request_id,
-            operation=operation_name(head, Operation(record.operation)) if head else "",
-            key=record.key,
-            request=f"{request.method} {request.raw_path} HTTP/1.1",
-            status=record.status,
-            error=record.s3_error,
-            sent=record.bytes_out,
-            size=reply.object_bytes,
-            milliseconds=round(seconds * 1_000),
-            referer=request.headers.get("referer", ""),
-            agent=request.headers.get("user-agent", ""),
-            version=reply.headers.get("x-amz-version-id", ""),
-            signature_version=facts.signature_version if facts else "",
-            auth_type=facts.auth_type if facts else "",
-            host=request.headers.get("host", ""),
-            tls_version=record.sender.tls_version,
-        )
 
     async def _reply(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
@@ -272,7 +252,25 @@ class S3Server:
             return await self._main_server.carry_out(target, headers, body, record)
         if operation is Operation.PREFLIGHT:
             return preflight(self._objects, head)
-        identity = await self._authenticator.authenticate(head, record.sender)
+        request = request_of(head, operation, record)
+        identity: Identity | None = None
+        if self._main_server is not None:
+            with suppress(Unauthenticated):  # the daemon refuses it, and so counts it at once
+                identity = await self._authenticator.authenticate(head, record.sender, request)
+            if identity is None or self._main_server.suspects(request):
+                return await self._main_server.carry_out(target, headers, body, record)
+        return await answered(self._seam, request, self._work(head, operation, body, record, request, identity))
+
+    async def _work(
+        self,
+        head: RequestHead,
+        operation: Operation,
+        body: BodySource,
+        record: AccessRecord,
+        request: Request,
+        identity: Identity | None,
+    ) -> Reply:
+        identity = identity or await self._authenticator.authenticate(head, record.sender, request)
         record.caller, record.facts = identity.caller.user, identity.caller.facts
         if self._rates is not None:
             await (self._main_server or self).keep_rate(record.caller or f"from {grouped(record.sender.address)}")
@@ -280,8 +278,10 @@ class S3Server:
             _check_bucket_name(head.bucket)
         if head.key:
             KEY.check(head.key)
-        check_headers(headers)
-        check_offered(headers)
+        check_headers(head.headers)
+        check_offered(head.headers)
+        if operation is not Operation.POST_OBJECT:  # only the form says who sends what
+            await self._seam.admit(request)
         exchange = Exchange(
             head=head,
             operation=operation,
@@ -293,6 +293,8 @@ class S3Server:
             options=self._options,
             filling=self._filling,
             executor=self._executor,
+            seam=self._seam,
+            request=request,
         )
         try:
             return await HANDLERS[operation](exchange)

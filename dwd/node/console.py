@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from urllib.parse import urlsplit
 
+from dwd.doors.seam import Seam
 from dwd.admin.context import AdminContext
 from dwd.base.ids import hex_id
 from dwd.config.settings import Settings
@@ -18,7 +19,7 @@ from dwd.rest.authentication import ControlTokens
 from dwd.rest.server import RestServer
 
 
-def mount_console(rest: RestServer, settings: Settings, context: AdminContext, servicers: Sequence[object]) -> None:
+def mount_console(rest: RestServer, settings: Settings, context: AdminContext, servicers: Sequence[object], seam: Seam) -> None:
     """Serves the console from the admin listener, unless the settings switch it off."""
     if not settings.console.enabled:
         return
@@ -48,5 +49,6 @@ def mount_console(rest: RestServer, settings: Settings, context: AdminContext, s
             tokens=ControlTokens(meta.view, meta.freshness),
             role_of=context.role_of,
             ensure_fresh=meta.freshness.ensure,
+            seam=seam,
         )
     )

@@ -41,6 +41,7 @@ def rest_server(
         Authenticator(tokens, essentials.clock),
         essentials.clock,
         _options(essentials, tls),
+        essentials.seam,
     )
 
 

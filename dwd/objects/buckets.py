@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from dwd.doors.current import changed
 from dwd.access.actions import Action
 from dwd.access.ownership import Ownership
 from dwd.access.wishes import AclWish
@@ -106,6 +107,7 @@ async def set_bucket_at_rest(
         encryption_of(row.at_rest) if chosen is None else chosen,
     )
     await context.meta.set_bucket_at_rest(row.name, at_rest, deadline=deadline)
+    changed("at-rest", row.at_rest, at_rest)
     return bucket_info(await fresh_bucket(context, row.name, deadline=deadline))
 
 

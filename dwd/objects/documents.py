@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from dwd.base.audit.acts import TEXT_BYTES_MAX
+from dwd.doors.current import changed
+from dwd.base.redaction import redact_text
+from hashlib import sha256
 from dwd.access.actions import Action
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
@@ -18,6 +22,8 @@ from dwd.objects.values import Caller
 
 _SINCE = {RULES: RULES_VERSION}
 """Kinds that nodes of an earlier version of control would not go by."""
+_WITH_WEBHOOKS = frozenset({"notification", "conflicts"})
+"""The path of a webhook may be its secret."""
 FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES})
 """Kinds that writes go by: acknowledged once no shard takes a write that went by the earlier one."""
 
@@ -78,8 +84,17 @@ async def keep_document(context: Context, bucket: str, kind: str, document: byte
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
     if federation and pact and (what := hindrance(federation.charter, pact, {kind: document})):
         raise not_offered(bucket, what)
+    before = await kept_document(context, bucket, kind, deadline=deadline)
     await context.meta.set_bucket_document(bucket, kind, document, fenced=kind in FENCED, deadline=deadline)
+    changed(kind, _told(kind, before), _told(kind, document))
     await fresh_bucket(context, bucket, deadline=deadline)
+
+
+def _told(kind: str, document: bytes) -> str:
+    """Returns a document as the audit trail keeps it."""
+    if document and (kind in _WITH_WEBHOOKS or len(document) > TEXT_BYTES_MAX):
+        return f"sha256:{sha256(document).hexdigest()}"
+    return redact_text(document.decode(errors="backslashreplace"))[0]
 
 
 async def set_versioning(

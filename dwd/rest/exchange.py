@@ -7,6 +7,9 @@ from concurrent.futures import Executor
 from dataclasses import dataclass
 from typing import TypeVar
 
+from dwd.doors.request import Effect, Request
+from dwd.doors.seam import Seam
+from contextlib import AbstractAsyncContextManager
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, InvariantViolation, PermissionDenied
 from dwd.gateway.body import BodySource, UploadBody
@@ -55,6 +58,7 @@ class Means:
     options: RestOptions
     filling: ByteBudget
     executor: Executor | None
+    seam: Seam
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,9 +72,13 @@ class Exchange:
     principal: Principal | None
     source: BodySource
     means: Means
-    request_id: str
+    request: Request
     local: bool = False
     """A program on this machine asks for itself. Only operations for anybody are told."""
+
+    @property
+    def request_id(self) -> str:
+        return self.request.id
 
     @property
     def bearer(self) -> Principal:
@@ -87,6 +95,10 @@ class Exchange:
     @property
     def objects(self) -> Objects:
         return self.means.objects
+
+    def part(self, effect: Effect, key: str) -> AbstractAsyncContextManager[None]:
+        """Has the work inside checked and recorded as the access to one blob of a batch."""
+        return self.means.seam.passing(self.request.part(effect, self.head.bucket, key))
 
     def require(self, need: Need, bucket: str, start: str = "") -> None:
         """Raises PermissionDenied unless the caller's token allows it, see `dwd.rest.core.scopes`."""
@@ -169,6 +181,9 @@ class Endpoint:
 
     operation: Operation
     handle: Handler
+    effect: Effect = Effect.LOOK
+    method: str = ""
+    """Its name in the admin API. The handler of such an endpoint has the request admitted, once it has the message."""
 
 
 def json_reply(document: Mapping[str, object], *, status: int = 200, headers: Mapping[str, str] | None = None) -> Reply:

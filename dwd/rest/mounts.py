@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
+from dwd.doors.request import Request
 from dwd.gateway.body import BodySource
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.exchange import Reply
@@ -18,7 +19,8 @@ class Visit:
     head: RequestHead
     body: BodySource
     record: AccessRecord
-    address: str
+    request: Request
+    """It says where the visit comes from. The mount takes it through the seam."""
     secure: bool
     """It came over TLS, to this listener or to a proxy in front of it."""
     private: bool

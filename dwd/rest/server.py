@@ -11,10 +11,14 @@ from __future__ import annotations
 
 import ipaddress
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from aiohttp import web
 
+from dwd.doors.request import Door, Effect, Request
+from dwd.doors.seam import Seam
+from dwd.gateway.passage import answered
+from dwd.security.api_tokens import id_of
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, Unavailable
@@ -68,6 +72,7 @@ class RestServer:
         authenticator: Authenticator,
         clock: Clock,
         options: RestOptions | None = None,
+        seam: Seam | None = None,
     ) -> None:
         self._options = options or RestOptions()
         self._clock = clock
@@ -82,6 +87,7 @@ class RestServer:
             options=self._options,
             filling=ByteBudget(clock, self._options.filling_bytes_max, name="bodies being received"),
             executor=started_pool(HASH_THREADS, "dwd-rest-hash"),
+            seam=seam or Seam(),
         )
         self._id_prefix = secrets.token_hex(5)
         self._served = 0
@@ -135,7 +141,7 @@ class RestServer:
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         started = self._clock.monotonic()
-        record = AccessRecord(request_id=self._next_id(), method=request.method)
+        record = AccessRecord(request_id=self._next_id(), method=request.method, sender=sender_of(request))
         headers = joined_headers(request)
         body = SocketBody(
             request,
@@ -163,7 +169,6 @@ class RestServer:
     async def _reply(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
     ) -> Reply:
-        principal: Principal | None = None
         try:
             path, query = split_target(request.raw_path)
             if mount := self.mounts.get("/" + path[1:].partition("/")[0]):
@@ -182,32 +187,66 @@ class RestServer:
                 query=dict(reversed(pairs)),
                 headers=headers,
             )
-            if endpoint.operation.roles:
-                principal = await self._authenticate(endpoint.operation, head, sender_of(request))
+            return await self._call(endpoint, head, variables, body, record)
+        except InvariantViolation as error:
+            return self._failed(error, record)
+        except DwError as error:
+            return self._refuse(error, record)
+        except Exception as error:  # noqa: BLE001 - whatever it is, this client gets an answer and others go on
+            return self._failed(error, record)
+
+    async def _call(
+        self, endpoint: Endpoint, head: RequestHead, variables: Mapping[str, str], body: SocketBody, record: AccessRecord
+    ) -> Reply:
+        operation, seam = endpoint.operation, self._means.seam
+        request = self._request(Door.REST, head, record)
+        request.action, request.effect = endpoint.method or operation.name, endpoint.effect
+        request.key = head.key or (head.query.get("prefix", "") if endpoint.effect is Effect.LIST else "")
+        request.bucket, request.version = head.bucket[:64], head.query.get("version", "")
+        principal: Principal | None = None
+
+        async def work() -> Reply:
+            nonlocal principal
+            if operation.roles:
+                principal = await self._authenticate(operation, head, record.sender, request)
                 record.caller = principal.peer.name
-            endpoint.operation.check_query(pairs)
+            operation.check_query(head.pairs)
             if head.bucket:
                 BUCKET_NAME.check(head.bucket)
             if head.key:
                 KEY.check(head.key)
-            check_headers(headers)
+            check_headers(head.headers)
+            if principal is not None and not endpoint.method:
+                await seam.admit(request)
             exchange = Exchange(
                 head=head,
                 variables=variables,
                 principal=principal,
                 source=body,
                 means=self._means,
-                request_id=record.request_id,
-                local=principal is None and self._is_local(sender_of(request), headers.get("host", "")),
+                request=request,
+                local=principal is None and self._is_local(record.sender, head.headers.get("host", "")),
             )
             return await endpoint.handle(exchange)
-        except InvariantViolation as error:
-            return self._failed(error, record)
+
+        try:
+            return await (answered(seam, request, work()) if operation.roles else work())
+        except InvariantViolation:
+            raise
         except DwError as error:
             for_operator = principal is not None and principal.is_operator
-            return self._refuse(error, record, for_operator=for_operator, once="idempotency-key" in headers)
-        except Exception as error:  # noqa: BLE001 - whatever it is, this client gets an answer and others go on
-            return self._failed(error, record)
+            return self._refuse(error, record, for_operator=for_operator, once="idempotency-key" in head.headers)
+
+    def _request(self, door: Door, head: RequestHead, record: AccessRecord) -> Request:
+        return Request(
+            door=door,
+            id=record.request_id,
+            address=record.sender.address,
+            tls_version=record.sender.tls_version,
+            proxied=self._options.tls_proxy,
+            headers=head.headers,
+            query=head.query,
+        )
 
     def _is_local(self, sender: Sender, host: str) -> bool:
         """A proxy asks for others, and so does a browser that a stranger's name has led here (DNS rebinding)."""
@@ -223,7 +262,8 @@ class RestServer:
         secure = bool(sender.tls_version) or self._options.tls_proxy
         head = parse_head(request.method, request.raw_path, headers)
         private = secure or _is_here(sender.address)
-        return Visit(head=head, body=body, record=record, address=sender.address, secure=secure, private=private)
+        asked = self._request(Door.CONSOLE, head, record)
+        return Visit(head=head, body=body, record=record, request=asked, secure=secure, private=private)
 
     def _admit(self, endpoint: Endpoint, record: AccessRecord) -> None:
         """Probes and metrics are always answered: who looks why a node is busy must not be turned away."""
@@ -243,23 +283,28 @@ class RestServer:
             telemetry.limited("requests")
             raise Busy("rest.busy", f"{self._options.requests_max} requests are in progress on this node")
 
-    async def _authenticate(self, operation: Operation, head: RequestHead, sender: Sender) -> Principal:
+    async def _authenticate(self, operation: Operation, head: RequestHead, sender: Sender, request: Request) -> Principal:
         """Who calls, within its rate. Callers that nobody knows share the rate of their address."""
         private = bool(sender.tls_version) or self._options.tls_proxy or _is_here(sender.address)
+        request.credential = id_of(head.headers.get("authorization", "").partition(" ")[2].strip()) or ""
+        await self._means.seam.screen(request)
         try:
             principal = await self._authenticator.authenticate(
                 head, sender, private=private, fresh=not operation.without_control
             )
         except DwError:
-            self._keep_rate(sender.address)
+            self._keep_rate(sender.address, request)
             raise
-        self._keep_rate(principal.peer.name)
+        request.who = str(principal.peer) if principal.is_operator else f"user/{principal.caller.user}"
+        request.role = principal.role.name.lower()
+        self._keep_rate(principal.peer.name, request)
         return principal
 
-    def _keep_rate(self, caller: str) -> None:
+    def _keep_rate(self, caller: str, request: Request) -> None:
         """Raises Busy rest.too_many_requests."""
         if error := self._rates.refusal(caller, self._clock.monotonic(), "rest.too_many_requests"):
             telemetry.limited("rate")
+            request.refused = True
             raise error
 
     def _refuse(self, error: DwError, record: AccessRecord, *, for_operator: bool = False, once: bool = False) -> Reply:

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, Protocol
 
+from dwd.base.errors import DwError
 from dwd.security.peers import Peer
+
+Behaviour = Callable[[Any, Any], Any]
+"""A handler of gRPC: it takes the request and the context of its call."""
 
 
 class Admission(Protocol):
@@ -27,6 +32,18 @@ class Bearers(Protocol):
 
     def keep_rate(self, peer: Peer) -> None:
         """Counts one call. Raises Busy where the caller makes too many."""
+        ...
+
+
+class Door(Protocol):
+    """Has the calls of operators checked and told of."""
+
+    def wrap(self, method: str, behaviour: Behaviour, *, takes_stream: bool) -> Behaviour:
+        """Returns what is to run for each admitted call. It is asked once for a method."""
+        ...
+
+    async def refuse(self, method: str, context: Any, peer: Peer | None, error: DwError) -> DwError:
+        """Is told of a call that was not admitted. Returns the error for its caller."""
         ...
 
 

@@ -22,7 +22,7 @@ from dwd.base.errors import DwError, InvariantViolation, Unauthenticated
 from dwd.base.ids import ClusterId
 from dwd.observability.metrics import Audience, counter, histogram
 from dwd.observability.refusals import Refusals
-from dwd.rpc.admission import Admission, Bearers
+from dwd.rpc.admission import Admission, Bearers, Behaviour, Door
 from dwd.rpc.errors import Unexpected, abort, status_of
 from dwd.rpc.live import LiveCall, LiveCalls
 from dwd.security.peers import Peer, PeerKind, parse_identity
@@ -33,7 +33,6 @@ METHODS_CACHED_MAX = 1_000
 if TYPE_CHECKING:  # generic in the stubs only
     Context = grpc.aio.ServicerContext[Any, Any]
     Handler = grpc.RpcMethodHandler[Any, Any]
-Behaviour = Callable[[Any, "Context"], Any]
 
 _caller: ContextVar[Peer] = ContextVar("dwd_rpc_caller")
 _log = structlog.get_logger("dwd.rpc")
@@ -74,6 +73,7 @@ class Guard(grpc.aio.ServerInterceptor):
         self._identify = identify
         self._handlers: dict[str, Handler] = {}
         self._refusals = Refusals("grpc", clock)
+        self.door: Door | None = None
 
     async def intercept_service(
         self,
@@ -82,6 +82,7 @@ class Guard(grpc.aio.ServerInterceptor):
     ) -> Handler | None:
         if self._bearers is None:
             return await self._handler(continuation, handler_call_details)
+        peer: Peer | None = None
         try:
             peer = self._bearers.identify(_authorization(handler_call_details.invocation_metadata))
             handler = await self._handler(continuation, handler_call_details)
@@ -89,8 +90,18 @@ class Guard(grpc.aio.ServerInterceptor):
                 self._admission.check(peer, handler_call_details.method)
         except DwError as error:
             self._refusals.note(error, caller="")
-            return _refusing(error)
+            return self._refusing(handler_call_details.method, peer, error)
         return handler
+
+    def _refusing(self, method: str, peer: Peer | None, error: DwError) -> Handler:
+        """Returns a handler that reads nothing: gRPC would buffer a stranger's whole message before a unary one."""
+
+        async def refuse(_requests: Any, context: Context) -> None:
+            told = error if self.door is None else await self.door.refuse(method, context, peer, error)
+            _calls.add(1, method="unknown", status=status_of(told).name)
+            await abort(context, told)
+
+        return grpc.stream_stream_rpc_method_handler(refuse)
 
     async def _handler(
         self,
@@ -113,26 +124,25 @@ class Guard(grpc.aio.ServerInterceptor):
             "request_deserializer": handler.request_deserializer,
             "response_serializer": handler.response_serializer,
         }
+        behaviour = _present(handler.unary_unary or handler.stream_unary or handler.unary_stream or handler.stream_stream)
+        if self.door is not None:
+            behaviour = self.door.wrap(method, behaviour, takes_stream=handler.request_streaming)
         match handler.request_streaming, handler.response_streaming:
             case False, False:
-                return grpc.unary_unary_rpc_method_handler(self._unary(method, _present(handler.unary_unary)), **codec)
+                return grpc.unary_unary_rpc_method_handler(self._unary(method, behaviour), **codec)
             case True, False:
-                return grpc.stream_unary_rpc_method_handler(
-                    self._stream(method, _present(handler.stream_unary)), **codec
-                )
+                return grpc.stream_unary_rpc_method_handler(self._stream(method, behaviour), **codec)
             case False, True:
-                behaviour = _writing(_present(handler.unary_stream))
-                return grpc.unary_stream_rpc_method_handler(self._stream(method, behaviour), **codec)
+                return grpc.unary_stream_rpc_method_handler(self._stream(method, _writing(behaviour)), **codec)
             case _:
-                behaviour = _writing(_present(handler.stream_stream))
-                return grpc.stream_stream_rpc_method_handler(self._stream(method, behaviour), **codec)
+                return grpc.stream_stream_rpc_method_handler(self._stream(method, _writing(behaviour)), **codec)
 
     def _unary(self, method: str, behaviour: Behaviour) -> Behaviour:
         async def answer(request: Any, context: Context) -> Any:
             started = self._clock.monotonic()
             status = "OK"
             try:
-                peer = self._admit(method, context)
+                peer = await self._admit(method, context)
                 try:
                     return await behaviour(request, context)
                 finally:
@@ -155,7 +165,7 @@ class Guard(grpc.aio.ServerInterceptor):
             status = "OK"
             stream: LiveCall | None = None
             try:
-                peer = self._admit(method, context)
+                peer = await self._admit(method, context)
                 try:
                     stream = LiveCall(peer, _own_task(), method)
                     self._live.add_stream(stream)
@@ -183,13 +193,23 @@ class Guard(grpc.aio.ServerInterceptor):
 
         return answer
 
-    def _admit(self, method: str, context: Context) -> Peer:
+    async def _admit(self, method: str, context: Context) -> Peer:
         """Raises DwError; when it returns, the call is counted and must be left."""
-        if self._bearers is None:
-            peer = self._identify(_certificate(context))
-        else:
-            peer = self._bearers.identify(_authorization(context.invocation_metadata()))
-            self._bearers.keep_rate(peer)
+        peer: Peer | None = None
+        try:
+            if self._bearers is None:
+                peer = self._identify(_certificate(context))
+            else:
+                peer = self._bearers.identify(_authorization(context.invocation_metadata()))
+                self._bearers.keep_rate(peer)
+            self._enter(peer, method)
+        except DwError as error:
+            if self.door is None:
+                raise
+            raise await self.door.refuse(method, context, peer, error) from None
+        return peer
+
+    def _enter(self, peer: Peer, method: str) -> None:
         now = self._clock.unix_ms()
         if self._own_expires_unix_ms() <= now:
             raise own_expired()
@@ -200,7 +220,6 @@ class Guard(grpc.aio.ServerInterceptor):
         self._admission.check(peer, method)
         self._live.enter(peer)
         _caller.set(peer)
-        return peer
 
     def _answerable(self, method: str, error: Exception) -> DwError:
         """The error as it may leave: a DwError as it is, a bug under a request id that the log knows too."""
@@ -271,16 +290,6 @@ def _certificate(context: Context) -> bytes:
 
 def _authorization(metadata: Iterable[Any] | None) -> str:
     return next((str(value) for key, value in metadata or () if key == "authorization"), "")
-
-
-def _refusing(error: DwError) -> Handler:
-    """Returns a handler that reads nothing: gRPC would buffer a stranger's whole message before a unary one runs."""
-
-    async def refuse(_requests: Any, context: Context) -> None:
-        _calls.add(1, method="unknown", status=status_of(error).name)
-        await abort(context, error)
-
-    return grpc.stream_stream_rpc_method_handler(refuse)
 
 
 def _writing(behaviour: Behaviour) -> Behaviour:

@@ -20,7 +20,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable
 from dwd.base.ids import NodeId
 from dwd.observability.metrics import Audience, gauge
-from dwd.rpc.admission import Admission, Bearers, Limits
+from dwd.rpc.admission import Admission, Bearers, Door, Limits
 from dwd.rpc.guard import Guard, PeerCache, own_expired
 from dwd.rpc.live import LiveCall, LiveCalls
 from dwd.rpc.options import server_options
@@ -62,7 +62,7 @@ class RpcServer:
         self._sweep: asyncio.TimerHandle | None = None
         self._unwatch: Callable[[], None] | None = None
         self._expires_unix_ms = _expiry(credential)
-        guard = Guard(
+        self._guard = Guard(
             identify=identify or PeerCache(credential.cluster_id).of,
             admission=admission,
             live=self._live,
@@ -71,7 +71,7 @@ class RpcServer:
             bearers=bearers,
         )
         self._server = grpc.aio.server(
-            interceptors=(guard,),
+            interceptors=(self._guard,),
             options=server_options(
                 streams_per_connection=bounds.streams_per_connection,
                 connections_max=bounds.connections_max,
@@ -82,6 +82,10 @@ class RpcServer:
     def add(self, register: Callable[[grpc.aio.Server], None]) -> None:
         """Before `start`: `add(lambda server: x_pb2_grpc.add_XServicer_to_server(servicer, server))`."""
         register(self._server)
+
+    def guard_with(self, door: Door) -> None:
+        """Before `start`: has every call pass that door."""
+        self._guard.door = door
 
     def add_generic(self, service: str, methods: dict[str, grpc.RpcMethodHandler[Any, Any]]) -> None:
         """Before `start`: methods with serializers of their own, such as none at all for bulk bytes."""

@@ -8,6 +8,8 @@ from typing import Any, TypeVar
 
 import grpc
 
+from dwd.doors import current
+from dwd.doors.request import Effect
 from dwd.admin.context import OPERATOR, AdminContext
 from dwd.admin.rpc.objects import StreamedBody, in_chunks
 from dwd.base import wire
@@ -49,9 +51,10 @@ class BulkServicer(bulk_pb2_grpc.BulkServicer):
 
         async def put(one: pb.PutObjectsRequest.Small) -> pb.BulkResult:
             headers = ObjectHeaders(content_type=one.content_type or CONTENT_TYPE_DEFAULT)
-            made = await self._context.objects.put(
-                OPERATOR, request.bucket, one.key, GivenBody(one.data), headers=headers, deadline=deadline
-            )
+            async with current.part(Effect.WRITE, request.bucket, one.key):
+                made = await self._context.objects.put(
+                    OPERATOR, request.bucket, one.key, GivenBody(one.data), headers=headers, deadline=deadline
+                )
             return pb.BulkResult(etag=made.etag)
 
         return await _each(request.objects, put)
@@ -61,7 +64,8 @@ class BulkServicer(bulk_pb2_grpc.BulkServicer):
         deadline = self._context.deadline()
 
         async def get(one: pb.GetObjectsRequest.Listed) -> pb.BulkResult:
-            reader = await self._context.objects.open(OPERATOR, request.bucket, one.key, deadline=deadline)
+            async with current.part(Effect.READ, request.bucket, one.key):
+                reader = await self._context.objects.open(OPERATOR, request.bucket, one.key, deadline=deadline)
             if (reader.info.etag, reader.info.size) != (one.etag, one.size):
                 raise _changed(one.key)
             async with aclosing(reader.chunks()) as chunks:

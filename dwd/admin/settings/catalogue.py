@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.audit.witness.levels import OBJECTS as AUDIT_OBJECTS
 from dwd.devices.core.scrubbing import PERIOD_DAYS
 from dwd.geo.schedule import BANDWIDTH
 from dwd.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
@@ -16,6 +17,7 @@ from dwd.slo.core.slo_settings import HOLD_RISKY_WORK, TIME_ZONE
 from dwd.survival.core.dead import AUTOPILOT, GRACE
 
 _DECLARED: tuple[AnySetting, ...] = (
+    AUDIT_OBJECTS,
     AUTOMATIC_LAYOUT,
     AUTOPILOT,
     BANDWIDTH,

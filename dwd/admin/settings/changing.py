@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from dwd.doors.current import changed
 from dwd.admin.context import AdminContext
 from dwd.admin.settings.catalogue import CATALOGUE
 from dwd.admin.settings.checks import CHECKS
@@ -131,6 +132,8 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
     whole = ChangeSettings(edits=edits, by=by, reason=reason, expected=plan.version)
     commands = (*commands_for(whole, meta.version(CONTROL_GROUP)), *_depots_left(proposal))
     receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
+    for key, text in proposal.edits.items():
+        changed(key, proposal.before.setting(key), text)
     await meta.read(GetSettingsHistory(version_only=True), deadline=context.deadline())
     return receipts[0].count
 

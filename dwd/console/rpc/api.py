@@ -13,6 +13,11 @@ from typing import Any
 
 from google.protobuf import descriptor_pool, message_factory
 
+from dwd.admin.rpc.door import calls
+from dwd.admin.rpc.door.grpc_door import identify
+from dwd.doors.request import Door, Effect, Request
+from dwd.doors.seam import Seam
+from copy import copy
 from dwd.admin.access import METHODS, PREFIX, require_method
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument
@@ -30,20 +35,30 @@ Fields = Mapping[str, object]
 class Api:
     """The servicers of one node. `ensure_fresh` raises Unavailable while the copy of control is too old to go by."""
 
-    def __init__(self, servicers: Iterable[object], ensure_fresh: Callable[[], Awaitable[None]], clock: Clock) -> None:
+    def __init__(self, servicers: Iterable[object], ensure_fresh: Callable[[], Awaitable[None]], clock: Clock, seam: Seam) -> None:
+        self._seam = seam
+        self._visit = Request(door=Door.CONSOLE)
         self._servicers = {type(one).__name__.removesuffix("Servicer"): one for one in servicers}
         self._ensure_fresh = ensure_fresh
         self._clock = clock
         self._shared: dict[tuple[Role, str, bytes], _Shared] = {}
 
+    def during(self, visit: Request) -> Api:
+        """Returns the same API, whose calls are told of as coming with that visit."""
+        bound = copy(self)
+        bound._visit = visit
+        return bound
+
     async def call(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
         """Calls a method such as "Jobs/SetJob". Raises PermissionDenied, InvalidArgument and what the method does."""
-        behaviour = await self._admitted(role, method)
+        call, behaviour = await self._admitted(peer, role, method)
         with calling(peer):
-            return await behaviour(_request(method, fields), None)
+            return await calls.unary(self._seam, call, _request(method, fields), behaviour)
 
     async def look(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
         """Does what `call` does, for a method that changes nothing and answers all of one role alike."""
+        if calls.effect_of(method) is not Effect.LOOK:  # each look at objects is checked and recorded by itself
+            return await self.call(peer, role, method, fields)
         key = role, method, _request(method, fields).SerializeToString(deterministic=True)
         if (shared := self._shared.get(key)) is None:
             if len(self._shared) >= SHARED_MAX:
@@ -52,7 +67,9 @@ class Api:
         async with shared.asking:
             if self._clock.monotonic() >= shared.until:
                 try:
-                    shared.answer = await self.call(peer, role, method, fields)
+                    _, behaviour = await self._admitted(peer, role, method)
+                    with calling(peer):
+                        shared.answer = await behaviour(_request(method, fields))
                 except DwError as error:  # it is shared too, or all who wait would fail one after the other
                     shared.answer = error
                 shared.until = self._clock.monotonic() + SHARED_SECONDS
@@ -66,8 +83,8 @@ class Api:
 
     async def stream(self, peer: Peer, role: Role, method: str, fields: Fields) -> AsyncGenerator[Any, None]:
         """Yields the answers of a method that streams them."""
-        behaviour = await self._admitted(role, method)
-        async with aclosing(behaviour(_request(method, fields), None)) as answers:
+        call, behaviour = await self._admitted(peer, role, method)
+        async with aclosing(calls.streaming(self._seam, call, _request(method, fields), behaviour)) as answers:
             while True:
                 with calling(peer):
                     answer = await anext(answers, None)
@@ -77,16 +94,24 @@ class Api:
 
     async def send(self, peer: Peer, role: Role, method: str, requests: AsyncIterator[Fields]) -> Any:
         """Calls a method that takes a stream of requests."""
-        behaviour = await self._admitted(role, method)
+        call, behaviour = await self._admitted(peer, role, method)
+        messages = (_request(method, fields) async for fields in requests)
         with calling(peer):
-            return await behaviour((_request(method, fields) async for fields in requests), None)
+            return await calls.uploading(self._seam, call, messages, behaviour)
 
-    async def _admitted(self, role: Role, method: str) -> Any:
-        require_method(role, PREFIX + method)
+    async def _admitted(self, peer: Peer, role: Role, method: str) -> tuple[Request, Callable[[Any], Any]]:
+        call = calls.call_of(self._visit, method)
+        identify(call, peer, role)
+        try:
+            require_method(role, PREFIX + method)
+        except DwError as error:
+            self._seam.refuse(call, error)
+            raise
         if not METHODS[PREFIX + method].without_control:
             await self._ensure_fresh()
         service, _, name = method.partition("/")
-        return getattr(self._servicers[service], name)
+        behaviour = getattr(self._servicers[service], name)
+        return call, lambda message: behaviour(message, None)
 
 
 class _Shared:

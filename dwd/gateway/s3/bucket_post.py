@@ -55,24 +55,29 @@ async def handle(exchange: Exchange) -> Reply:
     if not form.key:
         raise InvalidArgument("s3.invalid_argument", "Bucket POST must contain a field named 'key'.")
     KEY.check(form.key)
-    caller = await exchange.authenticator.authenticate_form(form.fields, exchange.caller)
+    request = exchange.request
+    request.key, request.headers = form.key, {**head.headers, **form.fields}
+    caller = await exchange.authenticator.authenticate_form(form.fields, exchange.caller, request)
     if "policy" in form.fields:
         now_ms = exchange.clock.unix_ms()
         file.allowed = judge_policy(form.fields["policy"], form.fields, bucket=head.bucket, key=form.key, now_ms=now_ms)
+    await exchange.seam.admit(request)
     headers = await _headers(form)
     check_offered(headers)
     said = replace(exchange, head=replace(head, key=form.key, headers=headers))
     plan = PayloadPlan(framing=Framing.PLAIN, length=None, sha256=None, declared=read_declared(headers), trailers=False)
+    body = exchange.body_from(file, plan)
     info = await exchange.objects.put(
         _with_headers(caller, headers),
         head.bucket,
         form.key,
-        exchange.body_from(file, plan),
+        body,
         headers=described(said),
         acl=read_acl_headers(headers),
         encryption=wanted_encryption(headers, secure=exchange.secure),
         deadline=exchange.deadline(size),
     )
+    request.size, request.sample = info.size, body.sample
     return _answer(exchange, form, info)
 
 

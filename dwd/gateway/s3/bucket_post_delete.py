@@ -5,6 +5,7 @@ Keys are deleted a few at a time: each is a command of its own in the log, and t
 
 from __future__ import annotations
 
+from dwd.doors.request import Effect
 from dwd.base.errors import DwError
 from dwd.gateway.core.access_lines import Touched
 from dwd.gateway.core.batch_delete import DOCUMENT_BYTES_MAX, DeleteItem, Outcome, batch_document, read_batch
@@ -41,7 +42,8 @@ async def handle(exchange: Exchange) -> Reply:
 async def _delete_one(exchange: Exchange, item: DeleteItem) -> Outcome:
     try:
         KEY.check(item.key)
-        deletion = await _delete(exchange, item)
+        async with exchange.part(Effect.DELETE, exchange.head.bucket, item.key, item.version):
+            deletion = await _delete(exchange, item)
     except DwError as error:
         if redirection(exchange, error) is not None:
             raise

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.doors.request import Effect
 from dwd.base.errors import InvalidArgument
 from dwd.gateway.core.access_lines import Touched
 from dwd.gateway.core.access_lists import read_acl_headers
@@ -31,18 +32,19 @@ async def handle(exchange: Exchange) -> Reply:
             "object's metadata, storage class, website redirect location or encryption attributes.",
         )
     algorithm = head.headers.get("x-amz-checksum-algorithm")
-    info = await exchange.objects.copy(
-        exchange.caller,
-        source,
-        head.bucket,
-        head.key,
-        headers=described_copy(exchange),
-        checksum=None if algorithm is None else parse_kind(algorithm, "x-amz-checksum-algorithm"),
-        precondition=write_precondition(head.headers),
-        encryption=encryption,
-        acl=read_acl_headers(head.headers),
-        deadline=exchange.deadline(PUT_BYTES_MAX),
-    )
+    async with exchange.part(Effect.READ, source.bucket, source.key, source.version):
+        info = await exchange.objects.copy(
+            exchange.caller,
+            source,
+            head.bucket,
+            head.key,
+            headers=described_copy(exchange),
+            checksum=None if algorithm is None else parse_kind(algorithm, "x-amz-checksum-algorithm"),
+            precondition=write_precondition(head.headers),
+            encryption=encryption,
+            acl=read_acl_headers(head.headers),
+            deadline=exchange.deadline(PUT_BYTES_MAX),
+        )
     return xml_reply(
         copy_result("CopyObjectResult", info.etag, info.modified_unix_ms, info.checksum),
         {

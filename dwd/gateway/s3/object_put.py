@@ -27,6 +27,7 @@ async def handle(exchange: Exchange) -> Reply:
         acl=read_acl_headers(head.headers),
         deadline=exchange.deadline(body.bytes_max),
     )
+    exchange.request.size, exchange.request.sample = info.size, body.sample
     headers = {
         "ETag": f'"{info.etag}"',
         **encryption_headers(info.encryption, head.headers),

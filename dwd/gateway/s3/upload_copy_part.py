@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.doors.request import Effect
 from dwd.gateway.core.access_lines import Touched
 from dwd.gateway.core.copying import read_copy_source
 from dwd.gateway.core.documents import copy_result
@@ -17,17 +18,18 @@ async def handle(exchange: Exchange) -> Reply:
     refuse_wish(head.headers)
     number = part_number(head.query.get("partNumber", ""))
     source = read_copy_source(head.headers, secure=exchange.secure)
-    part = await exchange.objects.copy_part(
-        exchange.caller,
-        source,
-        parse_copy_range(head.headers.get("x-amz-copy-source-range")),
-        head.bucket,
-        head.key,
-        head.query["uploadId"],
-        number,
-        customer_key=customer_key(head.headers, secure=exchange.secure),
-        deadline=exchange.deadline(PUT_BYTES_MAX),
-    )
+    async with exchange.part(Effect.READ, source.bucket, source.key, source.version):
+        part = await exchange.objects.copy_part(
+            exchange.caller,
+            source,
+            parse_copy_range(head.headers.get("x-amz-copy-source-range")),
+            head.bucket,
+            head.key,
+            head.query["uploadId"],
+            number,
+            customer_key=customer_key(head.headers, secure=exchange.secure),
+            deadline=exchange.deadline(PUT_BYTES_MAX),
+        )
     return xml_reply(
         copy_result("CopyPartResult", part.etag, part.modified_unix_ms, part.checksum),
         encryption_headers(part.encryption, head.headers),

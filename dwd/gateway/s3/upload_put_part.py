@@ -23,6 +23,7 @@ async def handle(exchange: Exchange) -> Reply:
         encryption=await encryption_of(exchange),
         deadline=exchange.deadline(body.bytes_max),
     )
+    exchange.request.size, exchange.request.sample = part.size, body.sample
     headers = {"ETag": f'"{part.etag}"', **encryption_headers(part.encryption, head.headers)}
     if part.checksum is not None:
         headers[HEADER_OF[part.checksum.kind]] = part.checksum.value

@@ -66,6 +66,8 @@ class News(_Message):
     groups: dict[GroupId, tuple[int, int]]
     """The number of the live database and the active version, for each sound replica on this node."""
     objectives: tuple[Objective, ...] = ()
+    suspects: frozenset[str] = frozenset()
+    """Whose requests the daemon wants to see."""
 
 
 class Findings(_Message):
@@ -79,6 +81,8 @@ class Findings(_Message):
     """The reads of shards that the worker answered itself."""
     counts: list[Count]
     """What the worker's requests mean for the SLOs."""
+    requests: bytes
+    """Those that the worker has finished, for the daemon's observers."""
     more: bool
     """Not everything found room in this message."""
     active: int

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.doors.request import Effect
 from dwd.base.errors import DwError
 from dwd.gateway.exchange import Reply
 from dwd.objects.core.names import KEY
@@ -51,11 +52,12 @@ async def handle(exchange: Exchange) -> Reply:
 
     async def delete(key: str) -> str | Failure:
         try:
-            exchange.require(Need.WRITE, bucket, key)
-            KEY.check(key)
-            await exchange.objects.delete(
-                exchange.caller, bucket, key, idempotency_key=idempotency_key, deadline=exchange.deadline()
-            )
+            async with exchange.part(Effect.DELETE, key):
+                exchange.require(Need.WRITE, bucket, key)
+                KEY.check(key)
+                await exchange.objects.delete(
+                    exchange.caller, bucket, key, idempotency_key=idempotency_key, deadline=exchange.deadline()
+                )
         except DwError as error:
             return failure(exchange, key, error)
         return key

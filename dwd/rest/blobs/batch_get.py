@@ -6,6 +6,7 @@ import base64
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
+from dwd.doors.request import Effect
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.units import KIB
 from dwd.gateway.exchange import Reply
@@ -85,9 +86,10 @@ async def _lines(exchange: Exchange, bucket: str, keys: list[str]) -> AsyncGener
 
 async def _read(exchange: Exchange, bucket: str, key: str) -> WholeBlob | Failure:
     try:
-        exchange.require(Need.READ, bucket, key)
-        KEY.check(key)
-        reader = await exchange.objects.open(exchange.caller, bucket, key, deadline=exchange.deadline())
+        async with exchange.part(Effect.READ, key):
+            exchange.require(Need.READ, bucket, key)
+            KEY.check(key)
+            reader = await exchange.objects.open(exchange.caller, bucket, key, deadline=exchange.deadline())
         if reader.info.size > BLOB_BYTES_MAX:
             raise InvalidArgument(
                 "rest.too_large_for_batch",

@@ -71,5 +71,6 @@ async def handle(exchange: Exchange) -> Reply:
         idempotency_key=idempotency_key,
         deadline=exchange.deadline(body.bytes_max),
     )
+    exchange.request.size, exchange.request.sample = info.size, body.sample
     headers = {"ETag": f'"{info.etag}"', **version_header(info.version)}
     return json_reply(blob_of(info).model_dump(), status=200 if info.replaced else 201, headers=headers)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.doors.request import Effect
 from dwd.rest.blobs import (
     batch_delete,
     batch_get,
@@ -17,17 +18,17 @@ from dwd.rest.blobs import (
 from dwd.rest.exchange import Endpoint
 
 ENDPOINTS = tuple(
-    Endpoint(operation=module.OPERATION, handle=module.handle)
-    for module in (
-        bucket_list,
-        bucket_create,
-        bucket_delete,
-        page,
-        batch_get,
-        batch_delete,
-        get,
-        head,
-        put,
-        delete,
+    Endpoint(operation=module.OPERATION, handle=module.handle, effect=effect)
+    for module, effect in (
+        (bucket_list, Effect.LOOK),
+        (bucket_create, Effect.POLICY),
+        (bucket_delete, Effect.POLICY),
+        (page, Effect.LIST),
+        (batch_get, Effect.LOOK),  # each blob of a batch is a request of its own
+        (batch_delete, Effect.LOOK),
+        (get, Effect.READ),
+        (head, Effect.READ),
+        (put, Effect.WRITE),
+        (delete, Effect.DELETE),
     )
 )

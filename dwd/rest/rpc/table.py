@@ -15,6 +15,8 @@ from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.message import Message
 
+from dwd.admin.rpc.door.calls import describe, effect_of
+from dwd.doors.current import serving
 from dwd.admin.access import METHODS, require_method, role_name
 from dwd.admin.tokens import operator_role
 from dwd.base.errors import DwError
@@ -49,7 +51,12 @@ def admin_endpoints(servicers: Iterable[object]) -> tuple[Endpoint, ...]:
         [method.output_type for method, _ in offered],
     )
     return tuple(
-        Endpoint(operation=_operation(method, shared), handle=_handler(method, behaviour))
+        Endpoint(
+            operation=_operation(method, shared),
+            handle=_handler(method, behaviour),
+            effect=effect_of(_short(method)),
+            method=_short(method),
+        )
         for method, behaviour in offered
     )
 
@@ -122,6 +129,10 @@ def _full(method: MethodDescriptor) -> str:
     return f"/{method.containing_service.full_name}/{method.name}"
 
 
+def _short(method: MethodDescriptor) -> str:
+    return f"{method.containing_service.name}/{method.name}"
+
+
 def _handler(method: MethodDescriptor, behaviour: Callable[[Any, Any], Any]) -> Handler:
     make, name = message_factory.GetMessageClass(method.input_type), _full(method)
     has_body = bool(_rule(method).body)
@@ -135,11 +146,13 @@ def _handler(method: MethodDescriptor, behaviour: Callable[[Any, Any], Any]) -> 
         else:
             read_query(request, exchange.head.pairs)
         read_path(request, exchange.variables)
+        describe(exchange.request, request)
+        await exchange.means.seam.admit(exchange.request)
         if method.server_streaming:
             lines = _lines(exchange, behaviour(request, None))
             await anext(lines)
             return Reply(headers={"Content-Type": JSON_LINES}, stream=lines)
-        with calling(exchange.bearer.peer):
+        with calling(exchange.bearer.peer), serving(exchange.means.seam, exchange.request):
             answer = await behaviour(request, None)
         return Reply(headers={"Content-Type": JSON}, body=await in_turns(encoded(answer)))
 

@@ -5,6 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from dwd.admin.rpc.door import calls
+from dwd.admin.rpc.door.grpc_door import identify
+from dwd.doors.request import Door, Request
+from dwd.doors.seam import Seam
+import secrets
 from dwd.admin import operators, tokens
 from dwd.admin.access import METHODS, PREFIX, require_job, require_method
 from dwd.admin.context import AdminContext
@@ -34,7 +39,8 @@ def person_behind(view: ControlView, name: str) -> str:
 class LocalAdmin:
     """Implements `dwd.dr.core.admin_port.AdminPort`."""
 
-    def __init__(self, context: AdminContext, servicers: Iterable[object]) -> None:
+    def __init__(self, context: AdminContext, servicers: Iterable[object], seam: Seam | None = None) -> None:
+        self._seam = seam or Seam()
         self._context = context
         self._servicers = {type(one).__name__.removesuffix("Servicer"): one for one in servicers}
 
@@ -73,8 +79,12 @@ class LocalAdmin:
         if not METHODS[PREFIX + method].without_control and not freshness.is_fresh():
             await freshness.ensure()
         service, _, name = method.partition("/")
-        with calling(self._peer(actor)):
-            return as_document(await getattr(self._servicers[service], name)(request_of(method, request), None))
+        behaviour, peer = getattr(self._servicers[service], name), self._peer(actor)
+        caller = Request(door=Door.RUNBOOK, id=secrets.token_hex(8))
+        identify(caller, peer, actor.role)
+        call, message = calls.call_of(caller, method), request_of(method, request)
+        with calling(peer):
+            return as_document(await calls.unary(self._seam, call, message, lambda given: behaviour(given, None)))
 
     def _peer(self, actor: Actor) -> Peer:
         kind, _, name = actor.name.partition("/")

@@ -5,6 +5,8 @@ from __future__ import annotations
 import socket
 from contextlib import AsyncExitStack
 
+from dwd.doors.seam import Seam
+from dwd.node.gateway_workers.requests import Finished
 from dwd.base.errors import NotFound
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.units import MIB
@@ -74,6 +76,8 @@ class Gateway:
         )
         self._triage = Triage(self._meta.view, self._databases)
         self._tally = Tally()
+        self._passing_on = PassingOn(line, tasks, self._is_plain)
+        self._finished = Finished()
         self._accepting = self._leaving = False
 
     async def open(self, stack: AsyncExitStack) -> Handlers:
@@ -97,12 +101,15 @@ class Gateway:
         upkeep.add(TrimWorker())
         if tls := tls_for("s3", settings.tls.s3_certificate, settings.tls.s3_key):
             upkeep.add(tls)
+        seam = Seam()
+        seam.observers.append(self._finished.add)
         self._server = S3Server(
             ObjectService(context),
             ControlCredentials(meta.view, meta.freshness, basics.keyring),
             basics.clock,
             gateway_options(settings, self._orders.connections, tls, among=settings.gateway.workers),
-            PassingOn(self._line, self._tasks, self._is_plain),
+            self._passing_on,
+            seam,
         )
         self._server.admission = Door(basics.identity.node_id, meta.view.topology_or_none).admission
         return {Verb.PULSE: self._pulse, Verb.DRAIN: self._drain}
@@ -138,7 +145,8 @@ class Gateway:
             log_lines=lines,
             traffic=traffic,
             counts=self._server.meter.take(),
-            more=bool(store.reports or store.leftovers) or full,
+            requests=self._finished.take(),
+            more=bool(store.reports or store.leftovers or self._finished) or full,
             active=self._server.active,
             leaving=self._leaving,
         ).encode()
@@ -149,6 +157,7 @@ class Gateway:
             self._channels.renew(news.credential, leave_seconds=CALL_SECONDS)
         for node in before.addresses.keys() - news.addresses.keys():
             self._channels.forget(node)
+        self._passing_on.suspected = news.suspects
         self._databases.follow_all(news.groups)
         self._server.meter.follow(news.objectives)
 

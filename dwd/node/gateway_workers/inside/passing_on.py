@@ -8,6 +8,8 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import count
 
+from dwd.doors.request import Request
+from dwd.node.gateway_workers.requests import is_suspect
 from dwd.base import wire
 from dwd.base.errors import DwError, OutcomeUnknown
 from dwd.gateway.body import BodySource
@@ -28,9 +30,14 @@ class PassingOn:
     def __init__(self, line: Line, tasks: Tasks, is_plain: Callable[[RequestHead, Operation], bool]) -> None:
         self._line, self._tasks, self._is_plain = line, tasks, is_plain
         self._numbers = count()
+        self.suspected: frozenset[str] = frozenset()
 
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
-        return not self._is_plain(head, operation)
+        """Who signed a form is known only once its body is read, and then it cannot be passed on."""
+        return (bool(self.suspected) and operation is Operation.POST_OBJECT) or not self._is_plain(head, operation)
+
+    def suspects(self, request: Request) -> bool:
+        return bool(self.suspected) and is_suspect(request, self.suspected)
 
     async def keep_rate(self, caller: str) -> None:
         _ = await self._line.call(Verb.KEEP_RATE, payload=caller.encode())

@@ -1,4 +1,5 @@
-"""Decides which requests a worker carries out itself: the frequent ones that need no other region and no backup.
+"""Decides which requests a worker carries out itself: the frequent ones that need no other region, no backup, no
+check and no record in the audit trail.
 
 Invariant: where a bucket changes after this decision, the request meets a port that is not plugged in and is told to
 try again. It is never answered at a weaker level.
@@ -6,6 +7,9 @@ try again. It is never answered at a weaker level.
 
 from __future__ import annotations
 
+from dwd.audit.witness.levels import Levels
+from dwd.doors.request import Audit, Effect
+from dwd.gateway.passage import EFFECTS
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Federation
@@ -44,6 +48,7 @@ class Triage:
 
     def __init__(self, view: ControlView, databases: GuestDatabases) -> None:
         self._view, self._databases = view, databases
+        self._levels = Levels()
 
     def is_plain(self, head: RequestHead, operation: Operation) -> bool:
         """Returns whether the worker can do all that the request needs. In any doubt it cannot."""
@@ -53,7 +58,7 @@ class Triage:
             row = self._view.bucket(head.bucket[:64])  # a longer name is no bucket's, and must not fill the cache
             if row is None or row.state is not BucketState.ACTIVE or self.are_running():
                 return False
-            if is_guarded(self._view, row.name):
+            if self._is_audited(row.name, operation) or is_guarded(self._view, row.name):
                 return False
             federation = self._view.federation()
             return federation is None or (HEADER not in head.headers and self._is_regional(federation, row))
@@ -66,6 +71,10 @@ class Triage:
 
     async def find(self, *_: object, **__: object) -> None:
         raise Unavailable("restore.not_here_yet", "a restore has just begun", hint="try again")
+
+    def _is_audited(self, bucket: str, operation: Operation) -> bool:
+        level = self._levels.of(self._view.topology(), bucket)
+        return level > (Audit.WRITES if EFFECTS[operation] in {Effect.READ, Effect.LIST} else Audit.OFF)
 
     def _is_regional(self, federation: Federation, row: BucketRow) -> bool:
         view, settings = self._view, self._view.replication(row.name)

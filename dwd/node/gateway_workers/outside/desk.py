@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dwd.doors.seam import Seam
+from dwd.node.gateway_workers.requests import decode_finished
 from dwd.base.errors import DwError, OutcomeUnknown, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.blocks.rpc.server import FragmentServer
@@ -29,7 +31,9 @@ class Desk:
         store: ErasureBlockStore,
         server: S3Server,
         fragments: FragmentServer,
+        seam: Seam,
     ) -> None:
+        self._seam = seam
         self.fragments = fragments
         self._network, self._store, self._server = network, store, server
         self._host, self._meta, self._databases = metadata.host, metadata.client, metadata.databases
@@ -52,6 +56,7 @@ class Desk:
             addresses={node: at for node in network.membership.committed() if (at := network.channels.leads_to(node))},
             groups={group: (databases.live_number(group), databases.version(group)) for group in sound},
             objectives=self._server.meter.objectives,
+            suspects=frozenset(one for tell in self._seam.suspects for one in tell() if one and one.isascii()),
         )
 
     def take(self, found: Findings) -> None:
@@ -65,6 +70,8 @@ class Desk:
             self._server.logs.keep_line(bucket, line)
         self._databases.meter.absorb(found.traffic)
         self._server.meter.absorb(found.counts)
+        for request in decode_finished(found.requests):
+            self._seam.finish(request)
 
     async def _read_round(self, call: Called) -> bytes:
         group = self._group(call)

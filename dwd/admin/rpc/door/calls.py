@@ -1,0 +1,101 @@
+"""Describes a call of the admin API as a request, and carries it out between the steps of the seam."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import aclosing
+from typing import Any
+
+from google.protobuf.message import Message
+
+from dwd.admin.access import EVERYBODY, METHODS, PREFIX
+from dwd.admin.rpc.door.fields import told_fields
+from dwd.doors.current import serving
+from dwd.doors.request import OF_OBJECTS, Effect, Request
+from dwd.doors.seam import Seam
+
+_NAME_A_BUCKET = frozenset({"Admin/CreateBucket", "Admin/DeleteBucket", "Keys/SetBucketAtRest"})
+_WITH_FIELDS = frozenset({Effect.ADMIN, Effect.POLICY, Effect.INSPECT})
+_TARGETS = ("name", "id", "job", "kind", "user", "node")
+"""The first of these fields that a message has names what an administrative act is about."""
+
+
+def effect_of(method: str) -> Effect:
+    """What every role may call only looks. Whatever else has no effect in its row is recorded."""
+    access = METHODS[PREFIX + method]
+    if access.effect is not None:
+        return access.effect
+    if access.roles == EVERYBODY:
+        return Effect.LOOK
+    return Effect.INSPECT if method.partition("/")[2].startswith(("Get", "List", "Show")) else Effect.ADMIN
+
+
+def call_of(caller: Request, method: str) -> Request:
+    """Returns the request for a method such as "Admin/CreateUser"."""
+    return caller.next(method, effect_of(method))
+
+
+def describe(request: Request, message: Message) -> None:
+    """Fills in what the message says. Of a stream that is the first message."""
+    request.message = message
+    named: Any = getattr(message, "head", None)
+    if not isinstance(named, Message):
+        named = message
+    if request.action in _NAME_A_BUCKET or _text(named, "holder") == "bucket":
+        request.bucket = named.name
+    else:
+        request.bucket = _text(named, "bucket") or getattr(named, "arguments", {}).get("bucket", "")
+    request.key, request.version = _text(named, "key") or _text(named, "prefix"), _text(named, "version")
+    if request.effect is Effect.WRITE:
+        request.size = getattr(named, "size", 0)
+    if request.effect in _WITH_FIELDS or request.action == "Browsing/ShareObject":
+        request.fields = told_fields(message)
+    if request.effect not in OF_OBJECTS:
+        request.target = next(filter(None, (_text(named, name) for name in _TARGETS)), "")
+
+
+async def unary(seam: Seam, request: Request, message: Message, behaviour: Callable[[Any], Awaitable[Any]]) -> Any:
+    """Raises what `Seam.passing` and the method raise."""
+    describe(request, message)
+    async with seam.passing(request):
+        with serving(seam, request):
+            return await behaviour(message)
+
+
+async def uploading(
+    seam: Seam, request: Request, messages: AsyncIterator[Message], behaviour: Callable[[Any], Awaitable[Any]]
+) -> Any:
+    """Does what `unary` does, for a method that takes a stream."""
+    first = await anext(messages, None)
+
+    async def again() -> AsyncIterator[Message]:
+        if first is not None:
+            yield first
+            async for message in messages:
+                yield message
+
+    if first is not None:
+        describe(request, first)
+    async with seam.passing(request):
+        with serving(seam, request):
+            return await behaviour(again())
+
+
+async def streaming(
+    seam: Seam, request: Request, message: Message, behaviour: Callable[[Any], AsyncGenerator[Any, None]]
+) -> AsyncGenerator[Any, None]:
+    """Does what `unary` does, for a method that yields its answers. The request is told of before the first."""
+    describe(request, message)
+    async with aclosing(behaviour(message)) as answers:
+        async with seam.passing(request):
+            with serving(seam, request):
+                first = await anext(answers, None)
+        if first is not None:
+            yield first
+            async for answer in answers:
+                yield answer
+
+
+def _text(message: Message, name: str) -> str:
+    value = getattr(message, name, "")
+    return value if isinstance(value, str) else ""

@@ -1,0 +1,73 @@
+"""Tells what a call of the admin API asks for, without secrets and without contents.
+
+Invariants: bytes are never told. A text is told only if its field's name stands in `TOLD`, so a new field is withheld
+until somebody has thought about it.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+
+from google.protobuf.message import Message
+
+from dwd.base.redaction import REDACTED, SECRET_NAME, redact_text
+
+TOLD = frozenset(
+    """
+    access action add add_escrows after arguments backup block bucket channel channels comment consistency
+    content_type criticality cron depot device encryption endpoint endpoints escrows etag fingerprint format group_by
+    hash holder hook id ids job keep key kind labels location matchers name named_key names networks node nodes owner
+    pace parameters part places plan_hash prefix priorities profile purpose rack reason recipients region regions
+    relearn_without remove remove_devices remove_nodes repo role rpo_guard s3_url scenario schedule schedules seen
+    seen_etag sender severities severity step strategy suffix tags teams tier types unset upload user value version
+    voters work zone
+    """.split()  # noqa: SIM905 - a list would take a line for each
+)
+ITEMS_MAX = 100
+TEXT_CHARACTERS_MAX = 1_024
+_SECRET = re.compile(rf"{SECRET_NAME}$", re.IGNORECASE)
+_URL = re.compile(r"(://)(?:\S*@)?([^\s/?#]*)\S*")
+
+
+def told_fields(message: Message) -> str:
+    """Returns the fields that are set, as JSON."""
+    return json.dumps(_document(message), ensure_ascii=False, separators=(",", ":"))
+
+
+def _document(message: Message) -> dict[str, object]:
+    return {field.name: _field(field, value) for field, value in message.ListFields()}
+
+
+def _field(field: Any, value: Any) -> object:
+    if field.message_type is not None and field.message_type.GetOptions().map_entry:
+        if not _is_told(field):
+            return REDACTED
+        names = sorted(value)[:ITEMS_MAX]
+        return {_text(name): REDACTED if _SECRET.search(str(name)) else _text(value[name]) for name in names}
+    if not field.is_repeated:
+        return _single(field, value)
+    items = [_single(field, one) for one in value[:ITEMS_MAX]]
+    return items if len(value) <= ITEMS_MAX else [*items, f"and {len(value) - ITEMS_MAX} more"]
+
+
+def _single(field: Any, value: Any) -> object:
+    if isinstance(value, Message):
+        return _document(value)
+    if isinstance(value, str | bytes):
+        return _text(value) if _is_told(field) else REDACTED
+    if field.enum_type is not None and value in field.enum_type.values_by_number:
+        return field.enum_type.values_by_number[value].name
+    return str(value) if isinstance(value, float) else value
+
+
+def _is_told(field: Any) -> bool:
+    return field.name in TOLD and not field.GetOptions().debug_redact
+
+
+def _text(value: object) -> str:
+    """A URL keeps only its scheme and host, because the rest of a webhook's address is its secret."""
+    if not isinstance(value, str):
+        return str(value) if isinstance(value, int) else REDACTED
+    return redact_text(_URL.sub(r"\1\2", value[:TEXT_CHARACTERS_MAX]))[0]

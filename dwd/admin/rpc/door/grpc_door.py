@@ -1,0 +1,114 @@
+"""The admin API's door for gRPC, with certificates or with tokens.
+
+Invariant: what a node passes on is not told again, for the node where it came in has told it.
+"""
+
+from __future__ import annotations
+
+import inspect
+import secrets
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing, suppress
+from typing import Any
+from urllib.parse import unquote
+
+from dwd.admin.access import METHODS, PREFIX, role_name
+from dwd.admin.rpc.door import calls
+from dwd.base.errors import DwError, PermissionDenied
+from dwd.doors.request import Door, Effect, Request
+from dwd.doors.seam import Seam
+from dwd.meta.core.control.rows import Role
+from dwd.rpc.admission import Behaviour
+from dwd.rpc.guard import peer_of
+from dwd.security.api_tokens import id_of
+from dwd.security.peers import Peer, PeerKind
+
+
+def identify(request: Request, peer: Peer, role: Role | None) -> None:
+    """Notes who has been authenticated."""
+    request.who, request.role = str(peer), "" if role is None else role_name(role)
+    request.credential = peer.name if peer.kind is PeerKind.BEARER else ""
+    request.certificate = peer.key.hex()
+
+
+class GrpcDoor:
+    """Implements `dwd.rpc.admission.Door`."""
+
+    def __init__(self, seam: Seam, role_of: Callable[[Peer], Role]) -> None:
+        self._seam = seam
+        self._role_of = role_of
+
+    def wrap(self, method: str, behaviour: Behaviour, *, takes_stream: bool) -> Behaviour:
+        access = METHODS.get(method)
+        if access is None or not (access.roles or access.effect):
+            return behaviour
+
+        def is_passed_on(context: Any) -> bool:
+            return bool(access.roles) and peer_of(context).kind is PeerKind.NODE
+
+        async def answer(message: Any, context: Any) -> Any:
+            if is_passed_on(context):
+                return await behaviour(message, context)
+            carry_out = calls.uploading if takes_stream else calls.unary
+            request = await self._screened(method, context)
+            return await carry_out(self._seam, request, message, lambda given: behaviour(given, context))
+
+        async def answers(message: Any, context: Any) -> AsyncGenerator[Any, None]:
+            if is_passed_on(context):
+                source = behaviour(message, context)
+            else:
+                request = await self._screened(method, context)
+                source = calls.streaming(self._seam, request, message, lambda given: behaviour(given, context))
+            async with aclosing(source):
+                async for one in source:
+                    yield one
+
+        return answers if inspect.isasyncgenfunction(behaviour) else answer
+
+    async def refuse(self, method: str, context: Any, peer: Peer | None, error: DwError) -> DwError:
+        is_node = peer is not None and peer.kind is PeerKind.NODE
+        if is_node and not isinstance(error, PermissionDenied):
+            return error
+        request = self._request(method, context, peer)
+        try:
+            if not is_node:
+                await self._seam.screen(request)
+        except DwError as screened:
+            error = screened
+        self._seam.refuse(request, error)
+        return error
+
+    async def _screened(self, method: str, context: Any) -> Request:
+        peer = peer_of(context)
+        request = self._request(method, context, peer)
+        try:
+            if peer.kind is not PeerKind.NODE:
+                await self._seam.screen(request)
+        except DwError as error:
+            self._seam.refuse(request, error)
+            raise
+        return request
+
+    def _request(self, method: str, context: Any, peer: Peer | None) -> Request:
+        headers = {name: value for name, value in context.invocation_metadata() or () if isinstance(value, str)}
+        request = Request(
+            door=Door.GRPC, id=secrets.token_hex(8), address=_address(context.peer()), tls_version="1.2", headers=headers
+        )
+        if peer is None:
+            request.credential = id_of(headers.get("authorization", "").partition(" ")[2].strip()) or ""
+        else:
+            identify(request, peer, self._role(peer))
+        if method in METHODS:
+            return calls.call_of(request, method.removeprefix(PREFIX))
+        return request.next(method, Effect.LOOK)
+
+    def _role(self, peer: Peer) -> Role | None:
+        if peer.kind in {PeerKind.OPERATOR, PeerKind.BEARER}:
+            with suppress(DwError):
+                return self._role_of(peer)
+        return None
+
+
+def _address(peer: str) -> str:
+    """gRPC writes "ipv4:10.0.0.1:5000" or "ipv6:%5B::1%5D:5000"."""
+    return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")

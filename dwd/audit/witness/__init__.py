@@ -1,0 +1,1 @@
+"""Decides which requests the trail is told of, and makes acts of them."""

@@ -1,0 +1,70 @@
+"""Makes the act of a request. Headers, queries and contents are never looked at."""
+
+from __future__ import annotations
+
+from dwd.base.audit.acts import Act, Kind, Outcome
+from dwd.doors.request import Door, Effect, Request
+
+CLAIM_CHARACTERS_MAX = 32
+"""Ids of keys and tokens are shorter, and their secrets are longer. People do put the one in the place of the other."""
+NAME_CHARACTERS_MAX = 1_024
+KINDS = {
+    Effect.LOOK: Kind.READ,
+    Effect.LIST: Kind.READ,
+    Effect.READ: Kind.READ,
+    Effect.WRITE: Kind.WRITE,
+    Effect.DELETE: Kind.WRITE,
+    Effect.POLICY: Kind.ADMIN,
+    Effect.INSPECT: Kind.ADMIN,
+    Effect.ADMIN: Kind.ADMIN,
+    Effect.SIGN_IN: Kind.SIGN_IN,
+}
+
+
+def outcome_of(request: Request) -> Outcome:
+    if not request.code:
+        return Outcome.OK
+    return Outcome.REFUSED if request.refused else Outcome.FAILED
+
+
+def act_of(request: Request, outcome: Outcome, at_ms: int, kind: Kind | None = None) -> Act:
+    credential = request.credential
+    return Act(
+        at_ms=at_ms,
+        kind=kind or KINDS[request.effect],
+        outcome=outcome,
+        action=action_of(request),
+        door=request.door,
+        user=request.who,
+        credential=credential if len(credential) <= CLAIM_CHARACTERS_MAX else "",
+        certificate=request.certificate,
+        address=request.address,
+        bucket=request.bucket[:NAME_CHARACTERS_MAX],
+        target=(request.key or request.target)[:NAME_CHARACTERS_MAX],
+        request_id=request.id,
+        code=request.code,
+        purpose=request.purpose,
+        before=request.before,
+        after=request.after,
+        detail=_detail(request),
+    )
+
+
+def action_of(request: Request) -> str:
+    """A method of the admin API has one name, whichever door it is called through."""
+    _, of_service, method = request.action.rpartition("/")
+    return f"admin:{method}" if of_service or request.door is Door.GRPC else f"{request.door}:{method}"
+
+
+def _detail(request: Request) -> str:
+    whole = request.whole
+    words = (
+        request.fields,
+        f"bytes={request.size}" if request.size else "",
+        f"version={request.version[:NAME_CHARACTERS_MAX]}" if request.version else "",
+        f"to={whole.bucket}/{whole.key}" if whole is not None and whole.key else "",
+        "presigned" if request.presigned else "",
+        "self-test" if request.canary else "",
+        request.notes,
+    )
+    return " ".join(filter(None, words))

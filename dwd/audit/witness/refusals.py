@@ -1,0 +1,65 @@
+"""Keeps a flood of refusals from flooding the trail: the first are recorded one by one, and the rest as counts.
+
+Invariants: every refusal is in exactly one record; a period yields at most SINGLES_MAX + SOURCES_MAX records, and
+one for each door and code beyond that.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from dwd.audit.witness.acts import act_of
+from dwd.base.audit.acts import Act, Outcome
+from dwd.doors.request import Request
+
+SINGLES_PER_SOURCE = 20
+SINGLES_MAX = 1_000
+SOURCES_MAX = 1_024
+_SHARED = ("action", "credential", "certificate", "bucket", "target")
+"""A count keeps those of these fields that all its refusals have in common."""
+
+Source = tuple[str, str, str, str]
+"""The door, the caller, the address and the code."""
+
+
+@dataclass(slots=True)
+class _Tally:
+    singles: int = 0
+    counted: int = 0
+    common: Act | None = None
+    last_ms: int = 0
+
+
+class RefusalCounts:
+    """The refusals of one period."""
+
+    def __init__(self) -> None:
+        self._sources: dict[Source, _Tally] = {}
+        self._singles = 0
+
+    def add(self, request: Request, at_ms: int) -> Act | None:
+        """Returns the act to record, unless the refusal was only counted."""
+        act = act_of(request, Outcome.REFUSED, at_ms)
+        source = (act.door, act.user, act.address, act.code)
+        if source not in self._sources and len(self._sources) >= SOURCES_MAX:
+            source, act = (act.door, "", "", act.code), replace(act, user="", address="")
+        tally = self._sources.setdefault(source, _Tally())
+        if tally.singles < SINGLES_PER_SOURCE and self._singles < SINGLES_MAX and act.address == request.address:
+            tally.singles += 1
+            self._singles += 1
+            return act
+        tally.counted, tally.last_ms = tally.counted + 1, at_ms
+        if tally.common is None:
+            tally.common = replace(act, request_id="", purpose="", before="", after="")
+        elif differing := [name for name in _SHARED if getattr(tally.common, name) not in {"", getattr(act, name)}]:
+            tally.common = replace(tally.common, **dict.fromkeys(differing, ""))  # type: ignore[arg-type]
+        return None
+
+    def close(self) -> list[Act]:
+        """Returns a record for each count, and begins the next period."""
+        tallies, self._sources, self._singles = self._sources.values(), {}, 0
+        return [
+            replace(one.common, detail=f"count={one.counted} until_ms={one.last_ms}")
+            for one in tallies
+            if one.common is not None
+        ]

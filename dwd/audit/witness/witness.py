@@ -1,0 +1,128 @@
+"""Tells the trail of requests.
+
+Invariants: a strict request changes nothing before a record of it is durable, and gets no answer but a refusal without
+one. No other request is refused for the trail's sake.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import suppress
+
+from dwd.audit.ports import Trail
+from dwd.audit.witness.acts import act_of, outcome_of
+from dwd.audit.witness.refusals import RefusalCounts
+from dwd.base.audit.acts import Kind, Outcome
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, Unavailable
+from dwd.doors.request import ALWAYS_RECORDED, Audit, Door, Effect, Request
+from dwd.observability.metrics import Audience, counter
+from dwd.runtime.worker import Progress
+
+REFUSALS_SECONDS = 60.0
+KEY_USE_SECONDS = 3_600.0
+KEY_USES_MAX = 16_384
+"""Beyond so many pairs of key and address, the period begins anew."""
+IN_VAIN_MAX = 1_000
+"""So many changes of one caller may be announced in a period and then be refused. Strangers count as one caller."""
+_NEEDS = {Effect.WRITE: Audit.WRITES, Effect.DELETE: Audit.WRITES, Effect.READ: Audit.ALL, Effect.LIST: Audit.ALL}
+_WITH_SESSIONS = frozenset({Door.CONSOLE, Door.RUNBOOK})
+
+_FAILED_CLOSED = counter(
+    "dwd.audit.failed_closed",
+    "Requests that were refused because their records could not be made durable",
+    "{request}",
+    labels=("door",),
+    needed_by=Audience.ON_CALL,
+)
+
+
+class TrailWitness:
+    """Implements `dwd.doors.seam.Witness`. `observe` is an observer, and as a worker it ends the periods."""
+
+    name = "audit.witness"
+    idle_seconds = REFUSALS_SECONDS / 4
+
+    def __init__(self, trail: Trail, clock: Clock) -> None:
+        self._trail, self._clock = trail, clock
+        self._known, self._strangers = RefusalCounts(), RefusalCounts()
+        """Apart, so that strangers cannot crowd out what known callers were refused."""
+        self._in_vain = Counter[str]()
+        self._uses: set[tuple[str, str]] = set()
+        self._refusals_since = self._uses_since = clock.monotonic()
+
+    async def begin(self, request: Request) -> None:
+        if self._in_vain[request.who] >= IN_VAIN_MAX:
+            request.refused = True
+            raise Busy("audit.too_many_refusals", "too many changes were refused just now", hint="wait a minute")
+        await self._demand(request, Outcome.BEGUN)
+        request.begun = True
+
+    async def conclude(self, request: Request) -> None:
+        if request.refused or request.begun or request.effect is Effect.LOOK:
+            return
+        if request.audit is Audit.STRICT:
+            await self._demand(request, outcome_of(request))
+            request.recorded = True
+        elif request.who and self._trail.available():
+            request.recorded = True  # the trail keeps an act that it could not confirm in time
+            with suppress(DwError):
+                await self._trail.record(act_of(request, outcome_of(request), self._clock.unix_ms()))
+
+    def observe(self, request: Request) -> None:
+        if request.who and request.door not in _WITH_SESSIONS:
+            # Anybody may hold a presigned URL, so its addresses are not the key's.
+            use = request.credential or request.certificate, "" if request.presigned else request.address
+            if use not in self._uses and not request.unproven:
+                self._note_use(request, use)
+        if request.refused or (request.code and not request.who and request.effect in ALWAYS_RECORDED):
+            self._note_refusal(request)
+        elif not request.recorded and _is_wanted(request):
+            self._trail.note(act_of(request, outcome_of(request), self._clock.unix_ms()))
+
+    async def work(self) -> Progress:
+        now = self._clock.monotonic()
+        if now - self._refusals_since >= REFUSALS_SECONDS:
+            self.close_period()
+        if now - self._uses_since >= KEY_USE_SECONDS:
+            self._uses, self._uses_since = set(), now
+        return Progress.IDLE
+
+    def close_period(self) -> None:
+        """Records the counts of refusals. The node calls it once more when it stops."""
+        self._refusals_since = self._clock.monotonic()
+        self._in_vain.clear()
+        for act in (*self._known.close(), *self._strangers.close()):
+            self._trail.note(act)
+
+    async def _demand(self, request: Request, outcome: Outcome) -> None:
+        with suppress(Unavailable):
+            if self._trail.available():
+                return await self._trail.record(act_of(request, outcome, self._clock.unix_ms()))
+        request.refused = True
+        _FAILED_CLOSED.add(1, door=request.door.value)
+        raise Unavailable(
+            "audit.unavailable",
+            "this bucket is used only while the audit trail can record it, and the trail cannot now",
+            hint="try again; `dwctl doctor` tells what the trail lacks",
+        )
+
+    def _note_use(self, request: Request, use: tuple[str, str]) -> None:
+        if len(self._uses) >= KEY_USES_MAX:
+            self._uses.clear()
+        self._uses.add(use)
+        first = request.next(request.action, request.effect)
+        self._trail.note(act_of(first, Outcome.OK, self._clock.unix_ms(), Kind.KEY_USE))
+
+    def _note_refusal(self, request: Request) -> None:
+        if request.begun:
+            self._in_vain[request.who] += 1
+            self._trail.note(act_of(request, Outcome.REFUSED, self._clock.unix_ms()))
+        elif act := (self._known if request.who else self._strangers).add(request, self._clock.unix_ms()):
+            self._trail.note(act)
+
+
+def _is_wanted(request: Request) -> bool:
+    if request.effect in ALWAYS_RECORDED:
+        return True
+    return request.audit is not Audit.OFF and request.effect in _NEEDS and request.audit >= _NEEDS[request.effect]

@@ -1,0 +1,43 @@
+"""Lets code deep inside a request add to what is told of it. Outside of a request it does nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
+
+from dwd.doors.request import Effect, Request
+from dwd.doors.seam import Seam
+
+CHANGES_CHARACTERS_MAX = 512 * 1024
+"""A task that a request starts may outlive it, and must not fill it for ever."""
+
+_current: ContextVar[tuple[Seam, Request]] = ContextVar("dwd_request")
+
+
+@contextmanager
+def serving(seam: Seam, request: Request) -> Iterator[None]:
+    before = _current.set((seam, request))
+    try:
+        yield
+    finally:
+        _current.reset(before)
+
+
+def changed(name: str, before: object, after: object) -> None:
+    """Notes that the request has changed a setting or a policy. Neither value may hold a secret."""
+    if (current := _current.get(None)) is None:
+        return
+    request = current[1]
+    if len(request.before) + len(request.after) < CHANGES_CHARACTERS_MAX:
+        between = "\n" if request.after else ""
+        request.before += f"{between}{name}={before}"
+        request.after += f"{between}{name}={after}"
+
+
+def part(effect: Effect, bucket: str, key: str) -> AbstractAsyncContextManager[None]:
+    """Has the work inside checked and recorded as the access to one more object. Raises as `Seam.passing` does."""
+    if (current := _current.get(None)) is None:
+        return nullcontext()
+    seam, request = current
+    return seam.passing(request.part(effect, bucket, key))

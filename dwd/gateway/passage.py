@@ -1,0 +1,103 @@
+"""Takes the requests of HTTP doors through the seam, and says what each operation of S3 does."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Mapping
+
+from dwd.gateway.core.head import RequestHead
+from dwd.gateway.telemetry import AccessRecord
+from dwd.base.errors import DwError
+from dwd.doors.current import serving
+from dwd.doors.request import Door, Effect, Request
+from dwd.doors.seam import BROKEN_OFF, Seam
+from dwd.gateway.core.routing import Operation
+from dwd.gateway.exchange import Reply
+
+_NAMED = {
+    Effect.LOOK: (Operation.DELETE_OBJECTS, Operation.PREFLIGHT, Operation.LIST_BUCKETS, Operation.HEAD_BUCKET),
+    Effect.LIST: (
+        Operation.LIST_OBJECTS,
+        Operation.LIST_OBJECTS_V2,
+        Operation.LIST_VERSIONS,
+        Operation.LIST_UPLOADS,
+        Operation.LIST_PARTS,
+    ),
+    Effect.READ: (
+        Operation.GET_OBJECT,
+        Operation.HEAD_OBJECT,
+        Operation.GET_OBJECT_ATTRIBUTES,
+        Operation.GET_OBJECT_TAGGING,
+        Operation.GET_OBJECT_ACL,
+        Operation.GET_RETENTION,
+        Operation.GET_LEGAL_HOLD,
+    ),
+    Effect.WRITE: (
+        Operation.PUT_OBJECT,
+        Operation.POST_OBJECT,
+        Operation.COPY_OBJECT,
+        Operation.PUT_OBJECT_TAGGING,
+        Operation.DELETE_OBJECT_TAGGING,
+        Operation.RESTORE_OBJECT,
+        Operation.CREATE_UPLOAD,
+        Operation.UPLOAD_PART,
+        Operation.UPLOAD_PART_COPY,
+        Operation.COMPLETE_UPLOAD,
+        Operation.ABORT_UPLOAD,
+    ),
+    Effect.DELETE: (Operation.DELETE_OBJECT,),
+}
+EFFECTS: Mapping[Operation, Effect] = {
+    **{operation: Effect.LOOK if operation.value.startswith("Get") else Effect.POLICY for operation in Operation},
+    **{operation: effect for effect, operations in _NAMED.items() for operation in operations},
+}
+"""The keys of DeleteObjects are requests of their own. An operation that nobody has thought of is recorded."""
+
+
+def request_of(head: RequestHead, operation: Operation, record: AccessRecord) -> Request:
+    effect, query = EFFECTS[operation], head.query
+    return Request(
+        door=Door.S3,
+        id=record.request_id,
+        address=record.sender.address,
+        tls_version=record.sender.tls_version,
+        headers=head.headers,
+        query=query,
+        action=record.operation,
+        effect=effect,
+        bucket=record.bucket,
+        key=head.key or (query.get("prefix", "") if effect is Effect.LIST else ""),
+        version=query.get("versionId", ""),
+    )
+
+
+async def answered(seam: Seam, request: Request, work: Awaitable[Reply]) -> Reply:
+    """Releases and finishes a request around `work`, which screens and admits it. Raises what these raise."""
+    reply: Reply | None = None
+    try:
+        try:
+            if request.effect is Effect.POLICY:
+                with serving(seam, request):
+                    reply = await work
+            else:
+                reply = await work
+        except DwError as error:
+            request.fail(error)
+            await seam.release(request)
+            raise
+        if reply.status >= 400:
+            request.code = f"http.{reply.status}"
+        elif request.effect is Effect.READ and reply.status < 300 and (reply.stream is not None or reply.body):
+            request.size = reply.length or len(reply.body)
+        request.version = reply.headers.get("x-amz-version-id", request.version)
+        await seam.release(request)
+    except BaseException as error:
+        if isinstance(error, DwError):
+            request.fail(error)
+        else:
+            request.code = BROKEN_OFF
+        if reply is not None and reply.stream is not None:
+            await reply.stream.aclose()
+        raise
+    finally:
+        seam.finish(request)
+    return reply

@@ -1,0 +1,71 @@
+"""What workers and their daemon tell each other of requests, so that only the daemon needs checks and observers."""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Iterator
+from functools import lru_cache
+from ipaddress import ip_network
+from operator import attrgetter
+
+from dwd.doors.request import Door, Effect, Request
+from dwd.observability.metrics import Audience, counter
+
+WAITING_MAX = 50_000
+BATCH_MAX = 500
+SAMPLE_EVERY = 4
+_FIELDS = (
+    *("id", "address", "tls_version", "action", "bucket", "key", "version", "credential", "who", "role"),
+    *("presigned", "size", "code", "refused", "unproven"),
+)
+_values = attrgetter(*_FIELDS)
+
+_UNSEEN = counter(
+    "dwd.gateway.workers.unobserved",
+    "Requests that a gateway worker finished and could not tell its daemon of",
+    "{request}",
+    needed_by=Audience.AUDITORS,
+)
+
+
+class Finished:
+    """The requests that a worker has finished since the last pulse. `add` is its only observer."""
+
+    def __init__(self) -> None:
+        self._waiting = deque[tuple[object, ...]]()
+        self._samples = 0
+
+    def __bool__(self) -> bool:
+        return bool(self._waiting)
+
+    def add(self, request: Request) -> None:
+        if len(self._waiting) >= WAITING_MAX:
+            _UNSEEN.add(1)
+            return
+        self._samples += bool(request.sample)
+        sample = "" if self._samples % SAMPLE_EVERY else request.sample.hex()
+        self._waiting.append((_values(request), request.effect, sample, request.whole is not None))
+
+    def take(self) -> bytes:
+        """Texts may hold bytes that are no UTF-8, which only `json` keeps."""
+        return json.dumps([self._waiting.popleft() for _ in range(min(BATCH_MAX, len(self._waiting)))]).encode()
+
+
+def decode_finished(encoded: bytes) -> Iterator[Request]:
+    for values, effect, sample, is_part in json.loads(encoded):
+        told = dict(zip(_FIELDS, values, strict=True))
+        whole = Request(door=Door.S3, id=told["id"]) if is_part else None
+        yield Request(door=Door.S3, effect=Effect(effect), sample=bytes.fromhex(sample), whole=whole, **told)
+
+
+def is_suspect(request: Request, suspects: frozenset[str]) -> bool:
+    return not suspects.isdisjoint((request.address, request.credential, request.who, _network(request.address)))
+
+
+@lru_cache(maxsize=4_096)
+def _network(address: str) -> str:
+    try:
+        return str(ip_network(f"{address}/{64 if ':' in address else 24}", strict=False))
+    except ValueError:
+        return address
