@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from dwd.doors.request import Effect
 from dwd.base.errors import PermissionDenied
+from dwd.doors.request import Effect
 from dwd.meta.core.control.rows import Role
 
 SERVICES = "/dwd.admin."

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from dwd.doors.current import changed
 from dwd.admin.context import AdminContext
 from dwd.admin.versioned import propose
 from dwd.base.errors import NotFound
+from dwd.doors.current import changed
 from dwd.meta.core.control.queries import GetBucket, GetUser
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.control.rows import BucketRow, UserRow

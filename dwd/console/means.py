@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
-from dwd.doors.seam import Seam
 from dwd.base.clock import Clock
 from dwd.console.options import ConsoleOptions
 from dwd.console.sessions import Links, RoleOf
+from dwd.doors.seam import Seam
 from dwd.rest.authentication import Tokens
 
 

@@ -15,9 +15,6 @@ from dataclasses import replace
 import structlog
 
 from dwd.admin.rpc.door.grpc_door import identify
-from dwd.doors.request import Effect
-from dwd.gateway.passage import answered
-from dwd.security.api_tokens import id_of
 from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from dwd.base.units import KIB
 from dwd.console import browsers
@@ -31,12 +28,15 @@ from dwd.console.rendering import Renderer
 from dwd.console.rpc.api import Api
 from dwd.console.sessions import SIGN_IN_AGAIN, Session, Sessions
 from dwd.console.sign_in import SignIn
+from dwd.doors.request import Effect
 from dwd.gateway.core.head import parse_query
 from dwd.gateway.exchange import Reply
+from dwd.gateway.passage import answered
 from dwd.observability.refusals import Refusals
 from dwd.rest.core.problems import problem_of
 from dwd.rest.core.routing import Route, Template
 from dwd.rest.mounts import Visit
+from dwd.security.api_tokens import id_of
 
 FORM_BYTES_MAX = 64 * KIB
 FORM_SECONDS = 10.0
@@ -136,7 +136,9 @@ class Site:
 
         _ = await answered(self._seam, request, work())
 
-    def _find(self, visit: Visit, session: Session, method: str, path: str, query: Mapping[str, str]) -> tuple[Page | Door, View]:
+    def _find(
+        self, visit: Visit, session: Session, method: str, path: str, query: Mapping[str, str]
+    ) -> tuple[Page | Door, View]:
         for route in self._routes:
             if route.method == method and (variables := route.template.match(path)) is not None:
                 asked = {name: query[name] for name in route.target.query if query.get(name)}
@@ -145,9 +147,7 @@ class Site:
 
     def _view(self, visit: Visit, session: Session, path: str, arguments: Mapping[str, str]) -> View:
         role, api = self.sessions.role(session), self._api.during(visit.request)
-        return View(
-            api=api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments)
-        )
+        return View(api=api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments))
 
     def _static(self, name: str) -> Reply:
         if (file := self._renderer.files.get(name)) is None:

@@ -59,9 +59,9 @@ class Audit(IntEnum):
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Request:
-    """The door fills it in as it learns more. Checks and observers only read it, but for `purpose`, `notes` and `canary`.
+    """The door fills it in as it learns more. Checks may set `purpose`, `notes` and `canary`, and nothing else.
 
-    Hazard: `headers` and `query` hold secrets, and a stranger chooses every text but those that say who was authenticated.
+    Hazard: `headers` and `query` hold secrets. A stranger chooses every text but `who`, `role` and `certificate`.
     """
 
     door: Door

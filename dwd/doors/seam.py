@@ -50,6 +50,8 @@ class Seam:
         """They run before authentication, and see the address and the claimed credential."""
         self.checks: list[Check] = []
         """They run after authentication and before the work, for a request and for each of its parts."""
+        self.masks: list[Callable[[Request], DwError | None]] = []
+        """They run when authentication has failed. What one returns is answered instead, to hide the reason."""
         self.demands: list[Demand] = []
         self.observers: list[Observer] = []
         """They see each request and each part once, also those that were refused."""

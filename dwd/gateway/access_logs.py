@@ -14,18 +14,17 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import structlog
-
 from aiohttp import web
-from dwd.gateway.core.access_lines import operation_name
-from dwd.gateway.core.routing import Operation
-from dwd.gateway.exchange import Reply
-from dwd.gateway.telemetry import AccessRecord
+
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.units import MIB
 from dwd.base.work import Work
-from dwd.gateway.core.access_lines import KIND, Access, LogTarget, Touched, decode_target, line
+from dwd.gateway.core.access_lines import KIND, Access, LogTarget, Touched, decode_target, line, operation_name
+from dwd.gateway.core.routing import Operation
+from dwd.gateway.exchange import Reply
+from dwd.gateway.telemetry import AccessRecord
 from dwd.objects.bodies import GivenBody
 from dwd.objects.ports import Objects
 from dwd.objects.values import Caller, ObjectHeaders
@@ -197,4 +196,3 @@ def access_of(request: web.BaseRequest, record: AccessRecord, reply: Reply, seco
         host=request.headers.get("host", ""),
         tls_version=record.sender.tls_version,
     )
-

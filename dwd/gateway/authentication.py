@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from dwd.doors.request import Request
-from dwd.doors.seam import Seam
 from dwd.access.facts import RequestFacts
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.passing import passing
 from dwd.connections.http import Sender
+from dwd.doors.request import Request
+from dwd.doors.seam import Seam
 from dwd.gateway.core.head import RequestHead, bucket_of_host
 from dwd.gateway.core.post_policy import read_form_claim, verify_form
 from dwd.gateway.core.sigv2 import is_query_signed, read_query_claim, verify_query

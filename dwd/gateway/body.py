@@ -21,10 +21,10 @@ from concurrent.futures import Executor
 from contextlib import aclosing, asynccontextmanager
 from typing import Protocol
 
-from dwd.doors.request import SAMPLE_BYTES
 from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB
+from dwd.doors.request import SAMPLE_BYTES
 from dwd.gateway.core.chunked import ChunkData, ChunkedDecoder, ChunkEnd, Event
 from dwd.gateway.core.payload import PUT_BYTES_MAX, Framing, PayloadPlan, too_large
 from dwd.gateway.core.pieces import Pieces

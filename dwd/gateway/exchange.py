@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Executor
+from contextlib import AbstractAsyncContextManager
 from dataclasses import field
 from typing import TypeVar
 
-from dwd.doors.request import Effect, Request
-from dwd.doors.seam import Seam
-from contextlib import AbstractAsyncContextManager
 from dwd.access.actions import Action
 from dwd.base.clock import Clock
 from dwd.base.passing import passing
 from dwd.base.work import Work
+from dwd.doors.request import Effect, Request
+from dwd.doors.seam import Seam
 from dwd.gateway.authentication import Authenticator, Identity
 from dwd.gateway.body import BodySource, UploadBody
 from dwd.gateway.core.access_lines import Touched

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping
 
-from dwd.gateway.core.head import RequestHead
-from dwd.gateway.telemetry import AccessRecord
 from dwd.base.errors import DwError
 from dwd.doors.current import serving
 from dwd.doors.request import Door, Effect, Request
 from dwd.doors.seam import BROKEN_OFF, Seam
+from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.routing import Operation
 from dwd.gateway.exchange import Reply
+from dwd.gateway.telemetry import AccessRecord
 
 _NAMED = {
     Effect.LOOK: (Operation.DELETE_OBJECTS, Operation.PREFLIGHT, Operation.LIST_BUCKETS, Operation.HEAD_BUCKET),
@@ -97,6 +97,9 @@ async def answered(seam: Seam, request: Request, work: Awaitable[Reply]) -> Repl
             request.code = BROKEN_OFF
         if reply is not None and reply.stream is not None:
             await reply.stream.aclose()
+        for mask in seam.masks if request.unproven else ():
+            if (instead := mask(request)) is not None:
+                raise instead from None
         raise
     finally:
         seam.finish(request)

@@ -20,9 +20,6 @@ from itertools import chain
 
 from aiohttp import web
 
-from dwd.doors.request import Request
-from dwd.doors.seam import Seam
-from dwd.gateway.passage import answered, request_of
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, Unauthenticated, Unavailable
@@ -30,11 +27,12 @@ from dwd.connections.gate import Gate, grouped
 from dwd.connections.http import HttpLimits, HttpServer, can_be_kept, joined_headers, sender_of
 from dwd.connections.listener import Listener
 from dwd.connections.sockets import listening_sockets
+from dwd.doors.request import Request
+from dwd.doors.seam import Seam
 from dwd.gateway import native_crc64, telemetry
 from dwd.gateway.access_logs import AccessLogs, access_of
 from dwd.gateway.authentication import Authenticator, Identity
 from dwd.gateway.body import BodySource
-from dwd.gateway.core.access_lines import Access, operation_name
 from dwd.gateway.core.head import RequestHead, check_headers, parse_head
 from dwd.gateway.core.object_headers import check_offered
 from dwd.gateway.core.routing import Operation, route
@@ -43,6 +41,7 @@ from dwd.gateway.errors import error_document, error_headers, s3_error
 from dwd.gateway.exchange import XML_TYPE, Exchange, Reply
 from dwd.gateway.main_server import MainServer
 from dwd.gateway.options import GatewayOptions
+from dwd.gateway.passage import answered, request_of
 from dwd.gateway.redirects import redirection
 from dwd.gateway.s3.table import HANDLERS
 from dwd.gateway.sending import send

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from urllib.parse import urlsplit
 
-from dwd.doors.seam import Seam
 from dwd.admin.context import AdminContext
 from dwd.base.ids import hex_id
 from dwd.config.settings import Settings
@@ -15,11 +14,14 @@ from dwd.console.mount import Console
 from dwd.console.options import ROOT, ConsoleOptions
 from dwd.console.rpc.servicer import ConsoleServicer
 from dwd.console.sessions import Links
+from dwd.doors.seam import Seam
 from dwd.rest.authentication import ControlTokens
 from dwd.rest.server import RestServer
 
 
-def mount_console(rest: RestServer, settings: Settings, context: AdminContext, servicers: Sequence[object], seam: Seam) -> None:
+def mount_console(
+    rest: RestServer, settings: Settings, context: AdminContext, servicers: Sequence[object], seam: Seam
+) -> None:
     """Serves the console from the admin listener, unless the settings switch it off."""
     if not settings.console.enabled:
         return

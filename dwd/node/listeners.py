@@ -9,6 +9,7 @@ from datetime import timedelta
 from functools import partial
 
 from dwd.admin.context import AdminContext
+from dwd.admin.rpc.door.grpc_door import GrpcDoor
 from dwd.admin.rpc.dr.local_admin import LocalAdmin
 from dwd.admin.tokens import role_of_bearer
 from dwd.alerting.engine.desk import AlertDesk
@@ -78,22 +79,24 @@ class Listeners:
             stack.enter_context(watching_state(admin_context))
             declare_settings()
             services = servicers(admin_context)
-            background.dr.admin.plug(LocalAdmin(admin_context, services))
+            seam, door = essentials.seam, GrpcDoor(essentials.seam, admin_context.role_of)
+            background.dr.admin.plug(LocalAdmin(admin_context, services, seam))
+            network.server.guard_with(door)
             for servicer in services:
                 network.server.add(servicer.register)
             _follow_keyring(essentials, metadata, stack)
             admin_tls, s3_tls = _certificates(background)
             rest = rest_server(essentials, metadata, objects, services, health, admin_tls)
-            mount_console(rest, settings, admin_context, services)
+            mount_console(rest, settings, admin_context, services, seam)
             credentials = ControlCredentials(metadata.client.view, metadata.client.freshness, essentials.keyring)
             options = gateway_options(settings, essentials.descriptors.s3, s3_tls)
-            s3 = S3Server(objects, credentials, essentials.clock, options)
+            s3 = S3Server(objects, credentials, essentials.clock, options, seam=seam)
             background.workers.add(s3.logs)
             rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
             _heed(background.survival.door, rest, s3, crew)
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
-                tokens = token_server(essentials, network.certificate, metadata, services)
+                tokens = token_server(essentials, network.certificate, metadata, services, door)
                 stack.push_async_callback(tokens.stop)
                 await tokens.start()
             admin_port = await rest.start()
@@ -103,7 +106,7 @@ class Listeners:
             if settings.gateway.workers:
                 health.add_started("gateway workers", crew.why_not_started)
                 fragments = FragmentServer(background.storage.fragments, essentials.clock)
-                desk = Desk(network, metadata, background.store, s3, fragments)
+                desk = Desk(network, metadata, background.store, s3, fragments, seam)
                 await stack.enter_async_context(crew.serving(s3, sockets, desk))
             else:
                 _ = s3.start_on(sockets)

@@ -18,7 +18,7 @@ from dwd.node.essentials import Essentials
 from dwd.node.metadata import Metadata
 from dwd.node.servicers import Servicer
 from dwd.rest.authentication import bearer_of, read_authorization, require_in_force
-from dwd.rpc.admission import Limits
+from dwd.rpc.admission import Door, Limits
 from dwd.rpc.server import RpcServer
 from dwd.security.peers import Peer
 from dwd.validation.rates import Rate, Rates
@@ -54,7 +54,7 @@ class TokenAdmission:
 
 
 def token_server(
-    essentials: Essentials, certificate: NodeCertificate, metadata: Metadata, services: Iterable[Servicer]
+    essentials: Essentials, certificate: NodeCertificate, metadata: Metadata, services: Iterable[Servicer], door: Door
 ) -> RpcServer:
     """Makes the server for `[listen] tokens`, not started yet."""
     settings, clock = essentials.settings, essentials.clock
@@ -62,6 +62,7 @@ def token_server(
     admission = TokenAdmission(metadata.client.view, metadata.client.freshness, clock, rate)
     address, credential = str(settings.listen.tokens), certificate.identity.credential
     server = RpcServer(address, credential, admission, clock=clock, limits=LIMITS, bearers=admission)
+    server.guard_with(door)
     for servicer in services:
         server.add(servicer.register)
     certificate.also_show(server)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.doors.current import changed
 from dwd.access.actions import Action
 from dwd.access.ownership import Ownership
 from dwd.access.wishes import AclWish
@@ -12,8 +11,10 @@ from dwd.base.errors import PermissionDenied
 from dwd.base.ids import stamp_ms
 from dwd.base.pacts import not_offered
 from dwd.base.policy import AUTO, Policy
+from dwd.doors.current import changed
 from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.queries import ListBuckets
+from dwd.meta.core.control.rows import AtRest
 from dwd.objects.at_rest import at_rest_of, encryption_of
 from dwd.objects.authorisation import bucket_for
 from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket, require_member, require_open_region
@@ -107,8 +108,14 @@ async def set_bucket_at_rest(
         encryption_of(row.at_rest) if chosen is None else chosen,
     )
     await context.meta.set_bucket_at_rest(row.name, at_rest, deadline=deadline)
-    changed("at-rest", row.at_rest, at_rest)
+    changed("at-rest", _words(row.at_rest), _words(at_rest))
     return bucket_info(await fresh_bucket(context, row.name, deadline=deadline))
+
+
+def _words(at_rest: AtRest) -> str:
+    return (
+        f"encryption {at_rest.encryption.name.lower()} {at_rest.named_key}".rstrip() + f", level {at_rest.compression}"
+    )
 
 
 async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadline: float) -> None:

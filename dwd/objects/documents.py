@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from dwd.base.audit.acts import TEXT_BYTES_MAX
-from dwd.doors.current import changed
-from dwd.base.redaction import redact_text
 from hashlib import sha256
+
 from dwd.access.actions import Action
+from dwd.base.audit.acts import TEXT_BYTES_MAX
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.pacts import not_offered
+from dwd.base.redaction import redact_text
 from dwd.base.replication import REPLICATION
 from dwd.base.versions import Versioning
+from dwd.doors.current import changed
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_VERSION, SUSPENDED, VERSIONING
 from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
@@ -22,7 +23,7 @@ from dwd.objects.values import Caller
 
 _SINCE = {RULES: RULES_VERSION}
 """Kinds that nodes of an earlier version of control would not go by."""
-_WITH_WEBHOOKS = frozenset({"notification", "conflicts"})
+_WITH_WEBHOOKS = "notification"
 """The path of a webhook may be its secret."""
 FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES})
 """Kinds that writes go by: acknowledged once no shard takes a write that went by the earlier one."""
@@ -92,7 +93,7 @@ async def keep_document(context: Context, bucket: str, kind: str, document: byte
 
 def _told(kind: str, document: bytes) -> str:
     """Returns a document as the audit trail keeps it."""
-    if document and (kind in _WITH_WEBHOOKS or len(document) > TEXT_BYTES_MAX):
+    if document and (kind == _WITH_WEBHOOKS or len(document) > TEXT_BYTES_MAX):
         return f"sha256:{sha256(document).hexdigest()}"
     return redact_text(document.decode(errors="backslashreplace"))[0]
 

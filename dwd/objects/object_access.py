@@ -15,6 +15,7 @@ from dwd.access.keeping import decode_object
 from dwd.access.ownership import Ownership
 from dwd.access.wishes import AclWish
 from dwd.base.errors import Conflict
+from dwd.doors.current import changed
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.objects.access_port import OwnedAcl
 from dwd.objects.authorisation import Visit, visit
@@ -61,6 +62,8 @@ async def set_acl(
     await describe(
         context, caller, bucket, key, change, version=version, action=Action.PUT_OBJECT_ACL, deadline=deadline
     )
+    headers = decode_headers(found.headers)
+    changed("acl", headers.access, change(headers).access)
 
 
 async def explain(

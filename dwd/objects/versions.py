@@ -9,6 +9,7 @@ from dwd.access.facts import NOTHING_SAID, Said, hold_said, retention_said
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.versions import CURRENT, LATEST, Lock, Versioning
+from dwd.doors.current import changed
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.meta.core.shard.version_commands import DeleteVersion, DescribeObject, LockVersion
@@ -156,6 +157,7 @@ async def lock_version(
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
     name = wanted_version(at.row, version)
     majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
+    old = (await context.meta.read(HeadObject(bucket=bucket, key=key, version=name), deadline=deadline)).object
     receipt = await propose(
         context,
         at.row,
@@ -172,4 +174,10 @@ async def lock_version(
     )
     await end_write(majority, receipt.count)
     answer = await context.meta.read(HeadObject(bucket=bucket, key=key, version=receipt.count), deadline=deadline)
-    return object_info(require_object(answer, bucket, key, version))
+    info = object_info(require_object(answer, bucket, key, version))
+    changed("lock", _words(old.lock) if old else "", _words(info.lock))
+    return info
+
+
+def _words(lock: Lock) -> str:
+    return f"{lock.mode.name.lower()} until_ms {lock.until_unix_ms}, hold {'on' if lock.hold else 'off'}"

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Executor
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import TypeVar
 
-from dwd.doors.request import Effect, Request
-from dwd.doors.seam import Seam
-from contextlib import AbstractAsyncContextManager
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, InvariantViolation, PermissionDenied
+from dwd.doors.request import Effect, Request
+from dwd.doors.seam import Seam
 from dwd.gateway.body import BodySource, UploadBody
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.payload import plan_payload

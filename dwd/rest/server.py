@@ -15,19 +15,18 @@ from collections.abc import Callable, Mapping, Sequence
 
 from aiohttp import web
 
-from dwd.doors.request import Door, Effect, Request
-from dwd.doors.seam import Seam
-from dwd.gateway.passage import answered
-from dwd.security.api_tokens import id_of
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, Unavailable
 from dwd.connections.gate import Gate
 from dwd.connections.http import HttpLimits, HttpServer, Sender, can_be_kept, joined_headers, sender_of
 from dwd.connections.listener import Listener
+from dwd.doors.request import Door, Effect, Request
+from dwd.doors.seam import Seam
 from dwd.gateway import telemetry as gateway_telemetry
 from dwd.gateway.core.head import RequestHead, check_headers, parse_head, parse_query, split_target
 from dwd.gateway.exchange import Reply
+from dwd.gateway.passage import answered
 from dwd.gateway.sending import send
 from dwd.gateway.service_level import Classes, judge
 from dwd.gateway.socket_body import SocketBody
@@ -48,6 +47,7 @@ from dwd.rest.options import RestOptions
 from dwd.rest.principal import Principal
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.threads import started_pool
+from dwd.security.api_tokens import id_of
 from dwd.slo.core.meter import SloMeter
 from dwd.slo.core.objectives import RequestClass
 from dwd.validation.rates import Rates
@@ -196,7 +196,12 @@ class RestServer:
             return self._failed(error, record)
 
     async def _call(
-        self, endpoint: Endpoint, head: RequestHead, variables: Mapping[str, str], body: SocketBody, record: AccessRecord
+        self,
+        endpoint: Endpoint,
+        head: RequestHead,
+        variables: Mapping[str, str],
+        body: SocketBody,
+        record: AccessRecord,
     ) -> Reply:
         operation, seam = endpoint.operation, self._means.seam
         request = self._request(Door.REST, head, record)
@@ -283,7 +288,9 @@ class RestServer:
             telemetry.limited("requests")
             raise Busy("rest.busy", f"{self._options.requests_max} requests are in progress on this node")
 
-    async def _authenticate(self, operation: Operation, head: RequestHead, sender: Sender, request: Request) -> Principal:
+    async def _authenticate(
+        self, operation: Operation, head: RequestHead, sender: Sender, request: Request
+    ) -> Principal:
         """Who calls, within its rate. Callers that nobody knows share the rate of their address."""
         private = bool(sender.tls_version) or self._options.tls_proxy or _is_here(sender.address)
         request.credential = id_of(head.headers.get("authorization", "").partition(" ")[2].strip()) or ""

@@ -124,7 +124,9 @@ class Guard(grpc.aio.ServerInterceptor):
             "request_deserializer": handler.request_deserializer,
             "response_serializer": handler.response_serializer,
         }
-        behaviour = _present(handler.unary_unary or handler.stream_unary or handler.unary_stream or handler.stream_stream)
+        behaviour = _present(
+            handler.unary_unary or handler.stream_unary or handler.unary_stream or handler.stream_stream
+        )
         if self.door is not None:
             behaviour = self.door.wrap(method, behaviour, takes_stream=handler.request_streaming)
         match handler.request_streaming, handler.response_streaming:

@@ -8,14 +8,14 @@ from typing import Any, TypeVar
 
 import grpc
 
-from dwd.doors import current
-from dwd.doors.request import Effect
 from dwd.admin.context import OPERATOR, AdminContext
 from dwd.admin.rpc.objects import StreamedBody, in_chunks
 from dwd.base import wire
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
 from dwd.base.limits import BULK_BYTES_MAX, BULK_OBJECTS_MAX
+from dwd.doors import current
+from dwd.doors.request import Effect
 from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.headers import decode_headers

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
-from dwd.doors.current import changed
 from dwd.admin.context import AdminContext
 from dwd.admin.settings.catalogue import CATALOGUE
 from dwd.admin.settings.checks import CHECKS
@@ -19,6 +18,7 @@ from dwd.admin.versioned import reach
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
 from dwd.base.units import format_time
+from dwd.doors.current import changed
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, GetSettingsHistory, SettingChangeRow, SettingEdit

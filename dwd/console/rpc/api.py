@@ -8,19 +8,19 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import aclosing
+from copy import copy
 from functools import cache
 from typing import Any
 
 from google.protobuf import descriptor_pool, message_factory
 
+from dwd.admin.access import METHODS, PREFIX, require_method
 from dwd.admin.rpc.door import calls
 from dwd.admin.rpc.door.grpc_door import identify
-from dwd.doors.request import Door, Effect, Request
-from dwd.doors.seam import Seam
-from copy import copy
-from dwd.admin.access import METHODS, PREFIX, require_method
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument
+from dwd.doors.request import Door, Effect, Request
+from dwd.doors.seam import Seam
 from dwd.meta.core.control.rows import Role
 from dwd.rpc.guard import calling
 from dwd.security.peers import Peer
@@ -35,9 +35,11 @@ Fields = Mapping[str, object]
 class Api:
     """The servicers of one node. `ensure_fresh` raises Unavailable while the copy of control is too old to go by."""
 
-    def __init__(self, servicers: Iterable[object], ensure_fresh: Callable[[], Awaitable[None]], clock: Clock, seam: Seam) -> None:
+    def __init__(
+        self, servicers: Iterable[object], ensure_fresh: Callable[[], Awaitable[None]], clock: Clock, seam: Seam
+    ) -> None:
         self._seam = seam
-        self._visit = Request(door=Door.CONSOLE)
+        self.visit = Request(door=Door.CONSOLE)
         self._servicers = {type(one).__name__.removesuffix("Servicer"): one for one in servicers}
         self._ensure_fresh = ensure_fresh
         self._clock = clock
@@ -46,7 +48,7 @@ class Api:
     def during(self, visit: Request) -> Api:
         """Returns the same API, whose calls are told of as coming with that visit."""
         bound = copy(self)
-        bound._visit = visit
+        bound.visit = visit
         return bound
 
     async def call(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
@@ -100,7 +102,7 @@ class Api:
             return await calls.uploading(self._seam, call, messages, behaviour)
 
     async def _admitted(self, peer: Peer, role: Role, method: str) -> tuple[Request, Callable[[Any], Any]]:
-        call = calls.call_of(self._visit, method)
+        call = calls.call_of(self.visit, method)
         identify(call, peer, role)
         try:
             require_method(role, PREFIX + method)

@@ -5,8 +5,8 @@ Keys are deleted a few at a time: each is a command of its own in the log, and t
 
 from __future__ import annotations
 
-from dwd.doors.request import Effect
 from dwd.base.errors import DwError
+from dwd.doors.request import Effect
 from dwd.gateway.core.access_lines import Touched
 from dwd.gateway.core.batch_delete import DOCUMENT_BYTES_MAX, DeleteItem, Outcome, batch_document, read_batch
 from dwd.gateway.core.versions import bypasses_governance

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dwd.doors.request import Effect
 from dwd.base.errors import InvalidArgument
+from dwd.doors.request import Effect
 from dwd.gateway.core.access_lines import Touched
 from dwd.gateway.core.access_lists import read_acl_headers
 from dwd.gateway.core.conditions import write_precondition

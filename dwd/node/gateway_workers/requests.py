@@ -60,12 +60,12 @@ def decode_finished(encoded: bytes) -> Iterator[Request]:
 
 
 def is_suspect(request: Request, suspects: frozenset[str]) -> bool:
-    return not suspects.isdisjoint((request.address, request.credential, request.who, _network(request.address)))
+    return not suspects.isdisjoint((request.address, request.credential, request.who, *_networks(request.address)))
 
 
 @lru_cache(maxsize=4_096)
-def _network(address: str) -> str:
+def _networks(address: str) -> tuple[str, ...]:
     try:
-        return str(ip_network(f"{address}/{64 if ':' in address else 24}", strict=False))
+        return tuple(str(ip_network((address, bits), strict=False)) for bits in ((64, 48) if ":" in address else (24,)))
     except ValueError:
-        return address
+        return ()

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dwd.doors.request import Effect
 from dwd.base.errors import DwError
+from dwd.doors.request import Effect
 from dwd.gateway.exchange import Reply
 from dwd.objects.core.names import KEY
 from dwd.rest.blobs.batches import BODY_BYTES_MAX, Failure, Keys, failure, windows

@@ -6,9 +6,9 @@ import base64
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
-from dwd.doors.request import Effect
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.units import KIB
+from dwd.doors.request import Effect
 from dwd.gateway.exchange import Reply
 from dwd.objects.core.names import KEY
 from dwd.rest.blobs.batches import BODY_BYTES_MAX, Failure, Keys, failure, windows

@@ -15,11 +15,11 @@ from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.message import Message
 
-from dwd.admin.rpc.door.calls import describe, effect_of
-from dwd.doors.current import serving
 from dwd.admin.access import METHODS, require_method, role_name
+from dwd.admin.rpc.door.calls import describe, effect_of
 from dwd.admin.tokens import operator_role
 from dwd.base.errors import DwError
+from dwd.doors.current import serving
 from dwd.gateway.exchange import Reply
 from dwd.rest.core.operations import JSON, JSON_LINES, TEXT, Answer, Content, Operation, Parameter, Place, Schema
 from dwd.rest.core.problems import encode, problem_of

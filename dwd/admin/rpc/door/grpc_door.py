@@ -92,7 +92,11 @@ class GrpcDoor:
     def _request(self, method: str, context: Any, peer: Peer | None) -> Request:
         headers = {name: value for name, value in context.invocation_metadata() or () if isinstance(value, str)}
         request = Request(
-            door=Door.GRPC, id=secrets.token_hex(8), address=_address(context.peer()), tls_version="1.2", headers=headers
+            door=Door.GRPC,
+            id=secrets.token_hex(8),
+            address=_address(context.peer()),
+            tls_version="1.2",
+            headers=headers,
         )
         if peer is None:
             request.credential = id_of(headers.get("authorization", "").partition(" ")[2].strip()) or ""
@@ -110,5 +114,5 @@ class GrpcDoor:
 
 
 def _address(peer: str) -> str:
-    """gRPC writes "ipv4:10.0.0.1:5000" or "ipv6:%5B::1%5D:5000"."""
+    """GRPC writes "ipv4:10.0.0.1:5000" or "ipv6:%5B::1%5D:5000"."""
     return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")

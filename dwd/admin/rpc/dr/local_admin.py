@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from dwd.admin.rpc.door import calls
-from dwd.admin.rpc.door.grpc_door import identify
-from dwd.doors.request import Door, Request
-from dwd.doors.seam import Seam
-import secrets
 from dwd.admin import operators, tokens
 from dwd.admin.access import METHODS, PREFIX, require_job, require_method
 from dwd.admin.context import AdminContext
+from dwd.admin.rpc.door import calls
+from dwd.admin.rpc.door.grpc_door import identify
 from dwd.admin.rpc.dr.runbook_lint import known_verbs, request_of
 from dwd.base.documents import as_document
 from dwd.base.errors import NotFound, PermissionDenied
+from dwd.doors.request import Door, Request
+from dwd.doors.seam import Seam
 from dwd.dr.core.admin_port import Actor, Verbs
 from dwd.meta.view import ControlView
 from dwd.rpc.guard import calling

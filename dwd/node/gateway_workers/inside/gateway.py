@@ -5,8 +5,6 @@ from __future__ import annotations
 import socket
 from contextlib import AsyncExitStack
 
-from dwd.doors.seam import Seam
-from dwd.node.gateway_workers.requests import Finished
 from dwd.base.errors import NotFound
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.units import MIB
@@ -14,6 +12,7 @@ from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.fragments import FragmentRouter
 from dwd.devices.service import LocalFragments
+from dwd.doors.seam import Seam
 from dwd.failover.local.door import Door
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.routing import Operation
@@ -32,6 +31,7 @@ from dwd.node.gateway_workers.inside.metadata import BorrowedFreshness, DaemonPe
 from dwd.node.gateway_workers.inside.passing_on import PassingOn
 from dwd.node.gateway_workers.inside.triage import Triage
 from dwd.node.gateway_workers.messages import Findings, News, Orders
+from dwd.node.gateway_workers.requests import Finished
 from dwd.node.keyring import KeyringKeeper
 from dwd.node.objects import block_store, open_objects
 from dwd.node.tls import tls_for

@@ -8,10 +8,9 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import count
 
-from dwd.doors.request import Request
-from dwd.node.gateway_workers.requests import is_suspect
 from dwd.base import wire
 from dwd.base.errors import DwError, OutcomeUnknown
+from dwd.doors.request import Request
 from dwd.gateway.body import BodySource
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.routing import Operation
@@ -19,6 +18,7 @@ from dwd.gateway.exchange import Reply
 from dwd.gateway.telemetry import AccessRecord
 from dwd.node.gateway_workers.calls import Line, Verb
 from dwd.node.gateway_workers.messages import Passed, Step, decode_head
+from dwd.node.gateway_workers.requests import is_suspect
 from dwd.observability import tracing
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks

@@ -8,15 +8,15 @@ try again. It is never answered at a weaker level.
 from __future__ import annotations
 
 from dwd.audit.witness.levels import Levels
-from dwd.doors.request import Audit, Effect
-from dwd.gateway.passage import EFFECTS
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, RpoGuard
+from dwd.doors.request import Audit, Effect
 from dwd.dr.restore.core.wish import KIND as RESTORE
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.routing import Operation
+from dwd.gateway.passage import EFFECTS
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.store.guest import GuestDatabases

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from dwd.doors.seam import Seam
-from dwd.node.gateway_workers.requests import decode_finished
 from dwd.base.errors import DwError, OutcomeUnknown, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.volumes.fragment import FragmentKey
+from dwd.doors.seam import Seam
 from dwd.gateway.server import S3Server
 from dwd.meta import codec
 from dwd.meta.core.outcome import encode_outcome
@@ -16,6 +15,7 @@ from dwd.meta.proposer import EXPIRED
 from dwd.node.gateway_workers.calls import Called, Handlers, Verb
 from dwd.node.gateway_workers.messages import AGE, ROUND, Findings, News
 from dwd.node.gateway_workers.outside.passed import PassedRequests
+from dwd.node.gateway_workers.requests import decode_finished
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.runtime.tasks import Tasks
