@@ -180,11 +180,8 @@ class Live:
 
 
 def _key(page: Page, part: Part, view: View) -> _Key:
-    """The parts of the frame have no path, and are the same on every page.
-
-    A part without a period is each person's own: it may list objects, and every such look is checked and recorded.
-    """
-    viewer = str(view.peer) if part.seconds is None else ""
+    """The parts of the frame have no path, and are the same on every page."""
+    viewer = str(view.peer) if part.personal else ""
     return page.path, part.name, view.role, viewer, tuple(sorted(view.arguments.items())) if page.path else ()
 
 

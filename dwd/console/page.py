@@ -79,6 +79,8 @@ class Part:
     name: str
     load: Callable[[View], Awaitable[Values]]
     seconds: float | None = 5.0
+    personal: bool = False
+    """It is rendered for each viewer apart, because it shows objects, and looks at those are checked and recorded."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -28,7 +28,7 @@ from dwd.console.rendering import Renderer
 from dwd.console.rpc.api import Api
 from dwd.console.sessions import SIGN_IN_AGAIN, Session, Sessions
 from dwd.console.sign_in import SignIn
-from dwd.doors.request import Effect
+from dwd.doors.request import Effect, Request
 from dwd.gateway.core.head import parse_query
 from dwd.gateway.exchange import Reply
 from dwd.gateway.passage import answered
@@ -142,11 +142,11 @@ class Site:
         for route in self._routes:
             if route.method == method and (variables := route.template.match(path)) is not None:
                 asked = {name: query[name] for name in route.target.query if query.get(name)}
-                return route.target, self._view(visit, session, path, asked | variables)
+                return route.target, self._view(visit.request, session, path, asked | variables)
         raise NotFound("console.no_page", "there is no such page", hint="choose one from the menu")
 
-    def _view(self, visit: Visit, session: Session, path: str, arguments: Mapping[str, str]) -> View:
-        role, api = self.sessions.role(session), self._api.during(visit.request)
+    def _view(self, visit: Request, session: Session, path: str, arguments: Mapping[str, str]) -> View:
+        role, api = self.sessions.role(session), self._api.during(visit)
         return View(api=api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments))
 
     def _static(self, name: str) -> Reply:
@@ -233,7 +233,11 @@ class Site:
             asked = f"{head.raw_path}?{head.raw_query}".removesuffix("?")
             return Reply(status=303, headers={"Location": with_query(SIGN_IN, next=asked if asked != ROOT else "")})
         trusted = session is not None and not session.ended and visit.record.caller
-        viewer = (session, self._view(visit, session, head.raw_path, {})) if trusted and session is not None else None
+        viewer = (
+            (session, self._view(visit.request, session, head.raw_path, {}))
+            if trusted and session is not None
+            else None
+        )
         title = problem_of(error, "", for_operator=True).title
         return _failed(visit, error, await self._frame.error(error, title, viewer))
 

@@ -102,7 +102,7 @@ PAGES = (
         template="bucket.html",
         query=("prefix", "show", "after", "after_version"),
         load=_bucket,
-        parts=(Part(name="keys", load=_keys, seconds=None),),
+        parts=(Part(name="keys", load=_keys, seconds=None, personal=True),),
         doors=(Door(method="PUT", path="/ui/buckets/{bucket}/upload", query=("key", "replace"), handle=_upload),),
         files=("pages.css", "upload.js"),
     ),

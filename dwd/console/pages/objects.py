@@ -70,7 +70,10 @@ PAGES = (
         template="object.html",
         query=("key", "after"),
         load=_named,
-        parts=(Part(name="facts", load=_facts, seconds=None), Part(name="versions", load=_versions, seconds=None)),
+        parts=(
+            Part(name="facts", load=_facts, seconds=None, personal=True),
+            Part(name="versions", load=_versions, seconds=None, personal=True),
+        ),
         actions={"restore": _restore},
         doors=(
             Door(method="GET", path="/ui/buckets/{bucket}/download", query=("key", "version"), handle=_download),

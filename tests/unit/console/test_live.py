@@ -12,6 +12,7 @@ from dwd.base.errors import Busy, Unavailable
 from dwd.console import sessions
 from dwd.console.live import STREAMS_MAX, STREAMS_PER_SESSION_MAX, Live
 from dwd.console.sessions import LIFE_SECONDS, SESSIONS_PER_PERSON_MAX
+from dwd.doors.request import Door, Request
 from dwd.meta.core.control.rows import Role
 from tests.twins.waiting import until
 from tests.unit.console.rig import IDLE_SECONDS, PAGE, Browser, Rig, event
@@ -44,7 +45,7 @@ async def test_part_is_renewed_by_itself_and_for_each_role_apart(rig: Rig) -> No
     for name in ("ann", "eve"):
         session = table.find(table.begin(rig.peer(name), name))
         parts = [(PAGE, replace(PAGE.parts[0], seconds=0.001))]
-        streams.append(live.events(session, rig.site._view(session, "/ui", {}), parts))
+        streams.append(live.events(session, rig.site._view(Request(door=Door.CONSOLE), session, "/ui", {}), parts))
         sent.append(b"")
         async with asyncio.timeout(30):
             while b" 2\n" not in sent[-1]:
