@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
+from dwd.audit.ports import Trail
+from dwd.audit.witness.levels import Levels
+from dwd.audit.witness.witness import TrailWitness
+from dwd.base.clock import Clock
+from dwd.doors.seam import Seam
 from dwd.meta.view import ControlView
 
 GUARDED: tuple[Callable[[ControlView, str], bool], ...] = ()
@@ -12,3 +18,16 @@ GUARDED: tuple[Callable[[ControlView, str], bool], ...] = ()
 
 def is_guarded(view: ControlView, bucket: str) -> bool:
     return any(applies(view, bucket) for applies in GUARDED)
+
+
+@contextmanager
+def witnessing(seam: Seam, trail: Trail, view: ControlView, clock: Clock) -> Iterator[TrailWitness]:
+    """Has the trail told of requests. Yields the worker that ends the periods of counts."""
+    witness, levels = TrailWitness(trail, clock), Levels()
+    seam.witness = witness
+    seam.observers.append(witness.observe)
+    seam.demands.append(lambda request: levels.of(view.topology(), request.bucket))
+    try:
+        yield witness
+    finally:
+        witness.close_period()

@@ -25,6 +25,7 @@ from dwd.meta.core.control.rows import NodeAddresses, Role
 from dwd.node.alerting import alerting
 from dwd.node.background import Background
 from dwd.node.console import mount_console
+from dwd.node.doors import witnessing
 from dwd.node.essentials import Essentials
 from dwd.node.gateway_options import gateway_options
 from dwd.node.gateway_workers.outside.crew import Crew
@@ -79,9 +80,8 @@ class Listeners:
             stack.enter_context(watching_state(admin_context))
             declare_settings()
             services = servicers(admin_context)
-            seam, door = essentials.seam, GrpcDoor(essentials.seam, admin_context.role_of)
+            seam, door = essentials.seam, _open_seam(network, metadata, background, admin_context, stack)
             background.dr.admin.plug(LocalAdmin(admin_context, services, seam))
-            network.server.guard_with(door)
             for servicer in services:
                 network.server.add(servicer.register)
             _follow_keyring(essentials, metadata, stack)
@@ -119,6 +119,16 @@ class Listeners:
                 ),
                 health=health,
             )
+
+
+def _open_seam(
+    network: Network, metadata: Metadata, background: Background, context: AdminContext, stack: AsyncExitStack
+) -> GrpcDoor:
+    seam = background.essentials.seam
+    background.workers.add(stack.enter_context(witnessing(seam, metadata.trail, metadata.client.view, context.clock)))
+    door = GrpcDoor(seam, context.role_of)
+    network.server.guard_with(door)
+    return door
 
 
 def _follow_keyring(essentials: Essentials, metadata: Metadata, stack: AsyncExitStack) -> None:

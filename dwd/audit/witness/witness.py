@@ -6,6 +6,7 @@ one. No other request is refused for the trail's sake.
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from contextlib import suppress
 
@@ -19,6 +20,8 @@ from dwd.doors.request import ALWAYS_RECORDED, Audit, Door, Effect, Request
 from dwd.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
 
+PATIENCE_SECONDS = 1.0
+"""The answer to an administrative act waits so long for its record, and then leaves all the same."""
 REFUSALS_SECONDS = 60.0
 KEY_USE_SECONDS = 3_600.0
 KEY_USES_MAX = 16_384
@@ -66,8 +69,9 @@ class TrailWitness:
             request.recorded = True
         elif request.who and self._trail.available():
             request.recorded = True  # the trail keeps an act that it could not confirm in time
-            with suppress(DwError):
-                await self._trail.record(act_of(request, outcome_of(request), self._clock.unix_ms()))
+            with suppress(DwError, TimeoutError):
+                async with asyncio.timeout(PATIENCE_SECONDS):
+                    await self._trail.record(act_of(request, outcome_of(request), self._clock.unix_ms()))
 
     def observe(self, request: Request) -> None:
         if request.who and request.door not in _WITH_SESSIONS:

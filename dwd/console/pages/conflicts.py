@@ -73,7 +73,7 @@ PAGES = (
         template="conflicts.html",
         section=Section.DATA,
         query=("bucket", "after"),
-        parts=(Part(name="inbox", load=_inbox, seconds=None),),
+        parts=(Part(name="inbox", load=_inbox, seconds=None, personal=True),),
         files=("pages.css",),
     ),
     Page(
