@@ -38,12 +38,13 @@ QUICK = {
     "history": "--quick",
     "alerts": "",
     "seeing": "",
+    "audit": "--records 200_000",
     "console": "--objects 50_000 --rounds 2 --seconds 10",
     "regions": "--quick",
     "backup": "--large 16 --small 3_000 --no-small-peers",
 }
 """All benchmarks, in order, with the arguments of their short forms."""
-FULL = {"listing": "--keys 10_000_000", "large_bucket": "measure --objects 1_000_000"}
+FULL = {"audit": "--records 10_000_000", "listing": "--keys 10_000_000", "large_bucket": "measure --objects 1_000_000"}
 
 
 def run(name: str, *, quick: bool) -> str:

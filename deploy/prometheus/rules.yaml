@@ -520,6 +520,39 @@ groups:
       description: Somebody guesses keys or tokens, or an application goes on with one that was revoked. They were all refused. If it is an application of yours, it does not work.
       command: dwctl metrics query dwd.authentication.refused --by node
       runbook: docs/how-to/rotate-keys.md
+- name: 'dwd: audit trail'
+  rules:
+  - alert: AuditTrailBehind
+    expr: max by (cluster, node) (dwd_audit_behind_seconds) > 15
+    for: 30s
+    keep_firing_for: 30s
+    labels:
+      severity: critical
+    annotations:
+      summary: The audit trail does not take the acts of {{ $labels.node }}
+      description: The trail's group has no quorum, the node is cut off from it, or it cannot keep up. Access that must be audited first is refused. Other acts wait in the node's spool, until that is full.
+      command: dwctl raft status 1000000
+      runbook: docs/how-to/mend-the-audit-trail.md
+  - alert: AuditGap
+    expr: sum by (cluster, node) (((dwd_audit_lost_total unless dwd_audit_lost_total offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_audit_lost_total[1h])) >= 1
+    keep_firing_for: 10m
+    labels:
+      severity: critical
+    annotations:
+      summary: Acts on {{ $labels.node }} are missing from the audit trail
+      description: The node's spool overflowed while the trail was unavailable, or a file of the spool was damaged. Those acts are gone. The trail gets a record `audit:ActsLost`, which says how many, and since when.
+      command: dwctl status
+      runbook: docs/how-to/mend-the-audit-trail.md
+  - alert: AuditChainBroken
+    expr: sum by (cluster, node) (((dwd_audit_chain_breaks_total unless dwd_audit_chain_breaks_total offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_audit_chain_breaks_total[1h])) >= 1
+    keep_firing_for: 10m
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $labels.node }} has found a replica of the audit trail that is wrong'
+      description: A replica's rows do not fit the chain, or differ from the others'. They were edited, or they rot. Reads pass over that replica, and it is filled anew. A group with one voter has no other copy.
+      command: dwctl raft status 1000000
+      runbook: docs/how-to/mend-the-audit-trail.md
 - name: 'dwd: regions and webhooks'
   rules:
   - alert: RegionDown

@@ -18,10 +18,10 @@ LOST = counter(
     labels=("reason",),
     needed_by=Audience.ON_CALL,
 )
-BROKEN_READS = counter(
-    "dwd.audit.broken_reads",
-    "Reads of the trail that met a replica whose rows do not fit the chain, or differ from another's",
-    "{read}",
+CHAIN_BREAKS = counter(
+    "dwd.audit.chain_breaks",
+    "Reads, scans and comparisons that found a replica of the trail wrong",
+    "{finding}",
     needed_by=Audience.ON_CALL,
 )
 _UNAVAILABLE = gauge(

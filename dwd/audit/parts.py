@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from dwd.audit import metrics
 from dwd.audit.founding import Founder
 from dwd.audit.reader import Reader
 from dwd.audit.recorder import Recorder
 from dwd.audit.replicas import Replicas
 from dwd.audit.rooting import Rooting
+from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.base.clock import Clock
+from dwd.base.ids import AUDIT_GROUP, GroupId
 from dwd.meta.client import MetaClient
+
+WRONG_ACTION = "audit:ReplicaWrong"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -21,9 +26,19 @@ class TrailParts:
     reader: Reader
     founder: Founder
     rooting: Rooting
+    clock: Clock
 
     @classmethod
     def of(cls, recorder: Recorder, founder: Founder, replicas: Replicas, meta: MetaClient, clock: Clock) -> TrailParts:
         rooting = Rooting(replicas, meta=meta, key=founder.key, clock=clock)
         reader = Reader(replicas, rooting, key=founder.key, flush=recorder.flush)
-        return cls(recorder=recorder, reader=reader, founder=founder, rooting=rooting)
+        return cls(recorder=recorder, reader=reader, founder=founder, rooting=rooting, clock=clock)
+
+    def found_wrong(self, group: GroupId, why: str) -> None:
+        """Tells the trail that its replica on this node was wrong, because mending it leaves no other trace."""
+        if group == AUDIT_GROUP:
+            metrics.CHAIN_BREAKS.add()
+            now_ms = self.clock.unix_ms()
+            self.recorder.note(
+                Act(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=WRONG_ACTION, detail=why)
+            )

@@ -128,7 +128,7 @@ class Replicas:
 
     async def doubt(self, why: str) -> None:
         """Has the replicas scanned and compared."""
-        metrics.BROKEN_READS.add()
+        metrics.CHAIN_BREAKS.add()
         if self._clock.monotonic() - self._suspected_at < SUSPECT_SECONDS:
             return
         self._suspected_at = self._clock.monotonic()

@@ -47,8 +47,10 @@ async def open_trail(
     recorder = Recorder(node=node, meta=meta, spool=Spool(essentials.files, essentials.paths.audit), clock=clock)
     founder = Founder(node=node, meta=meta, host=host, ring=essentials.keyring, clock=clock)
     replicas = Replicas(node=node, meta=meta, local=local, peers=peers, suspect=suspect, clock=clock)
+    parts = TrailParts.of(recorder, founder, replicas, meta, clock)
+    audit.on_wrong = parts.found_wrong
     with ExitStack() as stack:
         stack.callback(meta.view.watch(recorder.wake))
         stack.enter_context(metrics.exported(recorder.standing))
         async with recorder.running(essentials.on_fatal):
-            yield TrailParts.of(recorder, founder, replicas, meta, clock)
+            yield parts

@@ -3,7 +3,18 @@
 from __future__ import annotations
 
 from dwd.alerting.core.rule import Rule
-from dwd.alerting.rules import blocks, consensus, devices, nodes, objectives, recovery, regions, requests, security
+from dwd.alerting.rules import (
+    audit,
+    blocks,
+    consensus,
+    devices,
+    nodes,
+    objectives,
+    recovery,
+    regions,
+    requests,
+    security,
+)
 
 SECTIONS: dict[str, tuple[Rule, ...]] = {
     "Nodes": nodes.RULES,
@@ -12,6 +23,7 @@ SECTIONS: dict[str, tuple[Rule, ...]] = {
     "Blocks": blocks.RULES,
     "Requests": requests.RULES,
     "Security": security.RULES,
+    "Audit trail": audit.RULES,
     "Regions and webhooks": regions.RULES,
     "Jobs, backups and drills": recovery.RULES,
     "Objectives and alerts": objectives.RULES,

@@ -34,6 +34,9 @@ class Node:
     """The distance from the median of a quorum's clocks. It is positive when this clock is ahead."""
     in_maintenance: bool = False
     failed_over: bool = False
+    audit_waiting: int | None = None
+    """The acts in its spool, while the audit trail is unavailable to it."""
+    audit_lost: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.admin.rpc import judging, status
 from dwd.admin.why.explanation import RECOVER
-from dwd.base.ids import group_kind
+from dwd.base.ids import AUDIT_GROUP, group_kind
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 
@@ -63,6 +63,19 @@ def test_health_is_named_with_its_reasons(
 ) -> None:
     made = reply(**changes)
     assert (made.health, list(made.reasons), made.redundancy.fully_redundant) == (health, reasons, redundant)
+
+
+def test_cluster_is_only_degraded_without_its_audit_trail() -> None:
+    made = pb.ClusterStatusReply(layout_epoch=1)
+    made.nodes.add(name="n1", id="01", state="up", audit_waiting=2, audit_lost=1)
+    made.groups.add(group=AUDIT_GROUP)
+    judging.judge(made)
+    assert made.health == "degraded"
+    assert made.reasons[:2] == [
+        "group 1000000 (audit) has no leader: access that must be audited first is refused",
+        "node n1 cannot reach the audit trail; its spool holds 2 acts",
+    ]
+    assert made.reasons[-1] == "node n1 has lost 1 act for the audit trail since it started"
 
 
 def test_cluster_is_unavailable_when_a_group_has_no_leader() -> None:

@@ -170,12 +170,15 @@ FIRING = [
     ("certificate", "warning", "operator x", certificate("operator", 1)),
     ("certificate", "warning", "s3 listener of n2", listener(**SOON)),
     ("plain-http", "warning", "0.0.0.0:443 has no TLS", listener(encrypted=False)),
+    ("audit-gap", "critical", "its spool holds 3 acts", second("nodes", audit_waiting=3)),
+    ("audit-gap", "warning", "n2: it has lost 1 act", second("nodes", audit_lost=1)),
     ("no-alert-channel", "warning", "there is no channel", sound(alerting=Alerting())),
     ("no-alert-channel", "advice", "there is no channel", sound(alerting=Alerting(), objects=0)),
     ("no-alert-channel", "warning", "of NodeDown", sound(alerting=Alerting(channels=1, unheard=("NodeDown",)))),
     ("undelivered-alerts", "warning", "2 dead letters", sound(alerting=Alerting(channels=1, dead_letters={"a": 2}))),
 ]
 QUIET = [
+    ("audit-gap", DOWN),
     ("no-alert-channel", sound(alerting=Alerting(channels=1))),
     ("undelivered-alerts", sound(alerting=Alerting(channels=1))),
     ("failed-over", second("nodes", failed_over=True, in_maintenance=True)),

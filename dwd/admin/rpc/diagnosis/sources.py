@@ -64,6 +64,8 @@ async def status(context: AdminContext) -> Addition:
             clock_offset_seconds=node.clock_offset_seconds,
             in_maintenance=node.maintenance_until_unix_ms > found.now_unix_ms,
             failed_over=node.failed_over,
+            audit_waiting=node.audit_waiting if node.HasField("audit_waiting") else None,
+            audit_lost=node.audit_lost,
         )
         for node in found.nodes
     )

@@ -14,7 +14,11 @@ from tools import command_lines, metrics
 
 ROOT = Path(__file__).parents[4]
 RULE = {rule.name: rule for rule in RULES}
-PROOFS = ("tests/integration/test_alert_rules.py", "tests/unit/alerting/rules/test_causes.py")
+PROOFS = (
+    "tests/integration/test_alert_rules.py",
+    "tests/unit/alerting/rules/test_causes.py",
+    "tests/unit/alerting/rules/test_audit.py",
+)
 SAMPLES = {"group": "3", "depth": "content", "job_id": "j7", "region": "us"}
 
 

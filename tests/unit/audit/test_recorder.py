@@ -1,0 +1,227 @@
+"""The recorder in virtual time, before the real state machine: every act arrives once and in order, or is counted."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwd.audit import recorder as limits
+from dwd.audit.core import backlog
+from dwd.audit.core.backlog import LOST_ACTION
+from dwd.audit.recorder import Recorder
+from dwd.audit.spool import Spool
+from dwd.base.audit.acts import Act, encode_act
+from dwd.base.errors import OutcomeUnknown, Unavailable
+from dwd.base.ids import AUDIT_GROUP, NodeId
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.trail.chunks import unpack_records
+from dwd.meta.core.trail.commands import AppendActs, GetTrailHead, SelectRecords
+from dwd.testing.faulty_files import FaultyFiles
+from dwd.testing.files import MemoryFiles
+from tests.twins.meta_group import Group
+from tests.twins.trail_nodes import act
+from tests.twins.virtual_time import VirtualClock, run_virtually
+
+CLOCK = VirtualClock()
+SPOOL = Path("/audit")
+COMMIT_SECONDS = 0.002
+
+
+class World:
+    """One node's disk, and the group as its recorder meets it."""
+
+    def __init__(self, directory: Path) -> None:
+        self.group, self.files = Group(directory, AUDIT_GROUP), FaultyFiles(MemoryFiles())
+        self.quorum = self.answers = True
+        self.commits = self._streams = 0
+
+    def has_trail(self) -> bool:
+        return True
+
+    def random_id(self) -> int:
+        self._streams += 1
+        return 1000 - self._streams
+
+    async def trail(self, command: AppendActs, *, deadline: float) -> Receipt:
+        await asyncio.sleep(COMMIT_SECONDS)
+        if not self.quorum:
+            raise Unavailable("meta.unavailable", f"no leader until {deadline}")
+        self.commits += 1
+        receipt = self.group.send(command)
+        if not self.answers:
+            raise OutcomeUnknown("meta.outcome_unknown", "the answer got lost")
+        return receipt
+
+    @asynccontextmanager
+    async def daemon(self, **options: Any) -> AsyncIterator[Recorder]:
+        recorder = Recorder(node=NodeId(1), meta=self, spool=Spool(self.files, SPOOL), clock=CLOCK, **options)
+        failures: list[BaseException] = []
+        async with recorder.running(failures.append):
+            yield recorder
+        assert not failures
+
+    def spooled(self) -> list[str]:
+        return self.files.list(SPOOL) if self.files.exists(SPOOL) else []
+
+    def acts(self) -> list[Act]:
+        last = self.group.ask(GetTrailHead()).last
+        packed = self.group.ask(SelectRecords(first=1, last=last, limit=last)).records if last else b""
+        return [record.act for record in unpack_records(packed)]
+
+
+@pytest.fixture
+def world(tmp_path: Path) -> Iterator[World]:
+    made = World(tmp_path)
+    yield made
+    made.group.close()
+
+
+def virtually(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+    @functools.wraps(test)
+    def run(**fixtures: Any) -> None:
+        run_virtually(test(**fixtures))
+
+    return run
+
+
+def acts(count: int) -> list[Act]:
+    return [act(number) for number in range(count)]
+
+
+@virtually
+async def test_noted_acts_share_a_commit_and_touch_no_file(world: World) -> None:
+    async with world.daemon() as recorder:
+        for one in acts(50):
+            recorder.note(one)
+            await asyncio.sleep(0.001)
+        await asyncio.sleep(60)
+        assert (world.acts(), world.commits, world.files.exists(SPOOL)) == (acts(50), 1, False)
+        loop: Any = asyncio.get_running_loop()
+        before = loop.callbacks_run
+        await asyncio.sleep(3600)
+        assert loop.callbacks_run - before <= 2, "only this test's own sleep"
+
+
+@virtually
+async def test_callers_wait_for_a_commit_and_at_most_five_milliseconds_more(world: World) -> None:
+    async with world.daemon() as recorder:
+        recorder.note(act(0))
+        for waiting, most in ((1, 0.0), (64, 0.0), (64, 0.005)):
+            began, before = CLOCK.monotonic(), world.commits
+            await asyncio.gather(*(recorder.record(act()) for _ in range(waiting)))
+            assert world.commits == before + 1
+            assert CLOCK.monotonic() - began <= COMMIT_SECONDS + most + 1e-9
+        assert len(world.acts()) == 130
+
+
+@virtually
+async def test_batch_is_appended_once_when_answers_get_lost_even_across_a_restart(world: World) -> None:
+    world.answers = False
+    async with world.daemon() as recorder:
+        recorder.note(act(0))
+        await asyncio.sleep(2)
+        recorder.note(act(1))
+    assert world.commits > 1
+    world.answers = True
+    async with world.daemon() as recorder:
+        await recorder.record(act(2))
+    assert (world.acts(), world.spooled()) == (acts(3), [])
+
+
+@virtually
+async def test_durable_act_is_refused_without_a_quorum_and_the_node_says_so(world: World) -> None:
+    world.quorum = False
+    async with world.daemon() as recorder:
+        for number, seconds in enumerate((limits.RECORD_SECONDS, limits.UNAVAILABLE_SECONDS)):
+            began = CLOCK.monotonic()
+            with pytest.raises(Unavailable, match=r"audit\.unavailable"):
+                await recorder.record(act(number))
+            assert CLOCK.monotonic() - began == pytest.approx(seconds)
+            await asyncio.sleep(0.1)
+        standing = recorder.standing()
+        assert (recorder.available(), standing.stalled, standing.waiting) == (False, True, 1)
+        assert standing.behind_seconds > limits.RECORD_SECONDS
+        world.quorum = True
+        await recorder.record(act(2))
+        assert recorder.available()
+    assert world.acts() == [act(0), act(2)]
+
+
+@virtually
+async def test_spool_keeps_order_over_batches_and_restarts_and_holds_little_memory(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(backlog, "BATCH_BYTES", 300)
+    monkeypatch.setattr(backlog, "HELD_BYTES_MAX", 1_500)
+    world.quorum = False
+    for part in (acts(120)[:60], acts(120)[60:]):
+        async with world.daemon() as recorder:
+            for one in part:
+                recorder.note(one)
+                await asyncio.sleep(0.2)
+            await asyncio.sleep(1)
+            saved = world.spooled()
+        assert world.spooled() == saved, "a crash would have lost nothing"
+    world.quorum = True
+    async with world.daemon() as recorder:
+        assert recorder.standing().waiting == 120
+        await recorder.flush()
+    assert (world.acts(), world.spooled()) == (acts(120), [])
+
+
+@virtually
+async def test_overflow_is_counted_in_its_place_and_the_count_survives_a_restart(world: World) -> None:
+    world.quorum = False
+    async with world.daemon(bytes_max=3 * len(encode_act(act()))) as recorder:
+        for one in acts(10):
+            recorder.note(one)
+            await asyncio.sleep(0.3)
+        with pytest.raises(Unavailable, match="spool of this node is full"):
+            await recorder.record(act())
+        assert recorder.standing().lost == 7
+    world.quorum = True
+    async with world.daemon() as recorder:
+        await recorder.record(act(99))
+    *kept, gap, last = world.acts()
+    assert (kept, last) == (acts(3), act(99))
+    assert (gap.action, gap.detail) == (LOST_ACTION, "7 acts were lost: the spool of the node was full")
+
+
+@pytest.mark.parametrize(("at", "told"), [(-1, "2 acts"), (6, "")])
+@virtually
+async def test_damaged_spool_file_is_told_and_holds_nothing_up(world: World, at: int, told: str) -> None:
+    world.quorum = False
+    async with world.daemon() as recorder:
+        recorder.note(act(0))
+        recorder.note(act(1))
+    (name,) = world.spooled()
+    content = bytearray(world.files.read(SPOOL / name))
+    content[at] ^= 1
+    world.files.write_durably(SPOOL / name, content)
+    world.files.write_durably(SPOOL / ".cut-off", b"x")
+    world.quorum = True
+    async with world.daemon() as recorder:
+        await recorder.record(act(2))
+    if told:
+        assert [one.detail for one in world.acts()] == [f"{told} were lost: a file of the node's spool was damaged", ""]
+    else:
+        assert world.acts() == acts(3), "the acts have a checksum of their own"
+    assert world.spooled() == []
+
+
+@virtually
+async def test_full_disk_and_a_malformed_act_hold_nothing_up(world: World) -> None:
+    world.quorum, world.files.space_bytes = False, 0
+    async with world.daemon() as recorder:
+        for one in (act(0), b"no act", act(1)):
+            recorder.note(one)
+        await asyncio.sleep(10)
+        world.quorum = True
+        await recorder.flush()
+    assert [one.action for one in world.acts()] == ["s3:PutObject", LOST_ACTION, "s3:PutObject"]
