@@ -1,5 +1,5 @@
-"""Write `requirements.lock`, every dependency of pyproject.toml with its development group, and
-`requirements-s3.lock`, the clients of `make s3`: pinned, with hashes.
+"""Write the locks, pinned and with hashes: `requirements.lock`, every dependency of pyproject.toml with its development
+group; `requirements-s3.lock`, the clients of `make s3`; and `requirements-security.lock`, the tools of `make analyse`.
 
 Run it through `make lock`, which provides pip-tools. The files name no registry and no path: pip takes the packages
 from wherever it is configured to, and the hashes hold whichever that is. `--runtime` prints the part that the daemon
@@ -23,7 +23,8 @@ from packaging.utils import NormalizedName, canonicalize_name
 
 ROOT = Path(__file__).resolve().parent.parent
 LOCK = ROOT / "requirements.lock"
-S3_LOCK = ROOT / "requirements-s3.lock"
+APART = ("s3", "security")
+"""These dependency groups have a lock and an environment of their own."""
 HEADER = "# Written by `make lock` from pyproject.toml; do not edit.\n"
 
 
@@ -38,10 +39,10 @@ def requirements(pyproject: str) -> list[str]:
     return sorted({requirement for group in groups for requirement in group})
 
 
-def clients(pyproject: str) -> list[str]:
-    """The S3 clients of `make s3`."""
-    found: list[str] = tomllib.loads(pyproject)["dependency-groups"]["s3"]
-    return found
+def locks(pyproject: str) -> dict[Path, list[str]]:
+    """Every lock file, and what it must satisfy."""
+    groups = tomllib.loads(pyproject)["dependency-groups"]
+    return {LOCK: requirements(pyproject)} | {ROOT / f"requirements-{group}.lock": groups[group] for group in APART}
 
 
 def compiled(wanted: list[str], lock: Path, *, upgrade: bool) -> str:
@@ -86,7 +87,7 @@ def main() -> None:
     if "--runtime" in sys.argv[1:]:
         print(runtime(pyproject, LOCK.read_text(), lambda name: metadata.requires(name) or []), end="")
         return
-    for lock, wanted in ((LOCK, requirements(pyproject)), (S3_LOCK, clients(pyproject))):
+    for lock, wanted in locks(pyproject).items():
         lock.write_text(HEADER + compiled(wanted, lock, upgrade="--upgrade" in sys.argv[1:]))
 
 

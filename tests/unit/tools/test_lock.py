@@ -39,9 +39,7 @@ dev = ["c", "a>=1"]
 PYPROJECT = (ROOT / "pyproject.toml").read_text()
 
 
-@pytest.mark.parametrize(
-    ("path", "wanted"), [(lock.LOCK, lock.requirements(PYPROJECT)), (lock.S3_LOCK, lock.clients(PYPROJECT))]
-)
+@pytest.mark.parametrize(("path", "wanted"), lock.locks(PYPROJECT).items())
 def test_lock_files_hold_every_named_dependency_with_a_hash(path: Path, wanted: list[str]) -> None:
     text = path.read_text()
     pinned = {line.split("==")[0].lower().replace("_", "-") for line in text.splitlines() if "==" in line}
@@ -50,7 +48,7 @@ def test_lock_files_hold_every_named_dependency_with_a_hash(path: Path, wanted: 
         assert name in pinned, f"{name} is not locked: run make lock"
     blocks = text.split("\n    --hash=sha256:")
     assert len(blocks) > len(pinned)
-    assert "http" not in text.replace("aiohttp", "")
+    assert "://" not in text
 
 
 def test_runtime_part_is_what_the_dependencies_need_and_no_more() -> None:
