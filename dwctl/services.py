@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import (
         access_pb2_grpc,
         admin_pb2_grpc,
+        advisories_pb2_grpc,
         alert_channels_pb2_grpc,
         alerts_pb2_grpc,
         backups_pb2_grpc,
@@ -69,6 +70,8 @@ class Services:
 
     pb = _messages("admin")
     stub: cached_property[admin_pb2_grpc.AdminStub] = _stub("admin", "AdminStub")
+    advisories_pb = _messages("advisories")
+    advisories: cached_property[advisories_pb2_grpc.AdvisoriesStub] = _stub("advisories", "AdvisoriesStub")
     alerts_pb = _messages("alerts")
     alerts: cached_property[alerts_pb2_grpc.AlertsStub] = _stub("alerts", "AlertsStub")
     alert_channels_pb = _messages("alert_channels")

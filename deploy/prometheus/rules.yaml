@@ -553,6 +553,30 @@ groups:
       description: A replica's rows do not fit the chain, or differ from the others'. They were edited, or they rot. Reads pass over that replica, and it is filled anew. A group with one voter has no other copy.
       command: dwctl raft status 1000000
       runbook: docs/how-to/mend-the-audit-trail.md
+- name: 'dwd: dependencies'
+  rules:
+  - alert: DependencyVulnerable
+    expr: max by (cluster) (dwd_advisories_failing) > 0
+    for: 1m
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Nodes run software with known vulnerabilities
+      description: A node's scan of itself has a finding that reaches its threshold, and that nobody has ignored. The flaw is public. Whether an attacker can reach it depends on how dwd uses the component.
+      command: dwctl security advisories status
+      runbook: docs/how-to/scan-for-vulnerabilities.md
+  - alert: DependencyScanUnknown
+    expr: max by (cluster) (dwd_advisories_unknown) > 0
+    for: 1h
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Nodes cannot scan themselves for vulnerabilities
+      description: A node's database of advisories is stale, damaged or unsigned, or its online sources fail. New vulnerabilities raise no alert.
+      command: dwctl security advisories status
+      runbook: docs/how-to/scan-without-the-internet.md
 - name: 'dwd: regions and webhooks'
   rules:
   - alert: RegionDown

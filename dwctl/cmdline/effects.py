@@ -32,6 +32,7 @@ READING = frozenset(
         "object versions",
         "region accounts",
         "region health",
+        "security scan",
         "shard forecast",
         "shard hot",
         "top",
@@ -70,6 +71,8 @@ LOCAL = {
     "operator add": "write a new key, and have the cluster admit the operator",
     "operator renew": "replace the certificate of this context",
     "runbook test": "run the runbook on a new development cluster",
+    "security advisories build": "write a signed database of advisories",
+    "security advisories keygen": "write a new signing key",
 }
 """What the verbs would do that change files or processes of this machine. A dry run does not begin them."""
 OWN_PLANS = ("raft member ", "runbook ")

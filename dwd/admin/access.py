@@ -84,6 +84,8 @@ METHODS: Mapping[str, Access] = {
         "Admin/CreateAccessKey": _ADMIN,
         "Admin/SetAccessKey": _ADMIN,
         "Admin/DeleteAccessKey": _ADMIN,
+        "Advisories/GetInventory": _READ_TOO,
+        "Advisories/ListScans": _READ_TOO,
         "AlertChannels/AddAlertChannel": _ADMIN,
         "AlertChannels/ListAlertChannels": _READ,
         "AlertChannels/GetAlertChannel": _READ,

@@ -11,6 +11,7 @@ from dwd.accounts.sender import AccountSender
 from dwd.addresses.finder import Finder
 from dwd.admin.gateway_workers import GatewayWorker
 from dwd.admin.rpc.metrics.cluster import ClusterHistory
+from dwd.advisories.rpc.cluster import ClusterScans
 from dwd.alerting.engine.desk import AlertDesk
 from dwd.audit.core.standing import Standing as TrailStanding
 from dwd.base.clock import Clock
@@ -196,6 +197,7 @@ class AdminContext:
     latencies: Latencies
     """How devices have been answering this node."""
     depots: RemoteDepots
+    advisories: ClusterScans
     regions: RegionParts
     dr: DrParts
     shards: ShardParts

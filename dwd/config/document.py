@@ -35,6 +35,9 @@ _EXAMPLES = {
     "s3_key": '"/etc/dwd/s3.key"',
     "admin_certificate": '"/etc/dwd/admin.pem"',
     "admin_key": '"/etc/dwd/admin.key"',
+    "database": '"/var/lib/dwd/advisories.db"',
+    "public_key": f'"{"0" * 64}"',
+    "ignore": '"/etc/dwd/ignore.toml"',
     "path": '"/srv/disk1"',
 }
 """Shown where there is no default, or one that differs from machine to machine."""

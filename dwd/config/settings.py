@@ -8,6 +8,7 @@ from pathlib import Path
 from pydantic import Field
 
 from dwd.base.units import MIB, format_bytes
+from dwd.config.advisories_section import Advisories
 from dwd.config.api_sections import S3, Console, Gateway, Rest
 from dwd.config.faults import Fault
 from dwd.config.rpc_section import Rpc
@@ -50,6 +51,7 @@ class Settings(Section):
     repair: Repair = Field(default_factory=Repair)
     gc: Gc = Field(default_factory=Gc)
     telemetry: Telemetry = Field(default_factory=Telemetry)
+    advisories: Advisories = Field(default_factory=Advisories)
     limits: Limits = Field(default_factory=Limits)
 
     @property
@@ -69,6 +71,14 @@ def relations(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     yield from _directories(settings)
     yield from _certificates(settings)
     yield from _sizes(settings)
+    yield from _advisories(settings.advisories)
+
+
+def _advisories(told: Advisories) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+    if told.database and told.pip_audit:
+        yield _fault(("advisories.pip_audit", "advisories.database"), "is set beside database: a node has one source")
+    if told.database and not told.public_key:
+        yield _fault(("advisories.public_key", "advisories.database"), "is needed to verify the database")
 
 
 def _addresses(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:

@@ -22,6 +22,7 @@ from dwd.config.values import Address
 from dwd.failover.local.door import Door
 from dwd.gateway.server import S3Server, s3_sockets
 from dwd.meta.core.control.rows import NodeAddresses, Role
+from dwd.node.advisories import cluster_scans
 from dwd.node.alerting import alerting
 from dwd.node.background import Background
 from dwd.node.console import mount_console
@@ -180,6 +181,7 @@ def _admin_context(
         scrub=background.scrub,
         latencies=background.store.latencies,
         depots=background.depots,
+        advisories=cluster_scans(background, network.channels),
         regions=background.regions.parts,
         dr=background.dr,
         shards=background.shards,

@@ -20,6 +20,7 @@ data_dir/      node.json           whose data this is, written once
                outage.json         this node has sent the alert that control has no quorum (dwd.alerting)
                log/ groups/ snapshots/
                metrics.sqlite      the history of this node's metrics (dwd.observability.history)
+               last-scan.json      this node's last scan for vulnerabilities (dwd.advisories.watch)
                slo/                counts of SLOs that control does not have yet (dwd.slo.spool)
                audit/              acts that the audit trail does not have yet (dwd.audit.spool)
                scratch/            what backups and drills need for a while (dwd.dr)
@@ -75,6 +76,10 @@ class Paths:
     @property
     def recovered(self) -> Path:
         return self.identity / "recovered.json"
+
+    @property
+    def last_scan(self) -> Path:
+        return self.data / "last-scan.json"
 
     @property
     def slo(self) -> Path:

@@ -43,6 +43,7 @@ from dwd.admin.rpc.slo.servicer import SlosServicer
 from dwd.admin.rpc.tokens import TokensServicer
 from dwd.admin.rpc.topology import TopologyServicer
 from dwd.admin.rpc.validation import ValidationServicer
+from dwd.advisories.rpc.servicer import AdvisoriesServicer
 from dwd.console.rpc.servicer import ConsoleServicer
 
 
@@ -55,6 +56,7 @@ class Servicer(Protocol):
 def servicers(context: AdminContext) -> tuple[Servicer, ...]:
     return (
         AdminServicer(context),
+        AdvisoriesServicer(context.advisories),
         AlertChannelsServicer(context),
         AlertsServicer(context),
         BrowsingServicer(context),

@@ -1,16 +1,19 @@
-"""What Linux tells of other processes: who holds a lock, where it listens.
+"""What Linux tells of other processes: who holds a lock, where it listens, when a child has ended.
 
 Source: proc(5), "/proc/locks" and "/proc/net/tcp". Only looked at: a lock that is tried could be in a starter's way.
 """
 
 from __future__ import annotations
 
+import asyncio
 import ctypes
 import mmap
 import signal
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+POLL_SECONDS = 0.05
 _LISTENING = "0A"
 _SET_PARENT_DEATH_SIGNAL = 1
 _SOCKET = "socket:["
@@ -56,6 +59,13 @@ def resident_bytes(process: int) -> int:
 def die_with_parent() -> None:
     """Has the kernel kill this process when its parent ends, even while it is stopped or hangs. Source: prctl(2)."""
     ctypes.CDLL(None).prctl(_SET_PARENT_DEATH_SIGNAL, ctypes.c_ulong(signal.SIGKILL))
+
+
+async def ended(child: subprocess.Popen[bytes]) -> int:
+    """Waits for a child and returns its exit code. The caller sets the deadline."""
+    while (code := child.poll()) is None:  # noqa: ASYNC110 - the loop does not know this child
+        await asyncio.sleep(POLL_SECONDS)
+    return code
 
 
 def _links(directory: Path) -> Iterator[str]:

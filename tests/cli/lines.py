@@ -31,6 +31,12 @@ SERIES |= {"MetricSeries.labels": {"node": "n2"}, "MetricSeries.points": WAVE}
 BUDGET: dict[str, Any] = {"Objective.name": "availability", "Objective.target": 0.999, "Objective.unit": "requests"}
 BUDGET |= {"ObjectiveStanding.state": "burning", "ObjectiveStanding.attained": 0.9996, "SloPeriod.name": "30 days"}
 BUDGET |= {"ObjectiveStanding.budget_left": 0.6, "ObjectiveStanding.burn": [{"window": "5m", "rate": 21.5}]}
+SCANS: dict[str, Any] = {
+    "NodeScan.verdict": "vulnerable",
+    "ScanFinding.id": "CVE-2024-23334",
+    "ScanFinding.ignored": "",
+}
+SCANS |= {"ScanFinding.severity": "high", "SoftwareComponent.name": "aiohttp", "ScanFinding.fixed_in": "3.9.2"}
 
 
 @dataclass(frozen=True)
@@ -110,6 +116,7 @@ INSTEAD = (
     Line("remote add minio --endpoint https://minio.example.com --access-key AK --secret-file file"),
     Line("runbook lint region-failover"),
     Line("runbook show region-failover"),
+    Line("security advisories status", SCANS),
     Line("shard history"),
     Line("shard history 3", piped=True),
     Line("slo apply file"),
@@ -125,7 +132,7 @@ INSTEAD = (
 """These take the place of the examples of their verbs."""
 UNPLAYED = frozenset(
     {"backup open", "completion", "context list", "context show", "dev env", "dev link show", "dev status"}
-    | {"debug bundle", "drill check", "drill report", "drill run"}
+    | {"debug bundle", "drill check", "drill report", "drill run", "security scan"}
     | set(effects.LOCAL)
 )
 """These verbs work on files or processes of this machine, or print a signed report, so no sample shows them."""

@@ -4,4 +4,8 @@ from __future__ import annotations
 
 import typer
 
+from dwctl.commands.security import advisories, scan
+
 app = typer.Typer(no_args_is_help=True)
+app.add_typer(scan.app)
+app.add_typer(advisories.app, name="advisories")

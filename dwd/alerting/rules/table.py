@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dwd.alerting.core.rule import Rule
 from dwd.alerting.rules import (
+    advisories,
     audit,
     blocks,
     consensus,
@@ -24,6 +25,7 @@ SECTIONS: dict[str, tuple[Rule, ...]] = {
     "Requests": requests.RULES,
     "Security": security.RULES,
     "Audit trail": audit.RULES,
+    "Dependencies": advisories.RULES,
     "Regions and webhooks": regions.RULES,
     "Jobs, backups and drills": recovery.RULES,
     "Objectives and alerts": objectives.RULES,

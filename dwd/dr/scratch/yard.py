@@ -22,8 +22,8 @@ from typing import Any
 from dwd.base.errors import DwError, SafetyRefused
 from dwd.base.units import MIB, format_bytes
 from dwd.dr.scratch import guardian
+from dwd.runtime.processes import ended
 
-POLL_SECONDS = 0.05
 CLEAR_SECONDS = 30.0
 DAEMON_BYTES = 256 * MIB
 KEPT_FREE_SHARE = 0.07
@@ -54,7 +54,7 @@ class Yard:
             streams = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": errors}
             child = _python(f"{_CLIENT}.main", *words, "--json", cwd=self.root, env=env, **streams)
             try:
-                await _ended(child)
+                await ended(child)
             finally:
                 child.kill()
             out.seek(0)
@@ -84,7 +84,7 @@ async def yard(scratch: Path) -> AsyncIterator[Yard]:
     finally:
         with suppress(TimeoutError):
             async with asyncio.timeout(CLEAR_SECONDS):
-                if watcher is None or await _ended(watcher):
+                if watcher is None or await ended(watcher):
                     await asyncio.to_thread(guardian.clear, root)
 
 
@@ -117,9 +117,3 @@ def _python(module: str, *words: str, **options: Any) -> subprocess.Popen[bytes]
     """Starts a module of this installation. The loop's own way would fork the daemon, with gRPC's threads at work."""
     command = [sys.executable, "-m", module, *words]
     return subprocess.Popen(command, start_new_session=True, **options)  # noqa: S603 - no shell reads the words
-
-
-async def _ended(child: subprocess.Popen[bytes]) -> int:
-    while (code := child.poll()) is None:  # noqa: ASYNC110 - the loop does not know this child
-        await asyncio.sleep(POLL_SECONDS)
-    return code

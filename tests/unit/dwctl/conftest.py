@@ -18,6 +18,7 @@ from dwctl.main import main
 from dwd.pb.admin.v1 import (
     access_pb2,
     admin_pb2,
+    advisories_pb2,
     alert_channels_pb2,
     alerts_pb2,
     backups_pb2,
@@ -65,6 +66,7 @@ class Node:
     """The methods that were called to change something."""
 
     pb = admin_pb2
+    advisories_pb = advisories_pb2
     alerts_pb = alerts_pb2
     alert_channels_pb = alert_channels_pb2
     raft_pb = consensus_pb2
@@ -105,6 +107,10 @@ class Node:
 
     @property
     def stub(self) -> Node:
+        return self
+
+    @property
+    def advisories(self) -> Node:
         return self
 
     @property
@@ -288,6 +294,7 @@ class Ran:
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     for name in ("DWCTL_CLUSTER", "COLUMNS", "NO_COLOR"):
         monkeypatch.delenv(name, raising=False)
     return tmp_path / "config"

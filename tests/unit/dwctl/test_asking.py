@@ -27,6 +27,7 @@ Dwctl = Callable[..., Ran]
 READ = """
     access explain; access show;
     debug bundle; debug perf; doctor; top;
+    security advisories status; security scan;
     backup list; backup open; backup repo list; backup repo show; backup show;
     bucket list; bucket rules show; bucket rules test; bucket show; cluster authority show; cluster recover history;
     cluster recover plan; cluster status; completion; config show; context list; context show; dev env; dev status;
@@ -59,6 +60,7 @@ ADD_OR_TUNE = """
     context use; dev down; dev kill; dev pause; dev resume; dev run; dev start; dev stop; dev up; heal pace;
     backup policy set; backup run;
     drill canary; drill stop;
+    security advisories build; security advisories keygen;
     dev link cut; dev link delay; dev link heal; dev link one-way; dev link rate;
     failover auto; geo bandwidth; geo consistency; geo sync; region invite; region resume; region set; region undrain;
     heal retry; job pause; job resume; key create; key enable; keyring create; keyring defaults; keyring enable;

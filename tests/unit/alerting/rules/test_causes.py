@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from dwd.admin.signals import control, node
+from dwd.advisories.own import Own
 from dwd.alerting.rules.signals import DAY, HOUR, MINUTE, WEEK
 from dwd.base.errors import StorageFailed
 from dwd.base.ids import NodeId
@@ -45,12 +46,14 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 from dwd.runtime.workers import WorkerRunner
 from dwd.security.authority import AUTHORITY_DAYS, create_authority
+from tests.twins.advisory_sources import osv
 from tests.twins.alert_bench import Bench
 from tests.twins.meta_nodes import CLOCK, CLUSTER, add_node, running, soon
 from tests.twins.object_node import object_node
 from tests.twins.proofs import proves
 from tests.twins.raft_cluster import GROUP, TestCluster
 from tests.twins.waiting import until
+from tests.unit.advisories.rig import Rig
 from tests.unit.devices.test_device_faults import rig
 from tests.unit.dr.drills.test_job import Stage, stage  # noqa: F401 - a fixture
 from tests.unit.dr.upkeep.conftest import Keep, keep  # noqa: F401 - a fixture
@@ -318,3 +321,20 @@ async def test_drill_is_overdue_until_it_runs_and_has_failed_until_it_passes(
     await stage.node.run(KIND, **order)
     await watch.work()
     await alerts.resolves("DrillFailed")
+
+
+@proves("DependencyVulnerable", "DependencyScanUnknown")
+async def test_scan_alerts_of_a_finding_and_of_a_stale_database(alerts: Bench, tmp_path: Path) -> None:
+    scans, own = Rig(tmp_path, alerts.clock), Own("n1")
+    await alerts.is_quiet("DependencyVulnerable", "DependencyScanUnknown")
+    own.follow(scans.watch.standing)
+    scans.publish(osv("X-1", "kit"))
+    await scans.watch.work()
+    await alerts.is_quiet("DependencyScanUnknown")
+    await alerts.fires("DependencyVulnerable")
+    await scans.verdict_after(days=15)
+    await alerts.fires("DependencyScanUnknown")
+    scans.publish()
+    await scans.watch.work()
+    await alerts.resolves("DependencyScanUnknown")
+    await alerts.resolves("DependencyVulnerable")

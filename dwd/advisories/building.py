@@ -1,0 +1,118 @@
+"""Builds and signs an offline database from OSV's dump and from NVD."""
+
+from __future__ import annotations
+
+import asyncio
+import zipfile
+import zlib
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import yaml
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from dwd.advisories.core import database
+from dwd.advisories.core.foreign import read
+from dwd.advisories.core.osv import OsvRecord
+from dwd.advisories.core.values import Advisory, tamed
+from dwd.advisories.inventory import PRODUCTS
+from dwd.advisories.online.nvd import Nvd
+from dwd.advisories.scanning import text_of
+from dwd.base.advisories import OSV_DUMP_URL
+from dwd.base.errors import AlreadyExists, Corrupt, InvalidArgument, Unavailable
+from dwd.base.units import MIB
+from dwd.runtime.private_files import write_private
+
+RECORD_BYTES_MAX = 4 * MIB
+RECORDS_MAX = 500_000
+_SUFFIXES = (".json", ".yaml")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Built:
+    count: int
+    as_of_unix_ms: int
+    public_key: str
+
+
+def write_key(path: Path) -> str:
+    """Writes a new signing key, and returns its public key. Raises AlreadyExists, StorageFailed."""
+    if path.is_symlink() or path.exists():
+        raise AlreadyExists("advisories.key_exists", f"{path} exists", hint="name another file")
+    key, form = Ed25519PrivateKey.generate(), serialization.PrivateFormat.PKCS8
+    write_private(path, key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption()))
+    return key.public_key().public_bytes_raw().hex()
+
+
+async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_unix_ms: int) -> Built:
+    """Replaces `out` only with a whole database. Raises InvalidArgument, Unavailable, StorageFailed."""
+    key = _key(key_file)
+    advisories, as_of_unix_ms = await asyncio.to_thread(_read_dump, dump, now_unix_ms)
+    products = list(PRODUCTS.values()) if nvd else []
+    try:
+        advisories += await nvd.about(products) if nvd else ()
+    except (Unavailable, Corrupt) as error:
+        hint = "try again, or say --no-nvd: scans then call the native libraries unknown"
+        raise Unavailable("advisories.unreachable", f"asking NVD failed: {error.message}", hint=hint) from None
+    content = database.encode(advisories, as_of_unix_ms=as_of_unix_ms, products=products, sign=key.sign)
+    write_private(out, content, mode=0o644)
+    public = key.public_key().public_bytes_raw().hex()
+    return Built(count=len(advisories), as_of_unix_ms=as_of_unix_ms, public_key=public)
+
+
+def _key(path: Path) -> Ed25519PrivateKey:
+    try:
+        key = serialization.load_pem_private_key(text_of(path).encode(), password=None)
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        key = None
+    if not isinstance(key, Ed25519PrivateKey):
+        hint = "make one: `dwctl security advisories keygen FILE`"
+        raise InvalidArgument("advisories.bad_key", f"{path} holds no Ed25519 key that can be read", hint=hint)
+    return key
+
+
+def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
+    """Returns the advisories and the time of the last change. One unreadable record spoils all: it may be ours."""
+    found: list[Advisory] = []
+    newest = 0
+    try:
+        for number, (name, content) in enumerate(_files(dump)):
+            if len(content) > RECORD_BYTES_MAX or number >= RECORDS_MAX:
+                raise _refused(dump, f"it is too large at {tamed(name)}")
+            record = read(OsvRecord, content if name.endswith(".json") else _yaml(content), tamed(name))
+            found += record.advisories()
+            if (modified := int(record.modified.timestamp() * 1000)) <= now_unix_ms:
+                newest = max(newest, modified)
+    except Corrupt as error:
+        raise _refused(dump, error.message) from None
+    except (OSError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error, yaml.YAMLError) as error:
+        raise _refused(dump, tamed(str(error))) from None
+    if not found:
+        raise _refused(dump, "it holds no advisory about a Python package")
+    return found, newest
+
+
+def _files(dump: Path) -> Iterator[tuple[str, bytes]]:
+    if dump.is_dir():
+        for path in sorted(dump.rglob("*")):
+            if path.suffix in _SUFFIXES and not any(part.startswith(".") for part in path.relative_to(dump).parts):
+                with path.open("rb") as file:
+                    yield path.name, file.read(RECORD_BYTES_MAX + 1)
+        return
+    with zipfile.ZipFile(dump) as archive:
+        for name in archive.namelist():
+            if name.endswith(_SUFFIXES):
+                with archive.open(name) as member:
+                    yield name, member.read(RECORD_BYTES_MAX + 1)
+
+
+def _yaml(content: bytes) -> object:
+    """Leaves every value a string: as a number, the version 1.10 would become 1.1."""
+    return yaml.load(content, Loader=yaml.CBaseLoader)  # noqa: S506 - this loader makes only strings, lists and maps
+
+
+def _refused(dump: Path, why: str) -> InvalidArgument:
+    return InvalidArgument("advisories.bad_dump", f"{dump} is no dump of OSV: {why}", hint=f"fetch {OSV_DUMP_URL}")

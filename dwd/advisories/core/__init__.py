@@ -1,0 +1,1 @@
+"""Reads advisories, judges components by them and lays out reports, without I/O."""

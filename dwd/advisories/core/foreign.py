@@ -1,0 +1,32 @@
+"""Reads documents that others wrote into typed values, so that one of another shape is refused as a whole."""
+
+from __future__ import annotations
+
+from typing import Annotated, TypeVar
+
+from pydantic import BaseModel, ConfigDict, StringConstraints, ValidationError
+
+from dwd.advisories.core.values import tamed
+from dwd.base.errors import Corrupt
+
+Word = Annotated[str, StringConstraints(pattern=r"^[!-~]{1,128}$")]
+"""An id, a name or a version. It is safe to print."""
+
+
+class Foreign(BaseModel):
+    """Passes over the fields that it does not name."""
+
+    model_config = ConfigDict(frozen=True, defer_build=True)
+
+
+F = TypeVar("F", bound=Foreign)
+
+
+def read(shape: type[F], document: object, what: str) -> F:
+    """Takes JSON as bytes, or what a parser made of a file. Raises Corrupt advisories.malformed."""
+    try:
+        return shape.model_validate_json(document) if isinstance(document, bytes) else shape.model_validate(document)
+    except ValidationError as error:
+        first = error.errors()[0]
+        why = f"{'.'.join(map(str, first['loc']))}: {first['msg']}".removeprefix(": ")
+        raise Corrupt("advisories.malformed", f"{what} cannot be read ({tamed(why)})") from None

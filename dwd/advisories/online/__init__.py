@@ -1,0 +1,1 @@
+"""Asks OSV, NVD and the package index."""

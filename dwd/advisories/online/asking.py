@@ -1,0 +1,83 @@
+"""Asks all online sources. One that fails becomes a doubt, and the others are still asked."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from urllib.parse import quote
+
+from packaging.utils import InvalidName, canonicalize_name
+
+from dwd.advisories.core.foreign import read
+from dwd.advisories.core.osv import OsvRecord
+from dwd.advisories.core.values import Advisory, Component, Knowledge, Rating
+from dwd.advisories.core.versions import ordered
+from dwd.advisories.online import programs
+from dwd.advisories.online.nvd import Nvd
+from dwd.advisories.online.web import Patience, fetch
+from dwd.base.errors import Corrupt, Unavailable
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Online:
+    """`pip_audit` is a path, or a name on the PATH."""
+
+    pip_audit: str
+    osv_url: str
+    nvd_url: str
+    patience: Patience = field(default_factory=Patience)
+
+
+async def ask(online: Online, components: Sequence[Component]) -> Knowledge:
+    patience = online.patience
+    packages = [one for one in components if not one.cpe and _is_pin(one)]
+    products, nvd = {one.cpe for one in components if one.cpe}, Nvd(online.nvd_url, patience)
+
+    async def osv() -> list[Advisory]:
+        found = await programs.audited(programs.located(online.pip_audit), packages, online.osv_url)
+        return await _rated(found, {"": partial(_osv_rating, online.osv_url, patience), "CVE-": nvd.rating})
+
+    async def index() -> list[Advisory]:
+        return await programs.yanked(programs.located(online.pip_audit), packages)
+
+    strange = (one for one in components if not one.cpe and one not in packages)
+    known = Knowledge(doubts=tuple(f"nobody was asked about {one}, which is no proper pin" for one in strange))
+    known += await _told("OSV through pip-audit", osv)
+    known += await _told("the package index through pip", index)
+    return known + await _told("NVD", partial(nvd.about, products)) if products else known
+
+
+def _is_pin(package: Component) -> bool:
+    """Keeps what pip would read as an option out of its input."""
+    with suppress(InvalidName):
+        return bool(canonicalize_name(package.name, validate=True) and ordered(package.version, package.subject))
+    return False
+
+
+async def _told(source: str, question: Callable[[], Awaitable[list[Advisory]]]) -> Knowledge:
+    try:
+        return Knowledge(advisories=tuple(await question()), sources=(source,))
+    except (Unavailable, Corrupt) as error:
+        return Knowledge(doubts=(f"asking {source} failed: {error.message}",))
+
+
+async def _rated(
+    advisories: list[Advisory], raters: dict[str, Callable[[str], Awaitable[Rating | None]]]
+) -> list[Advisory]:
+    """Asks each rater about the names that begin with its key, until it fails. What stays unrated counts as high."""
+    ratings: dict[int, Rating | None] = {}
+    for prefix, rater in raters.items():
+        with suppress(Unavailable, Corrupt):
+            for number, one in enumerate(advisories):
+                for name in (one.id, *one.aliases):
+                    if name.startswith(prefix) and not ratings.get(number):
+                        ratings[number] = await rater(name)
+    return [replace(one, rating=ratings.get(number)) for number, one in enumerate(advisories)]
+
+
+async def _osv_rating(url: str, patience: Patience, name: str) -> Rating | None:
+    """Reads the record itself, because pip-audit passes on no score."""
+    body = await fetch(f"{url.rstrip('/')}/vulns/{quote(name, safe='')}", {}, patience)
+    return read(OsvRecord, body, "its answer").rating() if body else None

@@ -1,0 +1,50 @@
+"""Asks NVD about native libraries, and for the scores that OSV lacks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+
+from dwd.advisories.core.foreign import read
+from dwd.advisories.core.nvd import Cve, NvdPage
+from dwd.advisories.core.values import Advisory, Rating
+from dwd.advisories.online.web import Patience, fetch
+from dwd.base.errors import Corrupt, Unavailable
+
+PAGE_CVES = 100
+CVES_MAX = 5_000
+"""Of one product."""
+
+
+class Nvd:
+    """Every call raises Unavailable or Corrupt where the answer is not whole."""
+
+    def __init__(self, url: str, patience: Patience) -> None:
+        self._url, self._patience = url, patience
+
+    async def about(self, products: Iterable[str]) -> list[Advisory]:
+        """Returns the advisories of all versions of the products."""
+        found: list[Advisory] = []
+        for product in sorted(products):
+            query = {"virtualMatchString": f"cpe:2.3:a:{product}"}
+            told = [advisory async for cve in self._cves(query) if (advisory := cve.advisory(product))]
+            if not told:  # each of them has had a CVE, so NVD has renamed it or has lost its data
+                raise Corrupt("advisories.malformed", f"it knows nothing of {product}")
+            found += told
+        return found
+
+    async def rating(self, cve: str) -> Rating | None:
+        return next(iter([one.rating() async for one in self._cves({"cveId": cve})]), None)
+
+    async def _cves(self, query: dict[str, str]) -> AsyncIterator[Cve]:
+        start, total = 0, 1
+        while start < total:
+            paging = {"startIndex": str(start), "resultsPerPage": str(PAGE_CVES)}
+            if (body := await fetch(self._url, query | paging, self._patience)) is None:
+                raise Unavailable("advisories.unreachable", "it answered with the status 404")
+            page = await asyncio.to_thread(read, NvdPage, body, "its answer")
+            if page.start != start or page.total > CVES_MAX or (start < page.total and not page.entries):
+                raise Corrupt("advisories.malformed", "its pages do not add up")
+            start, total = start + len(page.entries), page.total
+            for entry in page.entries:
+                yield entry.cve

@@ -1,0 +1,57 @@
+"""What a node knows of its own supply chain. It imports little, because most nodes start without a source."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from dwd.advisories.core.values import Component, NodeScan, Verdict
+from dwd.observability import metrics
+from dwd.observability.metrics import Audience
+
+_FAILING = metrics.gauge(
+    "dwd.advisories.failing",
+    "Known vulnerabilities in what this node runs that reach its threshold and are not ignored",
+    "{finding}",
+    needed_by=Audience.ON_CALL,
+)
+_UNKNOWN = metrics.gauge(
+    "dwd.advisories.unknown", "1 while this node's scan of itself is incomplete or overdue", needed_by=Audience.ON_CALL
+)
+
+
+class Own:
+    """The components of this node, and its last scan."""
+
+    def __init__(self, node: str) -> None:
+        self.node = node
+        self._components: tuple[Component, ...] = ()
+        self._standing: Callable[[], NodeScan | None] | None = None
+
+    async def components(self) -> tuple[Component, ...]:
+        """Looks once. An update on the disk mends nothing until the daemon is started anew."""
+        self._components = self._components or await asyncio.to_thread(_installed)
+        return self._components
+
+    def last_scan(self) -> NodeScan:
+        if self._standing is None:
+            why = "it does not scan itself: [advisories] in its dwd.toml names no source"
+            return NodeScan(node=self.node, verdict=Verdict.UNKNOWN, doubts=(why,))
+        why = "its first scan has not ended"
+        return self._standing() or NodeScan(node=self.node, verdict=Verdict.UNKNOWN, is_configured=True, doubts=(why,))
+
+    def follow(self, standing: Callable[[], NodeScan | None]) -> None:
+        """Tells of a worker's scans, also in gauges. A node without a source has none, and so raises no alert."""
+        self._standing = standing
+        _FAILING.watch(self._failing)
+        _UNKNOWN.watch(lambda: float(bool(self.last_scan().doubts)))
+
+    def _failing(self) -> metrics.Reading:
+        last = self.last_scan()
+        return sum(one.fails for one in last.findings) if last.scanned_unix_ms else ()
+
+
+def _installed() -> tuple[Component, ...]:
+    from dwd.advisories.inventory import installed
+
+    return installed()

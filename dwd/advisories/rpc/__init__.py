@@ -1,0 +1,1 @@
+"""Asks all nodes what they run and what their own scans found."""

@@ -1,0 +1,66 @@
+"""Reads the files of a scan and asks its source. The nodes and dwctl both scan through this."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from dwd.advisories.core import database
+from dwd.advisories.core.ignores import Ignore, read_ignores
+from dwd.advisories.core.judging import day_of
+from dwd.advisories.core.values import Component, Knowledge
+from dwd.advisories.online.asking import Online, ask
+from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.units import MIB
+
+TEXT_BYTES_MAX = 16 * MIB
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Offline:
+    """A database, and the public key that it must be signed with, in hex."""
+
+    path: Path
+    public_key: str
+    days_max: int
+
+
+async def knowledge_of(source: Offline | Online, components: Sequence[Component], now_unix_ms: int) -> Knowledge:
+    """Whatever is wrong with the source becomes a doubt. Raises InvalidArgument for a key that is none."""
+    if isinstance(source, Online):
+        return await ask(source, components)
+    return await asyncio.to_thread(_consult, source, components, now_unix_ms)
+
+
+def text_of(path: Path) -> str:
+    """Raises InvalidArgument advisories.file."""
+    try:
+        with path.open("rb") as stream:
+            content = stream.read(TEXT_BYTES_MAX + 1)
+        if len(content) <= TEXT_BYTES_MAX:
+            return content.decode()
+        why = "it is too large"
+    except (OSError, UnicodeDecodeError) as error:
+        why = str(error.strerror) if isinstance(error, OSError) else "it is not UTF-8"
+    raise InvalidArgument("advisories.file", f"cannot read {path}: {why}", hint="name another file")
+
+
+def ignores_of(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:
+    """Raises InvalidArgument."""
+    return read_ignores(text_of(path), str(path), day_of(now_unix_ms)) if path else ()
+
+
+def _consult(source: Offline, components: Sequence[Component], now_unix_ms: int) -> Knowledge:
+    if not source.public_key:
+        return Knowledge(doubts=(f"the database {source.path} was not used: no public key is given to verify it",))
+    key = database.public_key(source.public_key)
+    try:
+        with source.path.open("rb") as stream:
+            lines = iter(partial(stream.readline, database.LINE_BYTES_MAX), b"")
+            return database.consult(lines, key, components, now_unix_ms=now_unix_ms, days_max=source.days_max)
+    except (OSError, Corrupt) as error:
+        why = error.message if isinstance(error, Corrupt) else str(error.strerror).lower()
+        return Knowledge(doubts=(f"the database {source.path} was not used: {why}",))
