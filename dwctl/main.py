@@ -59,6 +59,7 @@ GROUPS = {
     "operator": ("dwctl.commands.operator", "Operators and their certificates: add, list, show, renew, revoke."),
     "token": ("dwctl.commands.token", "Tokens of the REST API: create, list, show, revoke."),
     "security": ("dwctl.commands.security.verbs", "Attacks and weaknesses: status, events, lockouts, scan, siem."),
+    "audit": ("dwctl.commands.audit.verbs", "Who did what: query, tail, export, verify, prove, anchor."),
     "worker": ("dwctl.commands.worker", "Background work (repair, collection, layout): list, set, gateways."),
     "settings": ("dwctl.commands.settings.verbs", "Settings of the cluster: list, set, explain, history, rollback."),
     "config": ("dwctl.commands.config", "What the nodes' own files say: show."),

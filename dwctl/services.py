@@ -16,6 +16,7 @@ if TYPE_CHECKING:
         advisories_pb2_grpc,
         alert_channels_pb2_grpc,
         alerts_pb2_grpc,
+        audit_pb2_grpc,
         backups_pb2_grpc,
         browsing_pb2_grpc,
         bucket_regions_pb2_grpc,
@@ -78,6 +79,8 @@ class Services:
     alert_channels: cached_property[alert_channels_pb2_grpc.AlertChannelsStub] = _stub(
         "alert_channels", "AlertChannelsStub"
     )
+    audit_pb = _messages("audit")
+    audit: cached_property[audit_pb2_grpc.AuditStub] = _stub("audit", "AuditStub")
     raft_pb = _messages("consensus")
     raft: cached_property[consensus_pb2_grpc.ConsensusStub] = _stub("consensus", "ConsensusStub")
     console_pb = _messages("console")

@@ -553,6 +553,17 @@ groups:
       description: A replica's rows do not fit the chain, or differ from the others'. They were edited, or they rot. Reads pass over that replica, and it is filled anew. A group with one voter has no other copy.
       command: dwctl raft status 1000000
       runbook: docs/how-to/mend-the-audit-trail.md
+  - alert: AuditAnchorBehind
+    expr: max by (cluster, anchor) (dwd_audit_anchor_behind_seconds) > 10800
+    for: 5m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The anchor {{ $labels.anchor }} of the audit trail is behind
+      description: The anchor cannot be reached, or it refuses the trail's roots. The trail goes on. But this anchor would not show it if the newest records were rewritten.
+      command: dwctl audit status
+      runbook: docs/how-to/keep-the-audit-trail.md
 - name: 'dwd: dependencies'
   rules:
   - alert: DependencyVulnerable

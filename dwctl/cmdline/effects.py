@@ -11,6 +11,12 @@ READING_WORDS = frozenset(
 """A verb that ends in one of these words changes nothing."""
 READING = frozenset(
     {
+        "audit export",
+        "audit key",
+        "audit prove",
+        "audit query",
+        "audit tail",
+        "audit verify",
         "backup open",
         "backup proof",
         "bucket mirrors",

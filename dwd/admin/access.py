@@ -51,6 +51,7 @@ _READ_TOO = Access(roles=EVERYBODY, nodes=True)
 _RUN = Access(roles=RUNNING)
 _RUN_TOO = Access(roles=RUNNING, nodes=True)
 _ADMIN = Access(roles=ADMINS)
+_AUDIT = Access(roles=ADMINS | {Role.AUDITOR}, without_control=True, effect=Effect.INSPECT)
 _NODES = Access(nodes=True)
 _LIST = Access(roles=EVERYBODY, effect=Effect.LIST)
 _STAT = Access(roles=EVERYBODY, effect=Effect.READ)
@@ -107,6 +108,16 @@ METHODS: Mapping[str, Access] = {
         "Alerts/ListDeliveries": _LOOK,
         "Alerts/RetryDeliveries": _RUN,
         "Alerts/DropDeliveries": _RUN,
+        "Audit/QueryAudit": _AUDIT,
+        "Audit/FollowAudit": _AUDIT,
+        "Audit/ExportAudit": _AUDIT,
+        "Audit/ProveRecord": _AUDIT,
+        "Audit/ReadAnchors": _AUDIT,
+        "Audit/GetAuditStatus": _LOOK,
+        "Audit/SealAudit": _ADMIN,
+        "Audit/HoldAudit": _ADMIN,
+        "Audit/AddAnchor": _ADMIN,
+        "Audit/RemoveAnchor": _ADMIN,
         "Backups/SetBackupPolicy": _ADMIN,
         "Backups/ListBackupPolicies": _READ,
         "Backups/RemoveBackupPolicy": _ADMIN,

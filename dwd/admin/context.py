@@ -18,6 +18,7 @@ from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
 from dwd.blocks.latency import Latencies
 from dwd.conflicts.hook import Webhooks
+from dwd.custody.parts import Custody
 from dwd.devices.scrub_worker import ScrubWorker
 from dwd.diagnosis.installation import Installation
 from dwd.dr.parts import DrParts
@@ -200,6 +201,7 @@ class AdminContext:
     advisories: ClusterScans
     regions: RegionParts
     dr: DrParts
+    custody: Custody
     shards: ShardParts
     survival: SurvivalParts
     jobs: JobBook

@@ -56,6 +56,21 @@ def parse_duration(text: str) -> int:
     return int(found[1]) * _SECONDS[found[2]]
 
 
+def parse_time(text: str, now_unix_ms: int) -> int:
+    """Returns the Unix ms of "2h" ago, or of a day or a time of ISO 8601, which is in UTC unless it names a zone.
+
+    Raises InvalidArgument.
+    """
+    if _DURATION.fullmatch(text):
+        return max(1, now_unix_ms - 1000 * parse_duration(text))
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        hint = "write it like 2h, 7d, 2026-03-01 or 2026-03-01T22:00Z"
+        raise InvalidArgument("units.time", f"not a time: {text[:40]!r}", hint=hint) from None
+    return max(1, round(1000 * moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()))
+
+
 def format_duration(seconds: float) -> str:
     """Renders seconds as people read them: "850 ms", "12.3 s", "4 min 5 s", "30 min", "3 h 20 min"."""
     if round(seconds * 1000) < 1000:

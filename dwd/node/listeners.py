@@ -19,6 +19,7 @@ from dwd.blocks.rpc.server import FragmentServer
 from dwd.config.fields import declare_settings
 from dwd.config.listing import listing
 from dwd.config.values import Address
+from dwd.custody.parts import Custody
 from dwd.failover.local.door import Door
 from dwd.gateway.server import S3Server, s3_sockets
 from dwd.meta.core.control.rows import NodeAddresses, Role
@@ -26,6 +27,7 @@ from dwd.node.advisories import cluster_scans
 from dwd.node.alerting import alerting
 from dwd.node.background import Background
 from dwd.node.console import mount_console
+from dwd.node.custody import keeping
 from dwd.node.doors import witnessing
 from dwd.node.essentials import Essentials
 from dwd.node.gateway_options import gateway_options
@@ -77,7 +79,8 @@ class Listeners:
             background.healing.pacing.lag = lag.seconds
             crew = Crew(essentials, metadata)
             alerts = stack.enter_context(alerting(essentials, network, metadata, background, history.cluster))
-            admin_context = _admin_context(essentials, network, metadata, background, history, alerts, crew, lag)
+            custody = await stack.enter_async_context(keeping(background))
+            admin_context = _admin_context(background, history, alerts, custody, crew, lag)
             stack.enter_context(watching_state(admin_context))
             declare_settings()
             services = servicers(admin_context)
@@ -157,15 +160,9 @@ def _heed(door: Door, rest: RestServer, s3: S3Server, crew: Crew) -> None:
 
 
 def _admin_context(
-    essentials: Essentials,
-    network: Network,
-    metadata: Metadata,
-    background: Background,
-    history: NodeHistory,
-    alerts: AlertDesk,
-    crew: Crew,
-    lag: LoopLag,
+    background: Background, history: NodeHistory, alerts: AlertDesk, custody: Custody, crew: Crew, lag: LoopLag
 ) -> AdminContext:
+    essentials, network, metadata = background.essentials, background.network, background.metadata
     return AdminContext(
         node=essentials.identity.node_id,
         cluster=essentials.identity.cluster_id,
@@ -184,6 +181,7 @@ def _admin_context(
         advisories=cluster_scans(background, network.channels),
         regions=background.regions.parts,
         dr=background.dr,
+        custody=custody,
         shards=background.shards,
         survival=background.survival,
         jobs=background.jobs.book,

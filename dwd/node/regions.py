@@ -17,6 +17,7 @@ from dwd.base.clock import Rng
 from dwd.base.ids import ClusterId
 from dwd.base.regions import Federation
 from dwd.conflicts.worker import OPEN, Resolver
+from dwd.custody.anchors.region import hold_roots_of_others
 from dwd.failover.gate import Gate
 from dwd.failover.lookout import Lookout
 from dwd.failover.parts import FailoverParts
@@ -106,6 +107,7 @@ class NodeRegions:
         census = Census(meta=meta, links=links, clock=clock)
         objects.quotas.abroad, objects.regions.copies = census.abroad, census
         Lender(objects, self.parts.sender.courier).serve(links)
+        hold_roots_of_others(links, meta, clock)
         Receiver(objects, Doubts(meta, links, clock)).serve(links)
         Levels(context=objects, links=links, sender=self.parts.sender, lag=self.parts.lag).serve()
 

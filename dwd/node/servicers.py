@@ -9,6 +9,7 @@ import grpc
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.alerts.channels import AlertChannelsServicer
 from dwd.admin.rpc.alerts.servicer import AlertsServicer
+from dwd.admin.rpc.audit.servicer import AuditServicer
 from dwd.admin.rpc.browsing import BrowsingServicer
 from dwd.admin.rpc.bucket_access import BucketAccessServicer
 from dwd.admin.rpc.bucket_regions import BucketRegionsServicer
@@ -59,6 +60,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         AdvisoriesServicer(context.advisories),
         AlertChannelsServicer(context),
         AlertsServicer(context),
+        AuditServicer(context),
         BrowsingServicer(context),
         BucketAccessServicer(context),
         BulkServicer(context),

@@ -54,6 +54,21 @@ class HttpBucket:
                 raise answers.malformed("a listing that does not say how it goes on")
             position = following
 
+    async def keys_ever(self, prefix: str) -> AsyncGenerator[str, None]:
+        """Yields the key of every version, so also of objects that a delete marker hides."""
+        position: tuple[tuple[str, str], ...] = ()
+        while True:
+            query = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), *position)
+            answer = await self._dialogue.ask(Request(method="GET", query=query))
+            keys, following = await in_turns(answers.read_versions(answer.document))
+            for key in keys:
+                yield key
+            if not following:
+                return
+            if following == position:
+                raise answers.malformed("a listing that does not say how it goes on")
+            position = following
+
     async def find(self, key: str) -> RemoteObject | None:
         try:
             answer = await self._dialogue.ask(Request(method="HEAD", key=key, headers=_WITH_CHECKSUM))

@@ -132,7 +132,7 @@ INSTEAD = (
 """These take the place of the examples of their verbs."""
 UNPLAYED = frozenset(
     {"backup open", "completion", "context list", "context show", "dev env", "dev link show", "dev status"}
-    | {"debug bundle", "drill check", "drill report", "drill run", "security scan"}
+    | {"audit verify", "debug bundle", "drill check", "drill report", "drill run", "security scan"}
     | set(effects.LOCAL)
 )
 """These verbs work on files or processes of this machine, or print a signed report, so no sample shows them."""

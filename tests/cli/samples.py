@@ -50,6 +50,8 @@ NUMBERS = {
 FALSE = re.compile(r"truncated|more|existed|joint|stale")
 """Flags that would keep a verb asking. All others are set."""
 GIVEN: dict[str, Any] = {
+    "AuditPage.cursor": 0,
+    "AuditRecord.sequence": 1042,
     "JobInfo.state": "done",
     "StartJobReply.other_operator": "",
     "ClusterStatusReply.health": "healthy",

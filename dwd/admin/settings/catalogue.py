@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dwd.audit.witness.levels import OBJECTS as AUDIT_OBJECTS
+from dwd.custody.settings import SETTINGS as CUSTODY_SETTINGS
 from dwd.devices.core.scrubbing import PERIOD_DAYS
 from dwd.geo.schedule import BANDWIDTH
 from dwd.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
@@ -23,6 +24,7 @@ _DECLARED: tuple[AnySetting, ...] = (
     BANDWIDTH,
     *CLASS_PLACES.values(),
     CLASSIC_BUCKETS,
+    *CUSTODY_SETTINGS,
     DAY,
     DEFAULT_COMPRESSION,
     DEFAULT_ENCRYPTION,

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from dwd.admin.context import AdminContext
 from dwd.admin.settings.catalogue import CATALOGUE
-from dwd.admin.settings.checks import CHECKS
+from dwd.admin.settings.checks import CHECKED_WHEN_UNSET, CHECKS
 from dwd.admin.settings.naming import key_words, text_words
 from dwd.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.admin.versioned import reach
@@ -24,7 +24,6 @@ from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, GetSettingsHistory, SettingChangeRow, SettingEdit
 from dwd.meta.core.control.settings.compatible import commands_for
 from dwd.placement.core.depots import is_depot
-from dwd.placement.goals import GOAL
 from dwd.settings.declaration import AnySetting, Values
 from dwd.settings.keys import split_key
 from dwd.settings.proposal import Proposal
@@ -85,8 +84,7 @@ def judged(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot) 
     proposal.require_consistent()
     for key, text in proposal.edits.items():
         name, scope = split_key(key)
-        # A bucket that loses its own goal gets that of the cluster, which was never checked for it.
-        if (text or name == GOAL.name) and name in CATALOGUE and (check := CHECKS.get(CATALOGUE[name])):
+        if (text or name in CHECKED_WHEN_UNSET) and name in CATALOGUE and (check := CHECKS.get(CATALOGUE[name])):
             check(context, Values(proposal.after, scope))
     return proposal
 

@@ -7,9 +7,10 @@ from functools import partial
 
 from dwd.admin import profiles
 from dwd.admin.context import AdminContext
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import AUTO, Goal, Policy
+from dwd.custody.settings import RETENTION_YEARS
 from dwd.devices.core.scrubbing import PERIOD_DAYS
 from dwd.geo.schedule import BANDWIDTH
 from dwd.healing.core.heal_settings import PACE
@@ -81,6 +82,17 @@ def _is_not_past(context: AdminContext, values: Values) -> None:
         )
 
 
+def _is_not_shorter(context: AdminContext, values: Values) -> None:
+    if values[RETENTION_YEARS] < (years := context.custody.vault.years()):
+        raise SafetyRefused(
+            "settings.retention_shortened",
+            f"the audit trail is kept for {years} years, and that cannot be shortened",
+            hint=f"give {years} or more",
+        )
+
+
+CHECKED_WHEN_UNSET = frozenset({GOAL.name, RETENTION_YEARS.name})
+"""A bucket that loses its own goal gets one that was never checked for it. The default retention may be shorter."""
 CHECKS: Mapping[AnySetting, Check] = {
     **{setting: partial(_can_be_stored, setting) for setting in CLASS_PLACES.values()},
     BANDWIDTH: _is_sent_to,
@@ -88,5 +100,6 @@ CHECKS: Mapping[AnySetting, Check] = {
     GOAL: _can_be_kept,
     PACE: partial(_has_devices, PACE),
     PERIOD_DAYS: partial(_has_devices, PERIOD_DAYS),
+    RETENTION_YEARS: _is_not_shorter,
     VERSION_MAX: _is_not_past,
 }

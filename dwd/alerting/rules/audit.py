@@ -56,4 +56,23 @@ RULES = (
         mitigation="Treat it as an intrusion on that machine until a faulty disk is proven. Verify an export.",
         runbook=_RUNBOOK,
     ),
+    Rule(
+        name="AuditAnchorBehind",
+        condition=Threshold(
+            level("dwd.audit.anchor.behind", "anchor", unit=Unit.SECONDS),
+            Is.ABOVE,
+            3 * HOUR,
+            "The oldest root that it lacks has waited for {value}",
+        ),
+        severity=Severity.WARNING,
+        for_seconds=5 * MINUTE,
+        clear_seconds=MINUTE,
+        summary="The anchor {anchor} of the audit trail is behind",
+        meaning="The anchor cannot be reached, or it refuses the trail's roots.",
+        impact="The trail goes on. But this anchor would not show it if the newest records were rewritten.",
+        diagnosis="Read the anchor's trouble.",
+        command="dwctl audit status",
+        mitigation="Remove the cause, and it catches up. If it holds another root, verify the trail.",
+        runbook="docs/how-to/keep-the-audit-trail.md",
+    ),
 )

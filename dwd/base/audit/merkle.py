@@ -42,3 +42,13 @@ def tree_root(leaves: Iterable[bytes]) -> bytes:
     for leaf in leaves:
         tree.add(leaf)
     return tree.root()
+
+
+def siblings(index: int, size: int) -> list[range]:
+    """Returns the leaves below each hash in the inclusion path of a leaf, from the leaf upwards."""
+    start, end, found = 0, size, []
+    while end - start > 1:
+        split = start + (1 << (end - start - 1).bit_length() - 1)
+        found.append(range(split, end) if index < split else range(start, split))
+        start, end = (start, split) if index < split else (split, end)
+    return found[::-1]

@@ -52,3 +52,9 @@ def chained(sequence: int, stamp: Stamp, node: NodeId, previous: bytes, body: by
     """Returns the record of these fields, with its hash."""
     digest = record_hash(sequence, stamp, node, previous, body)
     return Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest)
+
+
+def decode_record(encoded: bytes) -> Record:
+    """Returns the record of the bytes that its hash is made of."""
+    _, sequence, stamp, node, previous = _LEAF_HEAD.unpack_from(encoded)
+    return chained(sequence, stamp, node, previous, encoded[_LEAF_HEAD.size :])

@@ -330,7 +330,7 @@ def read_key(text: str) -> bytes:
 
 def read_anchor(name: str) -> tuple[int, bytes]:
     """Reads NUMBER-DIGEST, also as the name of an anchor's file. Raises ValueError."""
-    found = re.fullmatch(r"(?:.*/)?([0-9]{1,20})-([0-9a-f]{64})(?:\.\w+)?", name)
+    found = re.fullmatch(r"(?:.*/)?([0-9]{1,20})-([0-9a-f]{64})(?:\.\w+)*", name)
     if found is None:
         raise ValueError("an anchor is written NUMBER-DIGEST")
     return int(found[1]), bytes.fromhex(found[2])

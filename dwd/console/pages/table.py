@@ -5,6 +5,7 @@ from __future__ import annotations
 from dwd.console.page import Page
 from dwd.console.pages import (
     alerts,
+    audit,
     backups,
     buckets,
     conflicts,
@@ -40,5 +41,6 @@ PAGES: tuple[Page, ...] = (
     *jobs.PAGES,
     *backups.PAGES,
     *runbooks.PAGES,
+    *audit.PAGES,
     *settings.PAGES,
 )

@@ -14,7 +14,7 @@ from urllib.parse import unquote_plus
 
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.numbers import parse_number
-from dwd.base.work import Work
+from dwd.base.work import Work, collect
 from dwd.objects.values import CompletedPart
 from dwd.s3client.ports import RemoteObject, Undeleted
 from dwd.s3protocol.dates import iso_date, parse_iso_date
@@ -57,6 +57,18 @@ def read_listing(data: bytes) -> Work[Listing]:
         token=text_of(tree, "NextContinuationToken") or "",
         last=objects[-1].key if objects else "",
     )
+
+
+def read_versions(data: bytes) -> Work[tuple[list[str], tuple[tuple[str, str], ...]]]:
+    """Reads ListObjectVersions: the keys of its versions, and the query that goes on, which is empty at the end."""
+    tree = yield from read(data, "ListVersionsResult")
+    decode: Callable[[str], str] = unquote_plus if text_of(tree, "EncodingType") == "url" else str
+    keys = yield from collect((decode(text_of(one, "Key") or "") for one in children(tree, "Version")), ROWS_A_PIECE)
+    following = (
+        ("key-marker", decode(text_of(tree, "NextKeyMarker") or "")),
+        ("version-id-marker", text_of(tree, "NextVersionIdMarker") or ""),
+    )
+    return keys, following if text_of(tree, "IsTruncated") == "true" else ()
 
 
 def _listed(said: dict[str, str], decode: Callable[[str], str]) -> RemoteObject:

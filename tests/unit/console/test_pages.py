@@ -17,6 +17,7 @@ from dwd.base.errors import Corrupt, DwError, Unavailable
 from dwd.console.frame import Frame
 from dwd.console.page import Arguments, Page, View
 from dwd.console.pages import (
+    audit,
     backups,
     buckets,
     conflicts,
@@ -43,10 +44,10 @@ from tests.cli.samples import SampleNode
 from tests.twins.manual_clock import ManualClock
 
 MODULES = backups, buckets, conflicts, consensus, events, healing, jobs, objects, placement, regions, runbooks
-PAGES = {page.path: page for module in (*MODULES, settings, shards) for page in module.PAGES}
+PAGES = {page.path: page for module in (*MODULES, audit, settings, shards) for page in module.PAGES}
 del PAGES["/ui/backups/drills/{drill}"]  # it reads a file, which no sample makes up
 MARKUP = "\"'><script>**`<script>`**"
-NUMBERS = {"group": "3", "shard": "3"}
+NUMBERS = {"group": "3", "shard": "3", "record": "1042"}
 GIVEN = {
     "HealStatusReply.pace": "auto",
     "ListObjectVersionsReply.versioning": "enabled",

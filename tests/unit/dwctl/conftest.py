@@ -21,6 +21,7 @@ from dwd.pb.admin.v1 import (
     advisories_pb2,
     alert_channels_pb2,
     alerts_pb2,
+    audit_pb2,
     backups_pb2,
     browsing_pb2,
     bucket_regions_pb2,
@@ -69,6 +70,7 @@ class Node:
     advisories_pb = advisories_pb2
     alerts_pb = alerts_pb2
     alert_channels_pb = alert_channels_pb2
+    audit_pb = audit_pb2
     raft_pb = consensus_pb2
     conflicts_pb = conflicts_pb2
     console_pb = console_pb2
@@ -115,6 +117,10 @@ class Node:
 
     @property
     def alerts(self) -> Node:
+        return self
+
+    @property
+    def audit(self) -> Node:
         return self
 
     @property

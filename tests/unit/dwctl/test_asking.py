@@ -26,6 +26,7 @@ Dwctl = Callable[..., Ran]
 
 READ = """
     access explain; access show;
+    audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
     debug bundle; debug perf; doctor; top;
     security advisories status; security scan;
     backup list; backup open; backup repo list; backup repo show; backup show;
@@ -54,6 +55,7 @@ READ = """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
 ADD_OR_TUNE = """
     access new-buckets;
+    audit anchor add; audit seal;
     backup export; backup import; backup keygen; backup repo add; backup repo schedule; backup verify;
     bucket create; bucket quota; bucket rules set; bucket rules unset; bucket set; cluster verify; context find;
     context forget; context login; context trust;
@@ -89,6 +91,7 @@ SAMPLES = {
     ("region believe", "fingerprint"): "0" * 32,
 }
 RISKY_OPTIONS = {
+    "audit hold": ("--release",),
     "backup hold": ("--release",),
     "backup repo attach": ("--take-over",),
     "geo bucket": ("--regions", "eu"),

@@ -35,6 +35,9 @@ NOT_OFFERED = {
     "Admin/ListObjects",
     *(name.removeprefix(PREFIX) for name in METHODS if name.startswith(f"{PREFIX}Bulk/")),
     *(name.removeprefix(PREFIX) for name in METHODS if name.startswith(f"{PREFIX}Browsing/")),  # the console's
+    "Audit/ExportAudit",  # a stream of bytes
+    "Audit/FollowAudit",  # over REST one asks with the cursor
+    "Audit/ReadAnchors",  # of use only to a verifier
     "Conflicts/GetConflictSide",  # a stream of bytes
     "Console/CreateLink",  # whoever has a token signs in with that
     "Consensus/TellEpoch",  # what dwctl asks before it believes a node

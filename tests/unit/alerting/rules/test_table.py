@@ -18,6 +18,7 @@ PROOFS = (
     "tests/integration/test_alert_rules.py",
     "tests/unit/alerting/rules/test_causes.py",
     "tests/unit/alerting/rules/test_audit.py",
+    "tests/unit/custody/test_anchors.py",
 )
 SAMPLES = {"group": "3", "depth": "content", "job_id": "j7", "region": "us"}
 

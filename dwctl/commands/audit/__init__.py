@@ -1,0 +1,1 @@
+"""dwctl audit: reading, exporting, verifying and keeping the audit trail."""

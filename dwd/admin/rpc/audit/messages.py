@@ -1,0 +1,67 @@
+"""Between the messages of the Audit service and the values of the trail."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import TypeVar
+
+from dwd.audit.core.queries import MATCHED, Page, Query
+from dwd.base.audit.acts import TEXT_FIELDS, Kind, Outcome, split_act
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import hex_id
+from dwd.base.units import MIB
+from dwd.base.work import Work
+from dwd.custody.anchors.ports import AnchorRow
+from dwd.custody.segments import PIECE_RECORDS
+from dwd.pb.admin.v1 import audit_pb2 as pb
+
+PAGE_BYTES_MAX = MIB
+UNIX_MS_MAX = 253_402_300_799_999
+"""The end of the year 9999."""
+Word = TypeVar("Word", bound=StrEnum)
+
+
+def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
+    """Raises InvalidArgument. A mistyped word must not look as if nothing had happened."""
+    since, until = wanted.since_unix_ms, wanted.until_unix_ms
+    if not 0 <= since < (until or UNIX_MS_MAX) <= UNIX_MS_MAX:
+        raise InvalidArgument("audit.period", "the period is empty", hint="let it begin after 1970, and before its end")
+    if wanted.kind:
+        word_of(Kind, wanted.kind, "kind")
+    if wanted.outcome:
+        word_of(Outcome, wanted.outcome, "outcome")
+    texts = {name: getattr(wanted, name) for name in (*MATCHED, "target_prefix")}
+    return Query(since_ms=since, until_ms=until, newest_first=newest_first, **texts)
+
+
+def word_of(words: type[Word], text: str, what: str) -> Word:
+    """Raises InvalidArgument."""
+    try:
+        return words(text)
+    except ValueError:
+        hint = f"choose from {', '.join(words)}"
+        raise InvalidArgument("audit.word", f"there is no {what} {text[:40]!r}", hint=hint) from None
+
+
+def page_message(page: Page) -> Work[pb.AuditPage]:
+    """Returns the page, or as much of it as fits into a message."""
+    made, size = pb.AuditPage(cursor=page.cursor), 0
+    for count, record in enumerate(page.records, start=1):
+        if size > PAGE_BYTES_MAX:
+            made.cursor = record.sequence
+            break
+        size += len(record.body)
+        unix_ms, texts = split_act(record.body)
+        named = dict(zip(TEXT_FIELDS, texts, strict=True))
+        made.records.add(
+            sequence=record.sequence, unix_ms=unix_ms, node=hex_id(record.node), hash=record.hash.hex(), **named
+        )
+        if count % PIECE_RECORDS == 0:
+            yield
+    return made
+
+
+def anchor_message(name: str, row: AnchorRow) -> pb.AuditAnchor:
+    return pb.AuditAnchor(
+        name=name, kind=row.kind, place=row.place, root=row.anchored, anchored_unix_ms=row.anchored_ms, error=row.error
+    )

@@ -1,0 +1,1 @@
+"""Keeps the audit trail for years and hands it out: sealed segments, anchors, exports and proofs."""

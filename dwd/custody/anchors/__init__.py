@@ -1,0 +1,1 @@
+"""Places outside the cluster that remember roots, so that not even the holder of its key can rewrite the trail."""

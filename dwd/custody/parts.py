@@ -1,0 +1,60 @@
+"""Puts together what a node has for keeping the trail."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import assert_never
+
+from dwd.audit.ports import TrailReader
+from dwd.base.clock import Clock
+from dwd.base.ids import ClusterId
+from dwd.custody.anchors.book import Anchors
+from dwd.custody.anchors.ports import Anchor, AnchorKind, AnchorRow
+from dwd.custody.anchors.region import RegionAnchor
+from dwd.custody.anchors.remote import RemoteAnchor
+from dwd.custody.anchors.timestamp import TimestampAnchor
+from dwd.custody.history import History
+from dwd.custody.sealer import Sealer
+from dwd.custody.settings import years_ms
+from dwd.custody.vault import Vault
+from dwd.federation.ports import Links
+from dwd.meta.client import MetaClient
+from dwd.objects.ports import Objects
+from dwd.transfer.remotes import Remotes
+
+
+class Custody:
+    """`sealer` and `anchors` are workers. `needed_from` is as in `Sealer`."""
+
+    def __init__(
+        self,
+        *,
+        cluster: ClusterId,
+        reader: TrailReader,
+        meta: MetaClient,
+        objects: Objects,
+        remotes: Remotes,
+        links: Links,
+        clock: Clock,
+        needed_from: Callable[[], Awaitable[int | None]],
+    ) -> None:
+        self.vault = vault = Vault(meta=meta, objects=objects, reader=reader, clock=clock)
+        self.history = History(cluster=cluster, reader=reader, vault=vault, clock=clock)
+        self.sealer = Sealer(history=self.history, vault=vault, view=meta.view, clock=clock, needed_from=needed_from)
+
+        def locked_until() -> int:
+            return clock.unix_ms() + years_ms(vault.years())
+
+        def opened(name: str, row: AnchorRow) -> Anchor:
+            match row.kind:
+                case AnchorKind.REGION:
+                    return RegionAnchor(name=row.place, view=meta.view, links=links, reader=reader, clock=clock)
+                case AnchorKind.REMOTE:
+                    return RemoteAnchor(place=row.place, cluster=cluster, remotes=remotes, locked_until=locked_until)
+                case AnchorKind.TIMESTAMP:
+                    folder = f"stamps/{name}-{row.added_ms}/"  # a namesake may have had another authority
+                    return TimestampAnchor(url=row.place, authority=row.authority, folder=folder, vault=vault)
+                case _:
+                    assert_never(row.kind)
+
+        self.anchors = Anchors(meta=meta, reader=reader, clock=clock, opened=opened)

@@ -1,0 +1,122 @@
+"""Copies records into sealed segments, keeps their locks as long as is set, and trims what is safely sealed.
+
+Invariant: a record is trimmed only after its segment was read back, and the records in it gave the signed root.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import aclosing
+
+from dwd.audit.core.queries import Head
+from dwd.base.audit.merkle import Tree
+from dwd.base.audit.records import Record
+from dwd.base.audit.roots import Root
+from dwd.base.clock import Clock
+from dwd.base.errors import Corrupt
+from dwd.base.ids import stamp_ms
+from dwd.custody import segments
+from dwd.custody.exporting import Pages, signed
+from dwd.custody.history import History
+from dwd.custody.settings import HOT_PERIOD, SEAL_AFTER
+from dwd.custody.vault import Vault
+from dwd.meta.view import ControlView
+from dwd.runtime.worker import Progress
+
+RELOCKS_A_TURN = 100
+
+
+class Sealer:
+    """Implements `Worker`, on the leader of the trail's group.
+
+    `needed_from` returns the oldest record that somebody else has yet to read from the group, if anybody reads there.
+    """
+
+    name = "audit.seal"
+    idle_seconds = 30.0
+
+    def __init__(
+        self,
+        *,
+        history: History,
+        vault: Vault,
+        view: ControlView,
+        clock: Clock,
+        needed_from: Callable[[], Awaitable[int | None]],
+    ) -> None:
+        self._history, self._reader, self._vault = history, history.reader, vault
+        self._view, self._clock, self._needed_from = view, clock, needed_from
+
+    async def work(self) -> Progress:
+        if not self._reader.leads() or self._stores_nothing():
+            return Progress.IDLE
+        head, state = await self._reader.head(), self._vault.state()
+        if state.bucket and (state.relock_after is not None or state.years < self._vault.years()):
+            await self._vault.relock(RELOCKS_A_TURN)
+        elif await self._is_due(head, state.sealed):
+            await self.seal(head.rooted)
+        elif root := await self._trimmable(head, state.sealed):
+            await self._require_sealed(root)
+            await self._reader.trim(root.number)
+        else:
+            return Progress.IDLE
+        return Progress.BUSY
+
+    async def seal(self, through: int) -> int:
+        """Seals the next segment, with no record after `through`. Returns the last sealed record. Any node may."""
+        state = (await self._vault.open()).value
+        if state.sealed >= through:
+            return state.sealed
+        records = await self._next_records(state.sealed + 1, through)
+        first, last = records[0].sequence, records[-1].sequence
+        content = b"".join([piece.data async for piece in signed(self._history, _paged(records), first, last)])
+        segment = await segments.store(self._vault, state, records, content)
+        await segments.records_of(self._vault, segment, await self._reader.public_key())
+        return await self._vault.note_sealed(last)
+
+    def _stores_nothing(self) -> bool:
+        return self._view.topology_or_none() is None or bool((known := self._view.federation()) and known.own.witness)
+
+    async def _is_due(self, head: Head, sealed: int) -> bool:
+        """Only records under a signed root are sealed."""
+        if not head.first <= sealed + 1 <= head.rooted:
+            return False
+        (oldest,) = await self._reader.read(sealed + 1, 1)
+        return stamp_ms(oldest.stamp) + 1000 * SEAL_AFTER.of(self._view.topology()) <= self._clock.unix_ms()
+
+    async def _next_records(self, first: int, through: int) -> list[Record]:
+        records, size = [], 0
+        async with aclosing(
+            self._history.pages(first, min(through, first + segments.SEGMENT_RECORDS_MAX - 1))
+        ) as pages:
+            async for page in pages:
+                for record in page:
+                    records.append(record)
+                    if (size := size + len(record.body)) >= segments.SEGMENT_BYTES_MAX:
+                        return records
+        return records
+
+    async def _trimmable(self, head: Head, sealed: int) -> Root | None:
+        root = await self._reader.root_of(head.first) if head.first <= sealed else None
+        if root is None or root.last > sealed:
+            return None
+        if stamp_ms(root.stamp) + 1000 * HOT_PERIOD.of(self._view.topology()) > self._clock.unix_ms():
+            return None
+        needed = await self._needed_from()
+        return root if needed is None or root.last < needed else None
+
+    async def _require_sealed(self, root: Root) -> None:
+        tree = Tree()
+        while root.first + tree.size <= root.last:
+            for record in await self._history.sealed(root.first + tree.size, root.last):
+                tree.add(record.hash)
+        if tree.root() != root.tree:
+            raise Corrupt(
+                "audit.segment_broken",
+                f"the sealed records {root.first} to {root.last} are not those of root {root.number}",
+                hint="nothing is trimmed; run `dwctl audit verify`, and keep an export",
+            )
+
+
+async def _paged(records: Sequence[Record]) -> Pages:
+    yield records

@@ -1,0 +1,88 @@
+"""A segment is a run of records in the vault. Its content is an export, so the offline verifier reads it as it is.
+
+    segments/LAST-FIRST-EARLIEST-LATEST.TAG.jsonl
+
+The key names the last and the first sequence number, and the earliest and the latest time of an act in Unix ms. So the
+listing of the bucket is the index: the first key behind a sequence number is that of its segment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+
+from dwd.audit.core.queries import Query
+from dwd.base.audit.acts import split_act
+from dwd.base.audit.records import Record, decode_record
+from dwd.base.audit.verifier import Broken, Verifier
+from dwd.base.errors import Corrupt
+from dwd.base.units import KIB, MIB
+from dwd.base.work import Work, collect
+from dwd.custody.vault import Vault, VaultState
+from dwd.meta.records import numbered
+from dwd.objects.values import ObjectInfo
+from dwd.runtime.turns import in_turns
+
+SEGMENT_RECORDS_MAX = 4_096
+SEGMENT_BYTES_MAX = MIB
+"""A segment ends with the record by which its acts reach this size."""
+PIECE_BYTES = 128 * KIB
+PIECE_RECORDS = 250
+"""So much is worked on in one turn of the event loop."""
+_FOLDER = "segments/"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Segment:
+    first: int
+    last: int
+    earliest_ms: int
+    latest_ms: int
+    entry: ObjectInfo
+
+    def may_answer(self, query: Query) -> bool:
+        return self.latest_ms >= query.since_ms and not 0 < query.until_ms <= self.earliest_ms
+
+
+async def store(vault: Vault, state: VaultState, records: Sequence[Record], content: bytes) -> Segment:
+    """Stores the export of these records."""
+    times = await in_turns(collect((split_act(record.body)[0] for record in records), PIECE_RECORDS))
+    stem = f"{_FOLDER}{numbered(records[-1].sequence)}-{records[0].sequence}-{min(times)}-{max(times)}"
+    return _segment(await vault.put(state, stem, "jsonl", content))
+
+
+async def listed(vault: Vault, sequence: int) -> AsyncGenerator[Segment, None]:
+    """Yields the segments that end at this record or later. Two nodes that sealed at once leave some that overlap."""
+    async with aclosing(vault.entries(_FOLDER, after=_FOLDER + numbered(sequence))) as entries:
+        async for entry in entries:
+            yield _segment(entry)
+
+
+async def records_of(vault: Vault, segment: Segment, key: bytes) -> list[Record]:
+    """Reads a segment and verifies it. Raises Corrupt audit.segment_broken."""
+    try:
+        return await in_turns(_verified(await vault.read(segment.entry), key))
+    except Broken as broken:
+        raise Corrupt(
+            "audit.segment_broken",
+            f"the sealed records {segment.first} to {segment.last} are damaged: {broken}",
+            hint=f"restore {segment.entry.bucket}/{segment.entry.key} from a backup, and verify that copy offline",
+        ) from None
+
+
+def _verified(content: bytes, key: bytes) -> Work[list[Record]]:
+    kept: list[bytes] = []
+    verifier, records = Verifier(key, kept=kept), list[Record]()
+    for at in range(0, len(content), PIECE_BYTES):
+        verifier.feed(content[at : at + PIECE_BYTES])
+        records += map(decode_record, kept)
+        kept.clear()
+        yield
+    verifier.finish()
+    return records
+
+
+def _segment(entry: ObjectInfo) -> Segment:
+    last, first, earliest, latest = map(int, entry.key.removeprefix(_FOLDER).partition(".")[0].split("-"))
+    return Segment(first=first, last=last, earliest_ms=earliest, latest_ms=latest, entry=entry)

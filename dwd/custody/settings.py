@@ -1,0 +1,43 @@
+"""The settings that say how long the audit trail is kept, and where."""
+
+from __future__ import annotations
+
+from dwd.base.units import DAY_MS, DAY_SECONDS
+from dwd.settings.declaration import Setting, Values
+from dwd.settings.kinds import Duration, Whole
+
+YEARS_MIN = 6
+
+
+def _cannot_be_shortened(values: Values) -> str:
+    years = values[RETENTION_YEARS]
+    return f"Nobody can delete the audit trail for {years} years, or shorten that." if years > YEARS_MIN else ""
+
+
+RETENTION_YEARS: Setting[int] = Setting(
+    name="audit.retention_years",
+    kind=Whole(least=YEARS_MIN, most=100, unit="years"),
+    default=YEARS_MIN,
+    affects="Sealed segments of the audit trail are locked for so long. Raising it extends the locks of all segments. "
+    "It cannot be lowered.",
+    danger=_cannot_be_shortened,
+)
+SEAL_AFTER = Setting(
+    name="audit.seal_after",
+    kind=Duration(least=60, most=7 * DAY_SECONDS),
+    default=DAY_SECONDS,
+    affects="Records of the audit trail are copied into its locked bucket when the oldest that waits is so old.",
+)
+HOT_PERIOD = Setting(
+    name="audit.hot_period",
+    kind=Duration(least=0, most=3_660 * DAY_SECONDS),
+    default=90 * DAY_SECONDS,
+    affects="Records of the audit trail stay in its indexed database at least so long. Queries and exports read older "
+    "ones from sealed segments, which is slower.",
+)
+SETTINGS = (HOT_PERIOD, RETENTION_YEARS, SEAL_AFTER)
+
+
+def years_ms(years: int) -> int:
+    """Returns a span that is no shorter than so many years of the calendar, wherever their leap days fall."""
+    return (365 * years + years // 4 + 1) * DAY_MS

@@ -1,0 +1,195 @@
+"""The bucket that holds sealed segments and time stamps under compliance lock, and what control remembers of it.
+
+It is an ordinary bucket, so it is healed, replicated and backed up like any other. It is made at its first use.
+
+Invariant: only what this cluster wrote is ever listed. Administrators can write into any bucket, so each key ends in a
+tag that only the trail's key yields, and of a key's versions the oldest counts. The lock keeps that one in place.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, replace
+
+from dwd.audit.ports import TrailReader
+from dwd.base.clock import Clock
+from dwd.base.errors import AlreadyExists
+from dwd.base.versions import Lock, LockMode, Versioning
+from dwd.custody.settings import RETENTION_YEARS, years_ms
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.commands import CreateUser, SetUserState
+from dwd.meta.core.control.documents import OBJECT_LOCK
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.control.rows import Standing
+from dwd.meta.records import Kept, Records
+from dwd.objects.bodies import GivenBody
+from dwd.objects.core.locking import LockRule, encode_rule
+from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.ports import Objects
+from dwd.objects.values import Caller, ObjectHeaders, ObjectInfo, VersionRequest
+from dwd.transfer.own_bucket import TRANSFER
+
+BUCKET_PREFIX = "dwd-audit-"
+CALL_SECONDS = 30.0
+COMPRESSION_LEVEL = 3
+_NAME = "state"
+_TAG_DIGITS = 16
+_TAG_MESSAGE = b"dwd audit vault 1\n"
+"""Its signature is the secret of the tags. Nothing else has it signed, and it is never shown."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VaultState:
+    bucket: str = ""
+    """The name is drawn at random, so that no user can take it first."""
+    sealed: int = 0
+    """All records up to this one are in segments."""
+    years: int = 0
+    """The longest retention that was ever set."""
+    hold: str = ""
+    """The reason of a legal hold, while there is one."""
+    relock_after: str | None = None
+    """Objects behind this key may still be locked as `years` and `hold` were before. None: no object is."""
+
+
+class Vault:
+    """Every call raises what the object API and records raise."""
+
+    def __init__(self, *, meta: MetaClient, objects: Objects, reader: TrailReader, clock: Clock) -> None:
+        self._meta, self._objects, self._reader, self._clock = meta, objects, reader, clock
+        self._records = Records("audit.vault", VaultState, meta=meta, clock=clock)
+        self._tag_secret = b""
+
+    def state(self) -> VaultState:
+        """Returns what this node's copy of control says. It wakes nobody."""
+        return next((kept.value for kept in self._records.known(self._meta.view)), VaultState())
+
+    def years(self) -> int:
+        """Returns the retention. A setting that was lowered behind the API's back does not lower it."""
+        return max(self.state().years, RETENTION_YEARS.of(self._meta.view.topology()))
+
+    async def open(self) -> Kept[VaultState]:
+        """Returns the state as it is now, with the retention in force and a bucket that can be written."""
+        kept = await self._records.find(_NAME)
+        old = kept.value if kept else VaultState()
+        bucket = old.bucket or f"{BUCKET_PREFIX}{self._meta.random_id():016x}"
+        new = replace(old, bucket=bucket, years=max(old.years, self.years()))
+        if kept is None or new != old:
+            kept = await self._change(kept, replace(new, relock_after="" if old.bucket else None))
+        if (row := self._meta.view.bucket(bucket)) is None or not row.object_lock:
+            await self._make(bucket)
+        return kept
+
+    async def note_sealed(self, last: int) -> int:
+        """Notes that a segment ends at this record. Returns the last sealed one: another node may be further."""
+        state = await self._records.update(
+            _NAME, lambda old: replace(old or VaultState(), sealed=max(last, old.sealed if old else 0))
+        )
+        return state.sealed
+
+    async def set_hold(self, reason: str) -> VaultState:
+        """Places a legal hold on all that is and will be here. An empty reason releases it. `relock` applies that."""
+
+        def held(old: VaultState | None) -> VaultState:
+            old = old or VaultState()
+            changes = bool(old.bucket) and bool(old.hold) != bool(reason)
+            return replace(old, hold=reason, relock_after="" if changes else old.relock_after)
+
+        return await self._records.update(_NAME, held)
+
+    async def put(self, state: VaultState, stem: str, suffix: str, content: bytes) -> ObjectInfo:
+        """Stores a locked object under the key STEM.TAG.SUFFIX."""
+        until = self._clock.unix_ms() + years_ms(state.years)
+        lock = Lock(mode=LockMode.COMPLIANCE, until_unix_ms=until, hold=bool(state.hold))
+        key, body, headers = await self._key(stem, suffix), GivenBody(content), ObjectHeaders(lock=lock)
+        entry = await self._objects.put(TRANSFER, state.bucket, key, body, headers=headers, deadline=self._deadline())
+        now = (await self.open()).value
+        if (now.years, now.hold) != (state.years, state.hold):  # `relock` may have passed this key before it was there
+            await self._lock(replace(entry, lock=lock), now)
+        return entry
+
+    async def entries(self, prefix: str = "", *, after: str = "") -> AsyncGenerator[ObjectInfo, None]:
+        """Yields what `put` stored, by key, whatever was put over it or seems to have deleted it."""
+        kept = await self._records.find(_NAME)
+        if kept is None or not kept.value.bucket:
+            return
+        request = VersionRequest(bucket=kept.value.bucket, prefix=prefix, after_key=after, limit=200)
+        oldest: ObjectInfo | None = None
+        while True:
+            page = await self._objects.list_versions(TRANSFER, request, deadline=self._deadline())
+            for one in (version.object for version in page.versions if not version.marker):
+                if oldest is not None and oldest.key != one.key:
+                    yield oldest
+                oldest = one if await self._is_own(one.key) else None
+            if not page.truncated:
+                break
+            request = replace(request, after_key=page.next_key, after_version=page.next_version)
+        if oldest is not None:
+            yield oldest
+
+    async def read(self, entry: ObjectInfo) -> bytes:
+        opened = await self._objects.open(
+            TRANSFER, entry.bucket, entry.key, version=entry.version, deadline=self._deadline()
+        )
+        async with aclosing(opened.chunks()) as chunks:
+            return b"".join([bytes(chunk) async for chunk in chunks])
+
+    async def relock(self, count: int) -> None:
+        """Gives the next so many objects the retention and the hold that are in force."""
+        kept = await self.open()
+        state, after = kept.value, None
+        if state.relock_after is None:
+            return
+        async with aclosing(self.entries(after=state.relock_after)) as entries:
+            async for entry in entries:
+                await self._lock(entry, state)
+                if not (count := count - 1):
+                    after = entry.key
+                    break
+        await self._change(kept, replace(state, relock_after=after))
+
+    async def _change(self, old: Kept[VaultState] | None, new: VaultState) -> Kept[VaultState]:
+        """Raises Conflict meta.record_changed if another writer came between."""
+        revision = await self._records.put(_NAME, new, expected=old.revision if old else ABSENT)
+        return Kept(name=_NAME, value=new, revision=revision, sealed=b"")
+
+    async def _lock(self, entry: ObjectInfo, state: VaultState) -> None:
+        until = entry.modified_unix_ms + years_ms(state.years)
+        longer = until > max(entry.lock.until_unix_ms, self._clock.unix_ms())
+        await self._objects.lock_version(
+            TRANSFER,
+            entry.bucket,
+            entry.key,
+            version=entry.version,
+            retention=Lock(mode=LockMode.COMPLIANCE, until_unix_ms=until) if longer else None,
+            hold=bool(state.hold),
+            deadline=self._deadline(),
+        )
+
+    async def _make(self, bucket: str) -> None:
+        """Every step may be repeated. The owner is a user of the same name, whom nobody can sign in as."""
+        objects, owner = self._objects, Caller(user=bucket, access_key="", admin=True)
+        with suppress(AlreadyExists):
+            await self._meta.control(CreateUser(name=bucket, admin=False), deadline=self._deadline())
+        await self._meta.control(SetUserState(name=bucket, standing=Standing.DISABLED), deadline=self._deadline())
+        with suppress(AlreadyExists):
+            encryption = Encryption(mode=EncryptionMode.CLUSTER)
+            await objects.create_bucket(
+                owner, bucket, compression=COMPRESSION_LEVEL, encryption=encryption, deadline=self._deadline()
+            )
+        await objects.set_versioning(TRANSFER, bucket, Versioning.ENABLED, deadline=self._deadline())
+        await objects.set_document(TRANSFER, bucket, OBJECT_LOCK, encode_rule(LockRule()), deadline=self._deadline())
+
+    async def _is_own(self, key: str) -> bool:
+        tagged, _, suffix = key.rpartition(".")
+        return hmac.compare_digest(key.encode(), (await self._key(tagged.rpartition(".")[0], suffix)).encode())
+
+    async def _key(self, stem: str, suffix: str) -> str:
+        self._tag_secret = self._tag_secret or await self._reader.sign(_TAG_MESSAGE)
+        tag = hmac.digest(self._tag_secret, f"{stem}.{suffix}".encode(), "sha256").hex()[:_TAG_DIGITS]
+        return f"{stem}.{tag}.{suffix}"
+
+    def _deadline(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS

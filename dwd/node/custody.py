@@ -1,0 +1,35 @@
+"""The keeping of the audit trail on one node: its parts, and the workers that seal and anchor."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+
+from dwd.custody.anchors.book import BEHIND
+from dwd.custody.parts import Custody
+from dwd.node.background import Background
+
+
+@asynccontextmanager
+async def keeping(background: Background) -> AsyncIterator[Custody]:
+    metadata, workers = background.metadata, background.workers
+
+    async def needed_from() -> int | None:
+        return None
+
+    custody = Custody(
+        cluster=background.essentials.identity.cluster_id,
+        reader=metadata.trail_reader,
+        meta=metadata.client,
+        objects=background.objects,
+        remotes=background.dr.remotes,
+        links=background.regions.parts.links,
+        clock=background.essentials.clock,
+        needed_from=needed_from,
+    )
+    async with AsyncExitStack() as stack:
+        stack.callback(BEHIND.watch(custody.anchors.behind))
+        for worker in (custody.sealer, custody.anchors):
+            workers.add(worker)
+            stack.push_async_callback(workers.remove, worker.name)
+        yield custody

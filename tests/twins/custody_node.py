@@ -1,0 +1,92 @@
+"""The keeping of the trail on one node: real objects and metadata, a trail in memory, and a clock that can leap."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from dwd.audit.core.queries import Query
+from dwd.base.audit.acts import Act, Kind, Outcome
+from dwd.custody.exporting import Form, export
+from dwd.custody.history import History
+from dwd.custody.parts import Custody
+from dwd.meta.core.control.commands import SetSetting
+from dwd.runtime.worker import Progress
+from dwd.settings.declaration import AnySetting
+from tests.twins.manual_clock import ManualClock
+from tests.twins.memory_trail import CLUSTER, MemoryTrail
+from tests.twins.meta_nodes import CLOCK, soon
+from tests.twins.object_node import ObjectNode, object_node
+
+UNUSED: Any = None
+
+
+class Calendar(ManualClock):
+    """Deadlines run in real time, and the date stands still until a test moves it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.set_unix_ms(CLOCK.unix_ms())
+
+    def monotonic(self) -> float:
+        return CLOCK.monotonic()
+
+
+def act(at_ms: int = 1, **fields: Any) -> Act:
+    return Act(**{"at_ms": at_ms, "kind": Kind.READ, "outcome": Outcome.OK, "action": "s3:GetObject", **fields})
+
+
+def hot_history(trail: MemoryTrail) -> History:
+    """Returns the history of a trail that was never trimmed, which needs no node."""
+    return History(cluster=CLUSTER, reader=trail, vault=UNUSED, clock=ManualClock())
+
+
+async def exported(history: History, form: Form = Form.JSONL, **query: Any) -> bytes:
+    return b"".join([piece.data async for piece in export(history, Query(**query), form)])
+
+
+class Kept:
+    """`needed` is the oldest record that a sink waits for."""
+
+    def __init__(self, node: ObjectNode, *, remotes: Any = None, links: Any = None) -> None:
+        self.node, self.clock = node, Calendar()
+        self.trail = MemoryTrail(self.clock)
+        self.needed: int | None = None
+        self.custody = Custody(
+            cluster=CLUSTER,
+            reader=self.trail,
+            meta=node.meta,
+            objects=node.service,
+            remotes=remotes,
+            links=links,
+            clock=self.clock,
+            needed_from=self._needed_from,
+        )
+        self.history, self.vault, self.anchors = self.custody.history, self.custody.vault, self.custody.anchors
+
+    async def write(self, *users: str) -> None:
+        """Records an act of each user, a second apart, and signs a root."""
+        for user in users:
+            self.clock.advance(1)
+            self.trail.note(act(self.clock.unix_ms(), user=user))
+        await self.trail.root_now()
+
+    async def settle(self, days: float = 0) -> None:
+        """Lets days pass, and the sealer do all that it has to."""
+        self.clock.advance(days * 86_400)
+        while await self.custody.sealer.work() is Progress.BUSY:
+            continue
+
+    async def set(self, setting: AnySetting, text: str) -> None:
+        await self.node.meta.control(SetSetting(name=setting.name, value=text), deadline=soon())
+
+    async def _needed_from(self) -> int | None:
+        return self.needed
+
+
+@asynccontextmanager
+async def custody_node(root: Path, *, remotes: Any = None) -> AsyncIterator[Kept]:
+    async with object_node(root) as node:
+        yield Kept(node, remotes=remotes)
