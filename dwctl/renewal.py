@@ -18,6 +18,7 @@ from dwctl.context import ClusterContext
 from dwctl.files import write_whole
 from dwctl.papers import Papers, now_unix_ms, read_papers
 from dwctl.trust import learn_authorities
+from dwd.base.crypto_policy import CURVE
 from dwd.base.errors import DwError, StorageFailed
 
 if TYPE_CHECKING:
@@ -57,7 +58,7 @@ def new_key() -> bytes:
     from cryptography.hazmat.primitives.asymmetric import ec
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-    made = ec.generate_private_key(ec.SECP256R1())
+    made = ec.generate_private_key(getattr(ec, CURVE)())
     return made.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
         browsing_pb2_grpc,
         bucket_regions_pb2_grpc,
         bulk_pb2_grpc,
+        classes_pb2_grpc,
         conflicts_pb2_grpc,
         consensus_pb2_grpc,
         console_pb2_grpc,
@@ -81,6 +82,8 @@ class Services:
     )
     audit_pb = _messages("audit")
     audit: cached_property[audit_pb2_grpc.AuditStub] = _stub("audit", "AuditStub")
+    classes_pb = _messages("classes")
+    classes: cached_property[classes_pb2_grpc.DataClassesStub] = _stub("classes", "DataClassesStub")
     raft_pb = _messages("consensus")
     raft: cached_property[consensus_pb2_grpc.ConsensusStub] = _stub("consensus", "ConsensusStub")
     console_pb = _messages("console")

@@ -23,6 +23,8 @@ READING = frozenset(
         "bucket rules test",
         "cluster recover plan",
         "completion",
+        "compliance classes",
+        "compliance crypto",
         "debug bundle",
         "debug perf",
         "dev env",

@@ -12,6 +12,7 @@ from dwd.admin.context import AdminContext
 from dwd.admin.storage_classes import check_unused, forget_depots
 from dwd.admin.versioned import propose
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.connections.tls import client_context
 from dwd.dr.upkeep.registry import check_remote_unused
 from dwd.meta.core.control.queries import ListRemotes
 from dwd.meta.core.control.remote_commands import RemoveRemote, SetRemote
@@ -139,6 +140,6 @@ def check_authority(authority: bytes) -> None:
     """Raises InvalidArgument unless it is empty or holds certificates in PEM."""
     if authority:
         try:
-            _ = ssl.create_default_context(cadata=authority.decode("ascii"))
-        except (ssl.SSLError, UnicodeDecodeError, ValueError) as error:
+            _ = client_context(authority)
+        except (ssl.SSLError, ValueError) as error:
             raise InvalidArgument("remote.authority", "the authority's file has no PEM certificate") from error

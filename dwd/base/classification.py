@@ -14,7 +14,6 @@ from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import DAY_MS
 
 CLASSIFICATION = "classification"
 """The kind of the document."""
@@ -51,10 +50,10 @@ class Label:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Retention:
-    """No version of the class is deleted before it is `days` old."""
+    """No version of the class is deleted before it is so many `seconds` old."""
 
     data_class: DataClass
-    days: int
+    seconds: int
     everywhere: bool = False
     """It was set for all buckets, so a bucket that gains the class takes it over."""
 
@@ -92,8 +91,8 @@ class Classification:
 
     def kept_until(self, classes: Classes, written_unix_ms: int) -> int:
         """Returns when the retention of a version of these classes ends; 0 where it has none."""
-        days = max((one.days for one in self.retentions if one.data_class in classes), default=0)
-        return days and written_unix_ms + days * DAY_MS
+        seconds = max((one.seconds for one in self.retentions if one.data_class in classes), default=0)
+        return seconds and written_unix_ms + seconds * 1_000
 
     def hold_on(self, classes: Classes) -> Hold | None:
         """Returns one of the legal holds on these classes."""

@@ -3,12 +3,14 @@
 Every error carries a stable dotted `code` ("raft.not_leader"): scripts and tables match on it, never
 on the message. Three tables map errors outward: `dwd.gateway.errors` to S3/HTTP, `dwd.rpc.errors` to
 gRPC status, `dwd.base.exits` to the exit codes of dwctl. Messages say what happened, `hint` what to do
-next; neither ever holds a secret.
+next; neither ever holds a secret. Card numbers, which a key or a tag can bring in, are masked.
 """
 
 from __future__ import annotations
 
 from typing import ClassVar
+
+from dwd.base.card_numbers import mask_card_numbers
 
 FieldValue = str | int | float | bool
 
@@ -22,11 +24,13 @@ class DwError(Exception):
     retryable: ClassVar[bool] = False
 
     def __init__(self, code: str, message: str, *, hint: str = "", **fields: FieldValue) -> None:
-        super().__init__(message)
         self.code = code
-        self.message = message
-        self.hint = hint
+        self.message = mask_card_numbers(message)
+        self.hint = mask_card_numbers(hint)
         self.fields: dict[str, FieldValue] = fields
+        if isinstance(key := fields.get("key"), str):
+            fields["key"] = mask_card_numbers(key)
+        super().__init__(self.message)
 
     def __str__(self) -> str:
         return f"{self.message} ({self.code})"

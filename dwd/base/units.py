@@ -71,6 +71,23 @@ def parse_time(text: str, now_unix_ms: int) -> int:
     return max(1, round(1000 * moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()))
 
 
+def parse_period(text: str) -> int:
+    """Does as `parse_duration`, and also reads years: "6y". A year has 365 days and a quarter, so leap days count."""
+    years = re.fullmatch(r"(\d{1,3})y", text)
+    return _years(int(years[1])) if years else parse_duration(text)
+
+
+def format_period(seconds: int) -> str:
+    """Renders a time exactly, as `parse_period` reads it."""
+    if (years := seconds // (365 * DAY_SECONDS)) and _years(years) == seconds:
+        return f"{years}y"
+    return next(f"{seconds // size}{unit}" for unit, size in reversed(_SECONDS.items()) if seconds % size == 0)
+
+
+def _years(count: int) -> int:
+    return (365 * count + (count + 3) // 4) * DAY_SECONDS
+
+
 def format_duration(seconds: float) -> str:
     """Renders seconds as people read them: "850 ms", "12.3 s", "4 min 5 s", "30 min", "3 h 20 min"."""
     if round(seconds * 1000) < 1000:

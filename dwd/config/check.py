@@ -17,7 +17,9 @@ from dwd.base.errors import DwError
 from dwd.config.faults import Fault
 from dwd.config.settings import Settings
 from dwd.config.values import Address
+from dwd.connections.tls import server_context
 from dwd.security import identity
+from dwd.security.fips import OpenSsl, require_fips
 from dwd.security.peers import check_validity, load_certificate
 
 EARLIEST = datetime(2025, 1, 1, tzinfo=UTC)
@@ -28,6 +30,7 @@ def check(settings: Settings, *, clock: Clock, own_ports: Container[int] = ()) -
     """All faults. `own_ports`: those at which this node's daemon listens already; they are its to have again."""
     return [
         *_clock(clock),
+        *_fips(settings),
         *_directories(settings),
         *_identity(settings, clock),
         *_certificates(settings, clock),
@@ -39,6 +42,14 @@ def _clock(clock: Clock) -> Iterator[Fault]:
     now = datetime.fromtimestamp(clock.unix_ms() / 1000, UTC)
     if not EARLIEST <= now < LATEST:
         yield Fault(path="", message=f"this machine's clock says {now:%Y-%m-%d %H:%M} UTC", hint="set it, run NTP")
+
+
+def _fips(settings: Settings) -> Iterator[Fault]:
+    if settings.crypto.fips:
+        try:
+            require_fips(OpenSsl())
+        except DwError as error:
+            yield Fault(path="crypto.fips", message=error.message, hint=error.hint)
 
 
 def _directories(settings: Settings) -> Iterator[Fault]:
@@ -107,7 +118,7 @@ def _pair(listener: str, certificate: Path, key: Path, clock: Clock) -> Iterator
         yield Fault(path=f"tls.{listener}_certificate", message=error.message, hint=error.hint)
         return
     try:
-        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key, password=_no_password)
+        server_context().load_cert_chain(certificate, key, password=_no_password)
     except (ssl.SSLError, ValueError, OSError) as error:
         reason = error.reason if isinstance(error, ssl.SSLError) else str(error)
         yield Fault(path=f"tls.{listener}_key", message=f"{key} does not belong to {certificate}: {reason}")

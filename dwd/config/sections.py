@@ -127,6 +127,16 @@ class Tls(Section):
     admin_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
 
 
+class Crypto(Section):
+    """The cryptography of this process; `dwctl compliance crypto` shows how it stands."""
+
+    fips: bool = Field(
+        default=False,
+        description="Refuse to start unless OpenSSL's FIPS provider serves Python's OpenSSL and passes its self-test. "
+        "The environment variable OPENSSL_CONF brings the provider in.",
+    )
+
+
 class Identity(Section):
     """The certificates by which nodes know each other; every node renews its own."""
 

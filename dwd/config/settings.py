@@ -15,6 +15,7 @@ from dwd.config.rpc_section import Rpc
 from dwd.config.sections import (
     Blocks,
     Cluster,
+    Crypto,
     Device,
     Gc,
     Identity,
@@ -40,6 +41,7 @@ class Settings(Section):
     rpc: Rpc = Field(default_factory=Rpc)
     cluster: Cluster = Field(default_factory=Cluster)
     tls: Tls = Field(default_factory=Tls)
+    crypto: Crypto = Field(default_factory=Crypto)
     identity: Identity = Field(default_factory=Identity)
     device: tuple[Device, ...] = Field(default=(), max_length=DEVICES_MAX)
     s3: S3 = Field(default_factory=S3)

@@ -102,7 +102,7 @@ class Case:
             keep=keep,
             who=self.who,
             automatic=self.automatic,
-            lock=lock_for(self.context, self.row, DEFAULT),
+            lock=lock_for(self.context, self.row, self.record.key, DEFAULT),
         )
 
     async def _close(self, command: CloseConflict, deadline: float) -> Receipt:

@@ -26,6 +26,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from yarl import URL
 
 from dwd.base.errors import PermissionDenied, Unavailable
+from dwd.connections.tls import client_context
 
 DIAL_SECONDS = 3.0
 """An address that stays silent so long gives way to the next one."""
@@ -117,7 +118,7 @@ async def posted(
     try:
         async with asyncio.timeout(seconds):
             target = URL(url)
-            tls = ssl.create_default_context(cadata=authority.decode()) if authority else True
+            tls = await asyncio.to_thread(client_context, authority) if target.scheme == "https" else True
             addresses = await permitted_addresses(target.raw_host or "", target.port or 0, reach)
             connector = aiohttp.TCPConnector(resolver=_Pinned(addresses), use_dns_cache=False, ssl=tls)
             async with (

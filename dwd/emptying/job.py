@@ -20,6 +20,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_queries import GetJob
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.usage import usage
+from dwd.meta.view import ControlView
 from dwd.objects.consistency import elsewhere
 
 
@@ -37,7 +38,7 @@ class EmptyingKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         listing = self._listing(arguments)
         bucket = await listing.bucket()
-        self._require_possible(bucket)
+        require_possible(self._meta.view, bucket)
         found = await self._estimate(listing, bucket)
         amount = f"{'' if found.whole else 'more than '}{found.count:,} {_unit(listing, bucket)}"
         return JobPlan(
@@ -81,20 +82,6 @@ class EmptyingKind:
     def _listing(self, arguments: Mapping[str, str]) -> Listing:
         return Listing(meta=self._meta, clock=self._clock, wish=read_wish(self.name, arguments))
 
-    def _require_possible(self, bucket: BucketRow) -> None:
-        view = self._meta.view
-        federation = view.federation()
-        if federation is None:
-            return
-        if not (settings := view.replication(bucket.name)).holds_all(federation.own):
-            raise elsewhere(federation, settings, bucket.name)
-        if view.pact(bucket.name):
-            raise SafetyRefused(
-                "emptying.strong_bucket",
-                f"bucket {bucket.name} is `strong`: its regions vote on every key, so keys cannot go in batches",
-                hint=f"first say `dwctl geo bucket {bucket.name} --consistency local`",
-            )
-
     async def _estimate(self, listing: Listing, bucket: BucketRow) -> Glance:
         found = await listing.glance(bucket)
         if found.whole or listing.wish.prefix:
@@ -102,6 +89,21 @@ class EmptyingKind:
         held = [one async for one in usage(self._meta, [bucket.name], deadline=listing.soon())]
         count, size = sum(one.objects for one in held), sum(one.bytes for one in held)
         return Glance(count=count, size=size, locked=found.locked, whole=True)
+
+
+def require_possible(view: ControlView, bucket: BucketRow) -> None:
+    """Raises where this region cannot delete the bucket's objects in batches."""
+    federation = view.federation()
+    if federation is None:
+        return
+    if not (settings := view.replication(bucket.name)).holds_all(federation.own):
+        raise elsewhere(federation, settings, bucket.name)
+    if view.pact(bucket.name):
+        raise SafetyRefused(
+            "emptying.strong_bucket",
+            f"bucket {bucket.name} is `strong`: its regions vote on every key, so keys cannot go in batches",
+            hint=f"first say `dwctl geo bucket {bucket.name} --consistency local`",
+        )
 
 
 def _unit(listing: Listing, bucket: BucketRow) -> str:
@@ -127,5 +129,6 @@ def _locked(ended: Progress) -> Conflict:
     return Conflict(
         "emptying.locked",
         f"all is deleted but {ended.refused:,} versions, which are locked or hide locked ones{named}",
-        hint="start it again once the locks have ended, or lift legal holds and governance with an S3 client",
+        hint="start it again once the locks have ended, or lift legal holds and governance with an S3 client; "
+        "`dwctl compliance classes` shows what data classes keep",
     )

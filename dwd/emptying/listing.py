@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.base.clock import Clock
-from dwd.base.errors import NotFound
+from dwd.base.errors import Conflict, NotFound
 from dwd.base.versions import Versioning
 from dwd.emptying.core.wish import Wish
 from dwd.meta.client import MetaClient
@@ -14,6 +14,8 @@ from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.shard.queries import ListObjects, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
+from dwd.objects.context import converted
+from dwd.objects.keeping import as_kept, keeping_of
 
 CALL_SECONDS = 20.0
 PAGE = 1_000
@@ -22,7 +24,10 @@ GLANCE_PAGES = 10
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Page:
-    """Versions by key, newest first. If there are `more`, they lie behind `key` and `version`."""
+    """Versions by key, newest first. If there are `more`, they lie behind `key` and `version`.
+
+    Their locks include what their data classes ask.
+    """
 
     rows: tuple[ObjectRow, ...]
     more: bool
@@ -55,6 +60,17 @@ class Listing:
             )
         return row
 
+    async def same_bucket(self, created: int) -> BucketRow:
+        """Does as `bucket`. Raises Conflict emptying.another_bucket unless that is the one which was `created` then."""
+        row = await self.bucket()
+        if row.created != created:
+            raise Conflict(
+                "emptying.another_bucket",
+                f"bucket {row.name} was deleted and made anew since the job was started",
+                hint="start the job again if the new bucket is meant",
+            )
+        return row
+
     def marking(self, bucket: BucketRow) -> Versioning:
         """Returns how objects get delete markers, or OFF if they go for good."""
         return Versioning.OFF if self.wish.all_versions else bucket.versioning
@@ -67,7 +83,9 @@ class Listing:
             return Page(rows=objects.objects, more=objects.truncated, key=objects.next_after)
         query = ListVersions(bucket=name, prefix=prefix, after_key=key, after_version=version, limit=PAGE)
         found = await self.meta.list_versions(query, deadline=self.soon())
-        return Page(rows=found.versions, more=found.truncated, key=found.next_key, version=found.next_version)
+        keeping = keeping_of(self.meta.view, bucket)
+        rows = await converted(as_kept(keeping, row) for row in found.versions) if keeping.keeps else found.versions
+        return Page(rows=rows, more=found.truncated, key=found.next_key, version=found.next_version)
 
     async def uploads(self, key: str, upload: str) -> UploadsAnswer:
         query = ListUploads(

@@ -8,12 +8,13 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import groupby
 
 from dwd.base.errors import Conflict, NotFound, Unavailable
+from dwd.base.ids import Stamp
 from dwd.base.json_form import from_json, to_json
 from dwd.base.versions import CURRENT, Versioning
 from dwd.emptying.core.progress import Phase, Progress
@@ -25,17 +26,36 @@ from dwd.meta.core.shard.batches import batches
 from dwd.meta.core.shard.commands import AbortUpload, HoldFence
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.objects.context import upgrade_under_way
+from dwd.objects.keeping import keeping_of
 from dwd.runtime.abreast import abreast
 from dwd.runtime.pacing import Pacer
 
 ABORTS_AT_ONCE = 16
 
 
-class Walk:
-    """One runner's walk, from the job's cursor on. `created` tells the bucket from a later one of the same name."""
+async def time_of_shards(job: RunningJob, listing: Listing) -> Stamp:
+    """Takes the time from the shards: they stamp the versions, and their clocks may differ from this one."""
+    stamps = [(await job.shard(group, HoldFence())).stamp for group in listing.meta.holders(listing.wish.bucket)]
+    if not stamps:
+        raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
+    return max(stamps)
 
-    def __init__(self, job: RunningJob, listing: Listing, *, created: int) -> None:
-        self._job, self._listing, self._created = job, listing, created
+
+class Walk:
+    """One runner's walk, from the job's cursor on. `created` tells the bucket from a later one of the same name.
+
+    It passes over the versions and uploads that are not `chosen`.
+    """
+
+    def __init__(
+        self,
+        job: RunningJob,
+        listing: Listing,
+        *,
+        created: int,
+        chosen: Callable[[ObjectRow | UploadRow], bool] = lambda _: True,
+    ) -> None:
+        self._job, self._listing, self._created, self._chosen = job, listing, created, chosen
         self._meta, self._clock, self._wish = listing.meta, listing.clock, listing.wish
         self._pacer = Pacer(self._wish.pace)
 
@@ -43,7 +63,7 @@ class Walk:
         """Returns what the last pass found. Raises NotFound or Conflict once the bucket is gone."""
         at = from_json(Progress, self._job.cursor) if self._job.cursor else await self._begin()
         while True:
-            began, bucket = self._clock.monotonic(), await self._bucket()
+            began, bucket = self._clock.monotonic(), await self._listing.same_bucket(self._created)
             if at.phase is Phase.COUNT:
                 at = await self._count(bucket, at)
             elif at.phase is Phase.UPLOADS:
@@ -57,23 +77,10 @@ class Walk:
             await self._job.wait(self._pacer.pause_after(self._clock.monotonic() - began))
 
     async def _begin(self) -> Progress:
-        """Takes the time from the shards: they stamp the versions, and their clocks may differ from this one."""
-        stamps = [(await self._job.shard(group, HoldFence())).stamp for group in self._meta.holders(self._wish.bucket)]
-        if not stamps:
-            raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
-        at = Progress(until=max(stamps), phase=Phase.UPLOADS if self._job.plan.total else Phase.COUNT)
+        until = await time_of_shards(self._job, self._listing)
+        at = Progress(until=until, phase=Phase.UPLOADS if self._job.plan.total else Phase.COUNT)
         await self._job.report(cursor=to_json(at), flush=True)
         return at
-
-    async def _bucket(self) -> BucketRow:
-        row = await self._listing.bucket()
-        if row.created != self._created:
-            raise Conflict(
-                "emptying.another_bucket",
-                f"bucket {row.name} was deleted and made anew since the job was started",
-                hint="start the job again if the new bucket is meant",
-            )
-        return row
 
     async def _count(self, bucket: BucketRow, at: Progress) -> Progress:
         page = await self._listing.page(bucket, at.key, at.version)
@@ -91,7 +98,8 @@ class Walk:
                 await self._job.shard(self._meta.view.group_of(row.bucket, row.key), command)
 
         page = await self._listing.uploads(at.key, at.upload)
-        await abreast((row for row in page.uploads if row.initiated <= at.until), abort, at_once=ABORTS_AT_ONCE)
+        due = (row for row in page.uploads if row.initiated <= at.until and self._chosen(row))
+        await abreast(due, abort, at_once=ABORTS_AT_ONCE)
         if not page.truncated:
             return at.begin(Phase.VERSIONS)
         return replace(at, key=page.uploads[-1].key, upload=page.uploads[-1].upload)
@@ -99,7 +107,7 @@ class Walk:
     async def _delete_page(self, bucket: BucketRow, at: Progress) -> tuple[Progress, bool]:
         """Returns the progress behind the next page, and whether the pass has more pages."""
         page = await self._listing.page(bucket, at.key, at.version)
-        due = [row for row in reversed(page.rows) if row.modified <= at.until]
+        due = [row for row in reversed(page.rows) if row.modified <= at.until and self._chosen(row)]
         if page.more and not at.passes:
             # The last key may have older versions on the next page. Its latest one waits for the next pass.
             kept = [row for row in due if not (row.latest and row.key == page.key)]
@@ -120,6 +128,8 @@ class Walk:
     async def _delete(self, bucket: BucketRow, at: Progress, due: Sequence[ObjectRow]) -> int:
         """Returns how many versions went."""
         marking, gone = self._listing.marking(bucket), 0
+        if marking is Versioning.OFF and keeping_of(self._meta.view, bucket).keeps:  # shards know nothing of classes
+            due = [row for row in due if not row.lock.protects(self._clock.unix_ms())]
         for group, rows in groupby(due, lambda row: self._meta.view.group_of(row.bucket, row.key)):
             for some in batches(rows, lambda row: row.size):
                 named = tuple(

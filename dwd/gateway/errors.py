@@ -11,6 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.base import errors
+from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import DwError
 from dwd.gateway.core.versions import deletion_headers
 from dwd.s3protocol.xml_write import document, element
@@ -192,7 +193,8 @@ def error_document(error: DwError, answer: S3Error, *, resource: str, request_id
             for name, value in error.fields.items()
             if not isinstance(value, float) and name not in _TOLD_IN_HEADERS
         ]
-    content += [element("Resource", resource), element("RequestId", request_id), element("HostId", request_id)]
+    content += [element("Resource", mask_card_numbers(resource))]
+    content += [element("RequestId", request_id), element("HostId", request_id)]
     return document("Error", *content, namespace=False)
 
 

@@ -60,7 +60,9 @@ class Actor:
         await self._abort(page.uploads)
 
     async def _expire(self, due: Sequence[DueVersion]) -> None:
-        for some in batches(due, lambda one: one.version.object.size):
+        now = self.clock.unix_ms()  # a shard knows the lock of a version, but not what its data class keeps
+        free = (one for one in due if not (one.version.newer and one.version.object.lock.protects(now)))
+        for some in batches(free, lambda one: one.version.object.size):
             command = ExpireVersions(
                 bucket=self.bucket.name,
                 bucket_epoch=self.bucket.epoch,

@@ -16,6 +16,7 @@ from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.objects.core.headers import decode_more
 from dwd.objects.core.lifecycle_judge import STANDARD, Aging, Calendar, Due, aborts, judge
 from dwd.objects.core.lifecycle_rules import Rules
+from dwd.objects.keeping import as_kept, keeping_of
 from dwd.runtime.turns import in_turns
 
 JUDGED_A_PIECE = 2_000
@@ -84,10 +85,11 @@ class Looker:
     def _judged(self, versions: tuple[AgedVersion, ...], as_of_ms: int) -> Work[tuple[DueVersion, ...]]:
         found, keeps_versions = [], self.bucket.versioning is not Versioning.OFF
         piece = max(1, JUDGED_A_PIECE // len(self.rules.rules))
+        keeping = keeping_of(self.meta.view, self.bucket)
         for number, version in enumerate(versions, 1):
             due = judge(self.rules, aging_of(version), as_of_ms, keeps_versions=keeps_versions, calendar=self.calendar)
             if due is not None:
-                found.append(DueVersion(version=version, due=due))
+                found.append(DueVersion(version=replace(version, object=as_kept(keeping, version.object)), due=due))
             if not number % piece:
                 yield
         return tuple(found)

@@ -215,10 +215,10 @@ class MetaClient:
         await self.following(lambda: bucket_settings.change(self, command, deadline=deadline), deadline=deadline)
 
     async def set_bucket_document(
-        self, name: str, kind: str, document: bytes, *, fenced: bool, deadline: float
+        self, name: str, kind: str, document: bytes, *, fenced: bool, replaces: bytes | None = None, deadline: float
     ) -> None:
         """Keep a document of the bucket; a `fenced` one is kept once every shard knows. Raises NotFound, Busy."""
-        command = SetBucketDocument(bucket=name, kind=kind, document=document, fenced=fenced)
+        command = SetBucketDocument(bucket=name, kind=kind, document=document, fenced=fenced, replaces=replaces)
         await self.following(
             lambda: bucket_settings.change(self, command, tell=fenced, deadline=deadline), deadline=deadline
         )

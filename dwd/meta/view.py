@@ -24,7 +24,7 @@ from dwd.meta.core.control.quota_commands import Holder, Quota
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.remote_rows import RemoteRow
-from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, ShardRange, UserRow, shard_key
+from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, ShardRange, UserRow, shard_key
 from dwd.meta.core.control.shared import accounts, charter
 from dwd.meta.core.control.shared.commands import AccountKind
 from dwd.meta.core.control.state import Part
@@ -225,6 +225,10 @@ class ControlView:
             self._versions[Part.USERS],
             lambda: self._read(lambda reader: read.access_key(reader, access_key)),
         )
+
+    def oldest_access_key(self) -> AccessKeyRow | None:
+        """Returns the oldest that is enabled, read anew each time."""
+        return self._read(read.oldest_access_key)
 
     def api_token(self, token: str) -> ApiTokenRow | None:
         return self._api_tokens.get(

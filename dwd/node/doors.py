@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from dwd.audit.ports import Trail
 from dwd.audit.witness.levels import Levels
 from dwd.audit.witness.witness import TrailWitness
 from dwd.base.clock import Clock
+from dwd.classification.auditing import demand, is_regulated
 from dwd.doors.seam import Seam
 from dwd.meta.view import ControlView
 
-GUARDED: tuple[Callable[[ControlView, str], bool], ...] = ()
+GUARDED: tuple[Callable[[ControlView, str], bool], ...] = (is_regulated,)
 """Each says by control whether checks or demands apply to a bucket. Gateway workers pass its requests on."""
 
 
@@ -27,6 +29,7 @@ def witnessing(seam: Seam, trail: Trail, view: ControlView, clock: Clock) -> Ite
     seam.witness = witness
     seam.observers.append(witness.observe)
     seam.demands.append(lambda request: levels.of(view.topology(), request.bucket))
+    seam.demands.append(partial(demand, view))
     try:
         yield witness
     finally:

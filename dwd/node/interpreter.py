@@ -11,6 +11,7 @@ from dwd.runtime.allocator import give_memory_back
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.descriptors import RESERVE, RESERVED, DescriptorLimit, raise_limit
 from dwd.runtime.process_metrics import watch_process
+from dwd.security.fips import OpenSsl, require_fips
 
 GC_THRESHOLDS = (5_000, 3, 400)
 """A collection holds the event loop for about half a microsecond an object. The first two numbers bound what all but
@@ -19,7 +20,12 @@ full ones look through (25,000 objects), the third keeps those rare. `gc.freeze`
 
 
 def prepare_process(settings: Settings) -> DescriptorLimit:
-    """Sets up the allocator, file descriptors, the log and the metrics of the process."""
+    """Sets up the allocator, file descriptors, the log and the metrics of the process.
+
+    Raises SafetyRefused where FIPS mode is asked for and cannot be had.
+    """
+    if settings.crypto.fips:
+        require_fips(OpenSsl())
     give_memory_back()
     limit = raise_limit()
     RESERVED.hold(RESERVE)

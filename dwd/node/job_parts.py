@@ -51,6 +51,8 @@ def job_parts(
         regions=regions,
         dr=dr,
         shards=shards.survey,
+        trail=metadata.trail,
+        trail_reader=metadata.trail_reader,
         failover=failover_parts(essentials, network, metadata, survey),
     )
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import structlog
 
 from dwd.admin.context import RegionParts
+from dwd.audit.ports import Trail, TrailReader
 from dwd.base.clock import Clock
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import ErasureBlockStore
@@ -35,6 +36,7 @@ from dwd.jobs.kinds import JobKind
 from dwd.jobs.runner import JobRunner
 from dwd.meta.client import MetaClient
 from dwd.node.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
+from dwd.node.classification import disposal_kind
 from dwd.node.dr.backup import backup_kinds
 from dwd.node.dr.drills import drill_kind
 from dwd.node.dr.restore import restore_kinds
@@ -75,6 +77,8 @@ class KindParts:
     dr: DrParts
     shards: ShardSurvey
     failover: LocalParts
+    trail: Trail
+    trail_reader: TrailReader
 
 
 def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
@@ -102,6 +106,7 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         *upkeep_kinds(parts.dr),
         CopyKind(parts.places),
         *emptying_kinds(parts.meta, parts.clock),
+        disposal_kind(parts.dr, parts.recount, parts.topology, parts.trail, parts.trail_reader),
         SplitKind(Steps(parts.meta, parts.clock)),
         MergeKind(Steps(parts.meta, parts.clock)),
         MoveKind(meta=parts.meta, survey=parts.shards, clock=parts.clock),

@@ -18,6 +18,7 @@ from typing import Protocol, TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.ids import NodeId, hex_id
+from dwd.classification.rotations import note_rotation
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.key_commands import RetireKeys, RewrapBoxes, RotateKeyring
 from dwd.meta.core.control.queries import GetTopology, ListBoxes, Topology
@@ -102,6 +103,7 @@ class RotateKind:
         version = 1 + int(json.loads(job.plan.details)["from"])
         await self._adopted(job, lambda: self._ring.versions == (version,))
         await self._wrap(job, version)
+        await note_rotation(job, self._clock)
         job.conclude(f"all keys are wrapped by version {version}; older versions are gone from every node's ring")
 
     async def cancelled(self, job: RunningJob) -> None:

@@ -9,6 +9,7 @@ import structlog
 
 from dwd.base.errors import DwError
 from dwd.blocks.store import ErasureBlockStore, StoreOptions
+from dwd.classification.screening import WriteScreen
 from dwd.devices.fragments import FragmentRouter
 from dwd.meta.client import MetaClient
 from dwd.node.control_topology import ControlTopology
@@ -63,6 +64,7 @@ async def open_objects(basics: Basics, meta: MetaClient, store: ErasureBlockStor
                     inline_bytes_max=basics.settings.s3.inline_bytes_max,
                     rooms=Rooms(basics.clock),
                     bundler=Bundler(store, tasks, basics.settings.s3.bundled_bytes_max),
+                    screen=WriteScreen(meta=meta, threads=hashing, tasks=tasks, clock=basics.clock, rng=basics.rng),
                     rules=Rules(meta),
                     quotas=Quotas(meta, basics.clock),
                 )

@@ -14,6 +14,7 @@ from dwd.admin.rpc.browsing import BrowsingServicer
 from dwd.admin.rpc.bucket_access import BucketAccessServicer
 from dwd.admin.rpc.bucket_regions import BucketRegionsServicer
 from dwd.admin.rpc.bulk import BulkServicer
+from dwd.admin.rpc.classes.servicer import DataClassesServicer
 from dwd.admin.rpc.cluster_settings.servicer import ClusterSettingsServicer
 from dwd.admin.rpc.conflicts import ConflictsServicer
 from dwd.admin.rpc.consensus import ConsensusServicer
@@ -68,6 +69,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         ConflictsServicer(context),
         ConsensusServicer(context),
         ConsoleServicer(context),
+        DataClassesServicer(context),
         DevicesServicer(context),
         DiagnosisServicer(context),
         DrillsServicer(context),

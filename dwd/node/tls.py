@@ -8,6 +8,7 @@ from pathlib import Path
 import structlog
 
 from dwd.base.errors import InvalidArgument
+from dwd.connections.tls import server_context
 from dwd.runtime.worker import Progress
 
 RELOAD_SECONDS = 30.0
@@ -24,8 +25,7 @@ class ReloadingTls:
         self.name = f"node.tls.{listener}"
         self._certificate = certificate
         self._key = key
-        self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self.context.minimum_version = ssl.TLSVersion.TLSv1_2
+        self.context = server_context()
         self._seen = self._stamps()
         try:
             self.context.load_cert_chain(certificate, key)

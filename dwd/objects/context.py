@@ -39,10 +39,12 @@ from dwd.objects.core.headers import DEFAULT, decode_headers, decode_more
 from dwd.objects.core.locking import decode_rule, lock_of
 from dwd.objects.core.version_names import version_name
 from dwd.objects.judges import Judges
+from dwd.objects.keeping import keeping_of, retained
 from dwd.objects.quotas import Quotas
 from dwd.objects.regions_port import Change, RegionsSocket, plugged
 from dwd.objects.restores_port import RestoresSocket
 from dwd.objects.rooms import Rooms
+from dwd.objects.screen_port import Screen
 from dwd.objects.values import BucketInfo, ObjectHeaders, ObjectInfo, ReplicationStatus
 from dwd.placement.goals import policy_of
 from dwd.placement.policies import class_policy
@@ -77,6 +79,8 @@ class Context:
     quotas: Quotas
     bundler: Bundler | None = None
     """Without one, no objects share a block."""
+    screen: Screen | None = None
+    """Without one, classification refuses no write. What dwd writes for itself goes without."""
     judges: Judges = field(default_factory=Judges)
     regions: RegionsSocket = field(default_factory=RegionsSocket)
     restores: RestoresSocket = field(default_factory=RestoresSocket)
@@ -181,12 +185,14 @@ def policy_for(context: Context, row: BucketRow, storage_class: str) -> Policy:
     return class_policy(storage_class, policy_of(row, topology), topology)
 
 
-def lock_for(context: Context, row: BucketRow, headers: ObjectHeaders) -> Lock:
+def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders) -> Lock:
     """The lock of a version that is written now. Raises InvalidArgument objects.bucket_without_lock."""
     rule = decode_rule(row.object_lock)
     if rule is None and headers.lock is not None:
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
-    return lock_of(rule, headers.lock, context.clock.unix_ms())
+    now, keeping = context.clock.unix_ms(), keeping_of(context.meta.view, row)
+    lock = lock_of(rule, headers.lock, now)
+    return retained(lock, keeping.kept_until(keeping.of(key, headers.tags), now)) if keeping.retentions else lock
 
 
 def bucket_info(row: BucketRow) -> BucketInfo:

@@ -239,7 +239,7 @@ async def _share(
                 source_version=reader.version,
                 source_seen=reader.seen,
                 versioning=now.versioning,
-                lock=lock_for(context, now, kept),
+                lock=lock_for(context, now, key, kept),
             ),
             deadline=deadline,
         )

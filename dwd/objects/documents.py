@@ -6,6 +6,8 @@ from hashlib import sha256
 
 from dwd.access.actions import Action
 from dwd.base.audit.acts import TEXT_BYTES_MAX
+from dwd.base.classification import CLASSIFICATION
+from dwd.base.classification import VERSION as CLASSIFICATION_VERSION
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.pacts import not_offered
@@ -21,11 +23,11 @@ from dwd.objects.context import Context, fresh_bucket, upgrade_under_way
 from dwd.objects.strong_settings import hindrance
 from dwd.objects.values import Caller
 
-_SINCE = {RULES: RULES_VERSION}
+_SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION}
 """Kinds that nodes of an earlier version of control would not go by."""
 _WITH_WEBHOOKS = "notification"
 """The path of a webhook may be its secret."""
-FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES})
+FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION})
 """Kinds that writes go by: acknowledged once no shard takes a write that went by the earlier one."""
 
 
@@ -79,14 +81,18 @@ async def set_document(
     await keep_document(context, row.name, kind, document, deadline=deadline)
 
 
-async def keep_document(context: Context, bucket: str, kind: str, document: bytes, *, deadline: float) -> None:
+async def keep_document(
+    context: Context, bucket: str, kind: str, document: bytes, *, replaces: bytes | None = None, deadline: float
+) -> None:
     """Whoever asks. When this returns, this node's copy of control has the document."""
     require_known(context, _SINCE.get(kind, DOCUMENTS_VERSION))
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
     if federation and pact and (what := hindrance(federation.charter, pact, {kind: document})):
         raise not_offered(bucket, what)
     before = await kept_document(context, bucket, kind, deadline=deadline)
-    await context.meta.set_bucket_document(bucket, kind, document, fenced=kind in FENCED, deadline=deadline)
+    await context.meta.set_bucket_document(
+        bucket, kind, document, fenced=kind in FENCED, replaces=replaces, deadline=deadline
+    )
     changed(kind, _told(kind, before), _told(kind, document))
     await fresh_bucket(context, bucket, deadline=deadline)
 

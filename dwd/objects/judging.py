@@ -9,19 +9,16 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
-from dwd.base.errors import NotFound, Unavailable
 from dwd.meta.core.control.documents import RULES
 from dwd.meta.core.control.queries import GetBucketDocuments
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.queries import GetPart
 from dwd.meta.core.shard.rows import UploadRow
-from dwd.objects.at_rest import Unsealer
 from dwd.objects.context import Context
 from dwd.objects.core.content_judge import Judge, judge_by
 from dwd.objects.core.content_rules import decode_rules
 from dwd.objects.core.headers import decode_headers
-from dwd.objects.core.ranges import ByteRange
-from dwd.objects.read import Reader
+from dwd.objects.keeping import changing
+from dwd.objects.screening import is_screened, read_part, screened
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Checksum, ObjectHeaders
 from dwd.runtime.files import Buffer
@@ -54,16 +51,11 @@ def require_same_rules(seen: BucketRow, now: BucketRow) -> BucketRow:
     return now
 
 
-def changing(bucket: str) -> Unavailable:
-    return Unavailable(
-        "objects.bucket_changing", f"the rules of bucket {bucket} were changed meanwhile", hint="try again"
-    )
-
-
 async def judged(
     context: Context, row: BucketRow, key: str, headers: ObjectHeaders, body: Body, *, deadline: float
 ) -> Body:
     """`body`, which the rules of its bucket will judge while it is read. Raises what they say to key and headers."""
+    body = screened(context, row.name, key, headers, body)
     judge = await judge_for(context, row, deadline=deadline)
     if judge is None:
         return body
@@ -75,12 +67,13 @@ async def judge_copy(
     context: Context, row: BucketRow, key: str, headers: ObjectHeaders, size: int, *, deadline: float
 ) -> bool:
     """Judge a copy by what is known of it; whether its bytes have to be looked at too, by `judged`."""
+    looked_at = is_screened(context, row.name, key, headers)
     judge = await judge_for(context, row, deadline=deadline)
     if judge is None:
-        return False
+        return looked_at
     judge.admit(key, headers)
     judge.admit_size(size)
-    return judge.looks_inside
+    return looked_at or judge.looks_inside
 
 
 class _JudgedBody:
@@ -137,14 +130,6 @@ async def judge_upload(
     if not judge.looks_inside:
         return
     wanted = HEAD_BYTES if judge.schema is None else size
-    query = GetPart(bucket=row.name, key=begun.key, upload=begun.upload, number=first, length=wanted)
-    answer = await context.meta.read(query, deadline=deadline)
-    if answer.object is None:
-        raise NotFound("objects.no_such_upload", f"the upload of {row.name}/{begun.key} is over")
-    unsealer = Unsealer(context.keys, row, begun.key, begun.sealing, b"")
-    span = ByteRange(start=0, end=min(wanted, answer.object.size))
-    reader = Reader(context, answer.object, answer, span, unsealer)
-    async with aclosing(reader.chunks()) as chunks:
-        pieces = [chunk async for chunk in chunks]
-    judge.admit_head(headers, b"".join(pieces)[:HEAD_BYTES])
-    await judge_document(context, judge, headers, pieces)
+    head = await read_part(context, row, begun, first, 0, wanted, deadline=deadline)
+    judge.admit_head(headers, head[:HEAD_BYTES])
+    await judge_document(context, judge, headers, [head])

@@ -32,6 +32,7 @@ from dwd.objects.listing import upload_info
 from dwd.objects.new_objects import admit
 from dwd.objects.put import kept_headers, shard_precondition
 from dwd.objects.regions_port import Majority, plugged
+from dwd.objects.screening import is_screened, screen_edges, screened_part
 from dwd.objects.upload import Target, Upload
 from dwd.objects.upload_port import Body
 from dwd.objects.values import (
@@ -77,6 +78,7 @@ async def create_upload(
     judge = await judge_for(context, row, deadline=deadline)
     if judge is not None:
         judge.admit_upload(key, headers, encryption)
+    is_screened(context, bucket, key, headers)
     upload = f"{context.meta.random_id():016x}{context.meta.random_id():016x}"
     protection = protect(context.keys, row, key, encryption, headers)
     sealing = protection.sealing()
@@ -132,7 +134,7 @@ async def put_part(
     said = decode_headers(begun.headers)
     level, target = packing_level(row, said), Target(row, key, said.storage_class)
     upload = Upload(context, target, lambda: unsealer.packer(level, salt), inline=False, deadline=deadline)
-    stored = await upload.run(body)
+    stored = await upload.run(screened_part(context, begun, body))
     checksum = body.checksum()
     staged = stored.staged or context.meta.random_id()
 
@@ -205,6 +207,7 @@ async def complete_upload(
     judge = await judge_for(context, row, deadline=deadline)
     if judge is not None:
         await judge_upload(context, judge, row, begun, made.size, made.chosen[0].number, deadline=deadline)
+    await screen_edges(context, row, begun, [stored[one.number] for one in made.chosen], deadline=deadline)
     condition, headers = shard_precondition(precondition), decode_headers(begun.headers)
     receipt = await propose(
         context,
@@ -219,7 +222,7 @@ async def complete_upload(
             checksum=checksum_text(made.checksum),
             precondition=condition,
             versioning=now.versioning,
-            lock=lock_for(context, now, headers),
+            lock=lock_for(context, now, key, headers),
         ),
         deadline=deadline,
     )

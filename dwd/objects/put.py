@@ -55,7 +55,7 @@ async def put(
     def command(row: BucketRow) -> commands.PutObject:
         return commands.PutObject(
             versioning=row.versioning,
-            lock=lock_for(context, row, headers),
+            lock=lock_for(context, row, key, headers),
             bucket=bucket,
             key=key,
             bucket_epoch=protection.require_current(row).epoch,

@@ -15,6 +15,7 @@ from dwd.objects.context import Context, propose
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.multipart import upload_for_part
 from dwd.objects.read import Reader
+from dwd.objects.screening import is_screened
 from dwd.objects.values import Caller, PartInfo
 
 KEPT_PER_BYTE_MAX = 3
@@ -39,11 +40,12 @@ async def share_part(
 ) -> PartInfo | None:
     """Makes a part of a range that passed `can_share`. Raises as `put_part` does.
 
-    Returns None where the bytes have to be written after all: the upload is sealed or has a storage class, the
-    source changed meanwhile, or the shard does not know extents yet.
+    Returns None where the bytes have to be written after all: the upload is sealed, screened or has a storage
+    class, the source changed meanwhile, or the shard does not know extents yet.
     """
     row, begun = await upload_for_part(context, caller, source.info.bucket, key, upload_id, number, deadline=deadline)
-    if begun.sealing or decode_headers(begun.headers).storage_class:
+    headers = decode_headers(begun.headers)
+    if begun.sealing or headers.storage_class or is_screened(context, row.name, key, headers):
         return None
     size = source.range.end - source.range.start
     await context.quotas.admit_part(row, size, deadline=deadline)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from dwd.access.actions import Action
 from dwd.access.facts import NOTHING_SAID, Said, hold_said, retention_said
@@ -12,12 +13,14 @@ from dwd.base.versions import CURRENT, LATEST, Lock, Versioning
 from dwd.doors.current import changed
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
+from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.version_commands import DeleteVersion, DescribeObject, LockVersion
 from dwd.objects.authorisation import bucket_for, visit
 from dwd.objects.consistency import begin_listing, begin_write, end_write, look, settle
 from dwd.objects.context import Context, converted, listed, object_info, propose, require_object
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.version_names import parse_version, version_name
+from dwd.objects.keeping import changing, classification_of, keeping_of, require_class_kept, require_not_kept
 from dwd.objects.values import (
     Caller,
     Deletion,
@@ -67,19 +70,26 @@ async def list_versions(context: Context, caller: Caller, request: VersionReques
 async def delete_version(
     context: Context, caller: Caller, bucket: str, key: str, version: str, *, bypass: bool = False, deadline: float
 ) -> Deletion:
-    """Raises PermissionDenied objects.locked."""
+    """Raises PermissionDenied objects.locked, and as `require_not_kept` does."""
     at = await visit(context, caller, bucket, deadline=deadline)
     at.require(Action.DELETE_OBJECT, key, version=version)
     if bypass:
         at.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
     name = parse_version(version)
     majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
-    receipt = await propose(
-        context,
-        at.row,
-        lambda now: DeleteVersion(bucket=bucket, key=key, bucket_epoch=now.epoch, version=name, bypass=bypass),
-        deadline=deadline,
-    )
+    found = None
+    if judged := keeping_of(context.meta.view, at.row).keeps:
+        found = (await context.meta.read(HeadObject(bucket=bucket, key=key, version=name), deadline=deadline)).object
+
+    def command(now: BucketRow) -> DeleteVersion:
+        keeping = keeping_of(context.meta.view, now)
+        if keeping.keeps and not judged:
+            raise changing(bucket)
+        if found is not None:
+            require_not_kept(keeping, found, context.clock.unix_ms())
+        return DeleteVersion(bucket=bucket, key=key, bucket_epoch=now.epoch, version=name, bypass=bypass)
+
+    receipt = await propose(context, at.row, command, deadline=deadline)
     await end_write(majority, name)
     return Deletion(existed=receipt.existed, version=version, marker=receipt.more)
 
@@ -110,23 +120,34 @@ async def describe(
         answer = await context.meta.read(query, deadline=deadline)
         found = at.found(action, key, answer, version=version, said=said)
         changed = change(decode_headers(found.headers))
-        encoded, seen, named = encode_headers(changed), found.changed, found.version
         try:
-            await propose(
-                context,
-                at.row,
-                lambda now, encoded=encoded, seen=seen, named=named: DescribeObject(  # type: ignore[misc]
-                    bucket=bucket, key=key, bucket_epoch=now.epoch, version=named, headers=encoded, seen=seen
-                ),
-                deadline=deadline,
-            )
+            await propose(context, at.row, partial(_description, context, caller, found, changed), deadline=deadline)
         except Conflict as error:
             if error.code != "meta.object_changed":
                 raise
             continue
-        await end_write(majority, named)
+        await end_write(majority, found.version)
         return object_info(found, changed)
     raise Unavailable("objects.object_changing", "the object keeps changing", hint="try again")
+
+
+def _description(
+    context: Context, caller: Caller, found: ObjectRow, changed: ObjectHeaders, bucket: BucketRow
+) -> DescribeObject:
+    """Tags can give an object its data class, so new ones are judged."""
+    if changed.tags != decode_headers(found.headers).tags:
+        classification = classification_of(context.meta.view, bucket)
+        require_class_kept(classification, caller, found, changed, context.clock.unix_ms())
+        if context.screen is not None:
+            context.screen.admit_tags(bucket.name, found.key, changed)
+    return DescribeObject(
+        bucket=bucket.name,
+        key=found.key,
+        bucket_epoch=bucket.epoch,
+        version=found.version,
+        headers=encode_headers(changed),
+        seen=found.changed,
+    )
 
 
 async def lock_version(

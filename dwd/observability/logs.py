@@ -6,7 +6,7 @@ Context that many lines share (request_id, group, term) is bound with `structlog
 Lines of libraries that use the standard library's logging come out in the same form.
 
 Invariant: the value of a field whose name says that it is a secret never reaches the output, at any depth; nor do the
-local variables of a traceback.
+local variables of a traceback. Card numbers in any text are masked.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ import structlog
 from structlog.tracebacks import ExceptionDictTransformer
 from structlog.typing import EventDict, Processor, WrappedLogger
 
+from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.redaction import REDACTED, SECRET_NAME
 from dwd.observability import metrics, recent_lines
 from dwd.observability.metrics import Audience
@@ -32,6 +33,7 @@ REDACT_DEPTH_MAX = 6
 """Nested deeper than this a value is replaced as a whole."""
 
 _SECRET = re.compile(rf"(^|[_\-.]){SECRET_NAME}$", re.IGNORECASE)
+_STRING = re.compile(r'"(?:[^"\\]|\\.)*"')
 _DROPPED = metrics.counter(
     "dwd.logs.dropped", "Log lines that could not be written", "{line}", needed_by=Audience.ON_CALL
 )
@@ -162,11 +164,25 @@ def _stamp_node(node: str) -> Processor:
 
 def _json() -> list[Processor]:
     exceptions = structlog.processors.ExceptionRenderer(ExceptionDictTransformer(show_locals=False))
-    return [exceptions, structlog.processors.JSONRenderer(serializer=_dumps)]
+    return [exceptions, structlog.processors.JSONRenderer(serializer=_dumps), _mask_json]
 
 
 def _console(*, colors: bool) -> list[Processor]:
-    return [structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback)]
+    return [structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback), _mask]
+
+
+def _mask(_logger: WrappedLogger, _method: str, line: Any) -> str:
+    return mask_card_numbers(line)
+
+
+def _mask_json(_logger: WrappedLogger, _method: str, line: Any) -> str:
+    """Masks inside strings only: a number with stars in it would be no JSON."""
+    masked = mask_card_numbers(line)
+    return masked if masked == line else _STRING.sub(_mask_string, line)
+
+
+def _mask_string(found: re.Match[str]) -> str:
+    return json.dumps(mask_card_numbers(json.loads(found[0])))
 
 
 def _dumps(event: MutableMapping[str, Any], **_options: object) -> str:

@@ -12,10 +12,15 @@ from dwd.papers.sheet import Sheet
 def body_of(report: object, sheet: Sheet, form: str, signer: str) -> bytes:
     """Returns the dataclass `report` as "json", or its sheet as "html" or "pdf". Call it off the event loop."""
     if form == "json":
-        document = {**json.loads(to_json(report)), "signer": signer}
-        return json.dumps(document, indent=2).removesuffix("\n}").encode() + b","
+        return json_body(report, signer)
     if form == "html":
         return as_html(sheet)
     from dwd.papers.pdf_form import as_pdf  # noqa: PLC0415 - an idle daemon does not load reportlab
 
     return as_pdf(sheet)
+
+
+def json_body(report: object, signer: str) -> bytes:
+    """Returns the dataclass as JSON, up to where its signature follows."""
+    document = {**json.loads(to_json(report)), "signer": signer}
+    return json.dumps(document, indent=2).removesuffix("\n}").encode() + b","

@@ -20,6 +20,7 @@ from dwd.base.errors import DwError, PermissionDenied, Unavailable
 from dwd.base.units import KIB
 from dwd.base.version import VERSION
 from dwd.connections.outgoing import PRIVATE, AddressRefused, Reach
+from dwd.connections.tls import client_context
 from dwd.runtime.files import Buffer
 from dwd.s3client.core.patience import Breather
 from dwd.s3client.core.requests import SignedRequest
@@ -44,7 +45,7 @@ class Server:
         self.breather = Breather(rng)
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(
-                limit=CONNECTIONS_MAX, ssl=authority or True, socket_factory=REACH.open_socket
+                limit=CONNECTIONS_MAX, ssl=authority or client_context(), socket_factory=REACH.open_socket
             ),
             cookie_jar=aiohttp.DummyCookieJar(),
             timeout=aiohttp.ClientTimeout(

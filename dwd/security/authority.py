@@ -22,6 +22,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import ClusterId, NodeId, hex_id
 from dwd.security.credentials import (
+    CURVE,
     Credential,
     certificate_pem,
     check_pair,
@@ -180,7 +181,7 @@ def _requested_key(request: bytes) -> ec.EllipticCurvePublicKey:
         raise InvalidArgument("security.bad_request", "not a certificate signing request in PEM") from error
     if not proven:
         raise InvalidArgument("security.bad_request", "the signing request is not signed by its own key")
-    if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
+    if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, CURVE):
         raise InvalidArgument("security.bad_request", "the signing request's key is not of the curve P-256")
     return key
 

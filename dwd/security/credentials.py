@@ -9,9 +9,12 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from dwd.base import crypto_policy
 from dwd.base.errors import Corrupt
 from dwd.base.ids import ClusterId
 from dwd.security.peers import load_certificate
+
+CURVE: type[ec.EllipticCurve] = getattr(ec, crypto_policy.CURVE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +36,7 @@ class KeyRequest:
 
 
 def new_private_key() -> ec.EllipticCurvePrivateKey:
-    return ec.generate_private_key(ec.SECP256R1())
+    return ec.generate_private_key(CURVE())
 
 
 def private_key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
@@ -48,7 +51,7 @@ def load_private_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
         key = serialization.load_pem_private_key(pem, password=None)
     except (ValueError, TypeError) as error:
         raise Corrupt("security.bad_key", "not a private key in PEM") from error
-    if not isinstance(key, ec.EllipticCurvePrivateKey) or not isinstance(key.curve, ec.SECP256R1):
+    if not isinstance(key, ec.EllipticCurvePrivateKey) or not isinstance(key.curve, CURVE):
         raise Corrupt("security.bad_key", "the private key is not of the curve P-256")
     return key
 

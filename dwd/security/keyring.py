@@ -25,11 +25,12 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from dwd.base.crypto_policy import SYMMETRIC_KEY_BYTES
 from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
 from dwd.security.boxes import FORMAT, HEADER, NONCE_BYTES, OVERHEAD_BYTES, SALT_BYTES
 from dwd.security.sealing import SealingKey, open_sealed, seal_for
 
-KEY_BYTES = 32
+KEY_BYTES = SYMMETRIC_KEY_BYTES
 SEALS_PER_SALT_MAX = 1 << 30
 SUBKEYS_CACHED_MAX = 1024
 VERSIONS_MAX = 1000

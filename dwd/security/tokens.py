@@ -25,7 +25,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import ClusterId
 from dwd.base.units import format_duration
-from dwd.security.credentials import Credential, certificate_pem, load_private_key, private_key_pem
+from dwd.security.credentials import CURVE, Credential, certificate_pem, load_private_key, private_key_pem
 from dwd.security.peers import PeerKind, load_certificate, parse_identity
 
 PREFIX = "dwd1."
@@ -127,7 +127,7 @@ def _parse(payload: bytes) -> JoinToken:
             at += _LENGTH.size
             certificates.append(certificate_pem(load_certificate(payload[at : at + length])))
             at += length
-        key = ec.derive_private_key(int.from_bytes(payload[at:], "big"), ec.SECP256R1())
+        key = ec.derive_private_key(int.from_bytes(payload[at:], "big"), CURVE())
     except (struct.error, IndexError, ValueError) as error:
         raise _cut_off() from error
     cluster_id = ClusterId(cluster.hex())

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import NotFound
+from dwd.connections.tls import client_context
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import ListRemotes
 from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
@@ -89,15 +89,10 @@ class Remotes:
         """By name and authority: one that is set anew with another authority is another server."""
         found = self._servers.get((row.name, row.authority))
         if found is None:
-            authority = await asyncio.to_thread(_trusting, row.authority) if row.authority else None
+            authority = (
+                await asyncio.to_thread(client_context, row.authority, system_too=True) if row.authority else None
+            )
             found = self._servers.setdefault(
                 (row.name, row.authority), Server(clock=self._clock, rng=self._rng, authority=authority)
             )
         return found
-
-
-def _trusting(authority: bytes) -> ssl.SSLContext:
-    """The system's authorities, and these."""
-    context = ssl.create_default_context()
-    context.load_verify_locations(cadata=authority.decode())
-    return context

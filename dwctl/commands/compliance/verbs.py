@@ -4,4 +4,9 @@ from __future__ import annotations
 
 import typer
 
+from dwctl.commands.compliance import classes, crypto, disposal
+
 app = typer.Typer(no_args_is_help=True)
+app.add_typer(classes.app)
+app.add_typer(disposal.app)
+app.add_typer(crypto.app)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dwd.audit.witness.levels import OBJECTS as AUDIT_OBJECTS
+from dwd.classification.core.class_settings import ALLOWED_NUMBERS, DETECT_PERCENT
 from dwd.custody.settings import SETTINGS as CUSTODY_SETTINGS
 from dwd.devices.core.scrubbing import PERIOD_DAYS
 from dwd.geo.schedule import BANDWIDTH
@@ -19,6 +20,7 @@ from dwd.survival.core.dead import AUTOPILOT, GRACE
 
 _DECLARED: tuple[AnySetting, ...] = (
     AUDIT_OBJECTS,
+    ALLOWED_NUMBERS,
     AUTOMATIC_LAYOUT,
     AUTOPILOT,
     BANDWIDTH,
@@ -29,6 +31,7 @@ _DECLARED: tuple[AnySetting, ...] = (
     DEFAULT_COMPRESSION,
     DEFAULT_ENCRYPTION,
     DEFAULT_PROFILE,
+    DETECT_PERCENT,
     EXPOSURE_MINUTES,
     GOAL,
     GRACE,

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import ssl
 from contextlib import closing, suppress
-from functools import lru_cache
 from urllib.parse import urlsplit
 
 import aiosmtplib
@@ -20,6 +18,7 @@ from dwd.alerting.channels.core.exchange import NEW_SECRET, quoted
 from dwd.alerting.channels.core.notification import Delivered, Notification, Outcome, Refused, Retry
 from dwd.alerting.channels.core.vendors.letter import letter
 from dwd.connections.outgoing import Reach, connected, failure_of
+from dwd.connections.tls import client_context
 
 QUIT_SECONDS = 1.0
 
@@ -32,7 +31,9 @@ async def send_mail(
     outcome: Outcome | None = None
     try:
         async with asyncio.timeout(seconds):
-            message, tls = await asyncio.to_thread(lambda: (letter(mail, notification), _tls(channel.authority)))
+            message, tls = await asyncio.to_thread(
+                lambda: (letter(mail, notification), client_context(channel.authority))
+            )
             client = aiosmtplib.SMTP(
                 hostname=server.hostname,
                 local_hostname=socket.gethostname(),
@@ -77,9 +78,3 @@ def _of_error(error: Exception, secrets: Secrets, seconds: float) -> Outcome:
         return Retry(reason=failure_of(error.__cause__ if isinstance(error.__cause__, OSError) else error, seconds))
     hint = "smtp:// needs STARTTLS, smtps:// is for port 465, and a user needs AUTH"
     return Refused(reason=f"it lacks what the channel needs: {quoted(str(error), secrets)}", hint=hint)
-
-
-@lru_cache(maxsize=4)
-def _tls(authority: bytes) -> ssl.SSLContext:
-    """Reading the system's authorities takes too long for the event loop."""
-    return ssl.create_default_context(cadata=authority.decode() or None)

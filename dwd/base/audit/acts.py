@@ -17,6 +17,7 @@ from enum import StrEnum
 from itertools import accumulate, pairwise
 from operator import attrgetter
 
+from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import Corrupt
 from dwd.base.passing import passing
 
@@ -82,8 +83,14 @@ _texts = attrgetter(*TEXT_FIELDS)
 
 
 def encode_act(act: Act) -> bytes:
-    """Returns the canonical bytes. What is no valid Unicode is written with backslashes."""
+    """Returns the canonical bytes. What is no valid Unicode is written with backslashes.
+
+    Card numbers are masked, for nothing can ever be taken out of the trail.
+    """
     texts = _texts(act)
+    free = f"{act.target}\n{act.purpose}\n{act.before}\n{act.after}\n{act.detail}"
+    if mask_card_numbers(free) != free:
+        texts = tuple(map(mask_card_numbers, texts))
     joined = "".join(texts)
     if joined.isascii() and len(joined) <= TEXT_BYTES_MAX:
         return ACT_HEAD.pack(VERSION, act.at_ms, *map(len, texts)) + joined.encode()

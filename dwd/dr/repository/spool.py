@@ -14,6 +14,7 @@ from typing import TypeVar
 import apsw
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from dwd.base.crypto_policy import SYMMETRIC_KEY_BYTES
 from dwd.base.errors import StorageFailed
 from dwd.base.units import MIB
 from dwd.dr.repository.core.rows import Row
@@ -69,7 +70,7 @@ class Spool:
 
     def __init__(self, directory: Path) -> None:
         self._database = ScratchDatabase(directory, "CREATE TABLE rows (key BLOB PRIMARY KEY, stamp INT, row BLOB)")
-        self._cipher = AESGCM(AESGCM.generate_key(256))
+        self._cipher = AESGCM(AESGCM.generate_key(8 * SYMMETRIC_KEY_BYTES))
         self._nonces = itertools.count()
         self._used: apsw.Connection | None = None
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from dwd.access.keeping import ACL, BLOCK, OWNERSHIP, POLICY
+from dwd.base.classification import CLASSIFICATION
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import AUTO, Policy
@@ -43,7 +44,7 @@ from dwd.security import access_keys, remote_keys
 from dwd.security.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 
 TOKEN_LEFT_MS_MIN = 60_000
-_QUIET = (VERSIONING, OBJECT_LOCK, RULES, "cors", "tagging")
+_QUIET = (VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION, "cors", "tagging")
 _ACCESS = (POLICY, OWNERSHIP, ACL, BLOCK)
 _ACTING = (LIFECYCLE, "notification", "logging")
 

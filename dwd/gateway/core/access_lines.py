@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from urllib.parse import quote
 
+from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.work import Work
 from dwd.gateway.core.head import RequestHead
@@ -137,7 +138,7 @@ def line(one: Access) -> bytes:
         "",  # access point
         "",  # whether an access control list was needed
     ]
-    return (" ".join(field or _NOTHING for field in fields) + "\n").encode()
+    return (" ".join(mask_card_numbers(field or _NOTHING) for field in fields) + "\n").encode()
 
 
 def _quoted(text: str) -> str:

@@ -26,6 +26,7 @@ from dwd.pb.admin.v1 import (
     browsing_pb2,
     bucket_regions_pb2,
     bulk_pb2,
+    classes_pb2,
     conflicts_pb2,
     consensus_pb2,
     console_pb2,
@@ -72,6 +73,7 @@ class Node:
     alert_channels_pb = alert_channels_pb2
     audit_pb = audit_pb2
     raft_pb = consensus_pb2
+    classes_pb = classes_pb2
     conflicts_pb = conflicts_pb2
     console_pb = console_pb2
     browsing_pb = browsing_pb2
@@ -121,6 +123,10 @@ class Node:
 
     @property
     def audit(self) -> Node:
+        return self
+
+    @property
+    def classes(self) -> Node:
         return self
 
     @property

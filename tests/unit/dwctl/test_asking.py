@@ -13,6 +13,7 @@ from dwctl.main import command_tree
 from dwd.pb.admin.v1 import (
     admin_pb2,
     bucket_regions_pb2,
+    classes_pb2,
     conflicts_pb2,
     consensus_pb2,
     jobs_pb2,
@@ -27,6 +28,8 @@ Dwctl = Callable[..., Ran]
 READ = """
     access explain; access show;
     audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
+    compliance certificate list; compliance certificate show; compliance classes; compliance crypto;
+    compliance proposal list;
     debug bundle; debug perf; doctor; top;
     security advisories status; security scan;
     backup list; backup open; backup repo list; backup repo show; backup show;
@@ -61,6 +64,7 @@ ADD_OR_TUNE = """
     context forget; context login; context trust;
     context use; dev down; dev kill; dev pause; dev resume; dev run; dev start; dev stop; dev up; heal pace;
     backup policy set; backup run;
+    compliance proposal dismiss;
     drill canary; drill stop;
     security advisories build; security advisories keygen;
     dev link cut; dev link delay; dev link heal; dev link one-way; dev link rate;
@@ -82,6 +86,7 @@ ADD_OR_TUNE = """
 
 SAMPLES = {
     ("bucket import", "source"): "s3://there",
+    ("compliance retain", "period"): "6y",
     ("bucket mirror", "source"): "s3://there",
     ("object cp", "source"): "dwd://here",
     ("object cp", "target"): "dwd://there",
@@ -150,6 +155,8 @@ def test_nothing_is_changed_without_yes_when_nobody_can_be_asked(
         "ListConflictDecisions": conflicts_pb2.ListConflictDecisionsReply(decisions=[decided]),
         "GetBucketRegions": bucket_regions_pb2.BucketRegionsInfo(regions=["eu", "us"]),
         "PlanLayout": plan,
+        "PlanClassChange": classes_pb2.ClassChanges(gain_lock=["thing"]),
+        "ListClassProposals": classes_pb2.ListClassProposalsReply(proposals=[{"name": "thing"}]),
         "PlanSettings": settings_pb2.SettingsChange(changes=True, dangers=["Objects expire."]),
         "RehearseRunbook": runbooks_pb2.RunbookRun(),
         "GetRunbookRun": runbooks_pb2.RunbookRun(steps=[runbooks_pb2.RunbookStep(step="go", wants="approval")]),

@@ -33,6 +33,7 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
 from tests.twins.meta_nodes import SHARD, soon
 from tests.twins.object_node import ObjectNode, object_node
+from tests.unit.classification.acting import hold, label
 from tests.unit.objects.bodies import BytesBody
 
 ADMIN = Caller(user="u", access_key="", admin=True)
@@ -185,6 +186,17 @@ async def test_rule_of_more_days_than_have_ever_passed_holds_no_other_up(node: O
     clock.days = 3
     await finish(LifecycleWorker(meta=node.meta, clock=clock))
     assert await keys(node) == ["a"]
+
+
+async def test_version_stays_when_its_data_class_is_on_hold(node: ObjectNode, clock: LaterClock) -> None:
+    await label(node, "phi", "phi/")
+    await hold(node, "phi")
+    for key in 2 * ("phi/a", "other"):
+        await put(node, key)
+    await rule(node, Rule(id="r", noncurrent_days=1))
+    clock.days = 3
+    await finish(LifecycleWorker(meta=node.meta, clock=clock))
+    assert await versions(node) == [("other", False), ("phi/a", False), ("phi/a", False)]
 
 
 async def test_version_is_hidden_then_deleted_and_its_marker_swept(node: ObjectNode, clock: LaterClock) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from dwd.base.aws_profile import DEFAULT_PROFILE, keys_in_environment
 from dwd.base.errors import InvalidArgument, NotFound, Unauthenticated
+from dwd.connections.tls import client_context
 from dwd.dr.repository.targets.directory import DirectoryTarget
 from dwd.dr.repository.targets.port import Target
 from dwd.dr.repository.targets.s3 import S3Target
@@ -43,7 +44,7 @@ def of_this_host() -> tuple[str, Place, ssl.SSLContext | None]:
     profile = "" if keys_in_environment(os.environ) else said("AWS_PROFILE") or DEFAULT_PROFILE
     try:
         keys = host_keys(profile)
-        authority = ssl.create_default_context(cafile=bundle) if (bundle := said("AWS_CA_BUNDLE")) else None
+        authority = client_context(Path(bundle).read_bytes()) if (bundle := said("AWS_CA_BUNDLE")) else None
     except NotFound as error:
         hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
         raise Unauthenticated("remote.no_keys", f"no keys for S3 were found: {error.message}", hint=hint) from error

@@ -17,6 +17,10 @@ class SetBucketDocument:
     kind: str
     document: bytes
     fenced: bool = False
+    replaces: bytes | None = None
+    """Unless the present document is this one, the command is refused: Conflict meta.document_changed. Daemons before
+    version 17 do not know the field, so it is set only from then on.
+    """
 
 
 DocumentCommand = SetBucketDocument

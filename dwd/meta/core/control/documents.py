@@ -73,6 +73,8 @@ def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
     old = control.tx.row("SELECT document FROM bucket_documents WHERE bucket = ? AND kind = ?", key)
     if (b"" if old is None else old[0]) == command.document:
         return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=row[1])
+    if command.replaces not in {None, b"" if old is None else old[0]}:
+        raise Conflict("meta.document_changed", f"the {command.kind} of bucket {command.bucket} changed meanwhile")
     held = control.tx.row("SELECT count(*) FROM bucket_documents WHERE bucket = ?", (command.bucket,)) or (0,)
     if old is None and held[0] >= KINDS_MAX:
         raise Busy("meta.documents", f"a bucket has at most {KINDS_MAX} documents")

@@ -294,6 +294,11 @@ def access_keys(reader: Reader, name: str) -> queries.AccessKeysAnswer:
     return queries.AccessKeysAnswer(keys=tuple(_key(row) for row in rows))
 
 
+def oldest_access_key(reader: Reader) -> AccessKeyRow | None:
+    row = reader.row(_KEY + " WHERE standing = ? ORDER BY created LIMIT 1", (Standing.ENABLED,))
+    return None if row is None else _key(row)
+
+
 def join_token(reader: Reader, token: str) -> queries.JoinTokenAnswer:
     row = reader.row("SELECT token, digest, expires_unix_ms, used_by FROM join_tokens WHERE token = ?", (token,))
     if row is None:

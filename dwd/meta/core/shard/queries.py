@@ -143,13 +143,14 @@ class GetObjectParts(Query[ObjectPartsAnswer]):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetPart(Query[ObjectAnswer]):
-    """A part as if it were an object, with the blocks of its first `length` bytes."""
+    """A part as if it were an object, with the blocks of `length` bytes from `offset` on."""
 
     bucket: str
     key: str
     upload: str
     number: int
     length: int
+    offset: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -71,7 +71,8 @@ def get_part(reader: Reader, query: GetPart) -> ObjectAnswer:
         inline_bytes=-1,
         sealing=upload.sealing,
     )
-    placed, more = cover(walk_list(reader, held, 0, 0), 0, min(size, query.length), QUERY_PAGE_MAX)
+    end = min(size, query.offset + query.length)
+    placed, more = cover(walk_list(reader, held, 0, query.offset), query.offset, end, QUERY_PAGE_MAX)
     return ObjectAnswer(object=part, blocks=placed, more=more)
 
 

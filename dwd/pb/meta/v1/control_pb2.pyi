@@ -1713,12 +1713,15 @@ class SetBucketDocument(_message.Message):
     KIND_FIELD_NUMBER: _builtins.int
     DOCUMENT_FIELD_NUMBER: _builtins.int
     FENCED_FIELD_NUMBER: _builtins.int
+    REPLACES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     kind: _builtins.str
     document: _builtins.bytes
     """empty: removed"""
     fenced: _builtins.bool
     """under a new epoch"""
+    replaces: _builtins.bytes
+    """refused unless this is the present document"""
     def __init__(
         self,
         *,
@@ -1726,12 +1729,15 @@ class SetBucketDocument(_message.Message):
         kind: _builtins.str = ...,
         document: _builtins.bytes = ...,
         fenced: _builtins.bool = ...,
+        replaces: _builtins.bytes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_replaces", b"_replaces", "replaces", b"replaces"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "document", b"document", "fenced", b"fenced", "kind", b"kind"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replaces", b"_replaces", "bucket", b"bucket", "document", b"document", "fenced", b"fenced", "kind", b"kind", "replaces", b"replaces"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__replaces: _TypeAlias = _typing.Literal["replaces"]  # noqa: Y015
+    _WhichOneofArgType__replaces: _TypeAlias = _typing.Literal["_replaces", b"_replaces"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__replaces) -> _WhichOneofReturnType__replaces | None: ...
 
 Global___SetBucketDocument: _TypeAlias = SetBucketDocument  # noqa: Y015
 

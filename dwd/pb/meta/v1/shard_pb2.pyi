@@ -1906,11 +1906,13 @@ class GetPart(_message.Message):
     UPLOAD_FIELD_NUMBER: _builtins.int
     NUMBER_FIELD_NUMBER: _builtins.int
     LENGTH_FIELD_NUMBER: _builtins.int
+    OFFSET_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     upload: _builtins.str
     number: _builtins.int
     length: _builtins.int
+    offset: _builtins.int
     def __init__(
         self,
         *,
@@ -1919,10 +1921,11 @@ class GetPart(_message.Message):
         upload: _builtins.str = ...,
         number: _builtins.int = ...,
         length: _builtins.int = ...,
+        offset: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "length", b"length", "number", b"number", "upload", b"upload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "length", b"length", "number", b"number", "offset", b"offset", "upload", b"upload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,92 @@
+"""dwctl compliance dispose and certificate: data is deleted for good, and a signed certificate says what is gone."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from dwctl.files import write_whole
+from dwctl.jobs import DryRunFlag, WaitFlag, run_job
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.tables import Column, table
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import counted, format_bytes, format_time
+
+app = typer.Typer()
+certificate_app = typer.Typer(no_args_is_help=True, help="Certificates of disposal: list, show.")
+app.add_typer(certificate_app, name="certificate")
+
+
+@app.command(epilog='Example: dwctl compliance dispose charts --class phi --prefix 2019/ --reason "retention ended"')
+def dispose(
+    bucket: Annotated[str, typer.Argument(help="The bucket.")],
+    reason: Annotated[str, typer.Option(help="Why. The certificate and the audit trail keep it.")],
+    data_class: Annotated[str, typer.Option("--class", help="Only objects whose strictest class this is.")] = "",
+    prefix: Annotated[str, typer.Option(help="Only the keys that begin so.")] = "",
+    dry_run: DryRunFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Delete data for good, prove that it is gone, and get a signed certificate. What must be kept stays."""
+    given = {"bucket": bucket, "class": data_class, "prefix": prefix, "reason": reason}
+    arguments = {name: value for name, value in given.items() if value}
+    with admin(context) as client:
+        run_job(
+            client, "class.dispose", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json, destroys=bucket
+        )
+
+
+@certificate_app.command("list", epilog="Example: dwctl compliance certificate list")
+def list_certificates(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the certificates of disposal, the newest first."""
+    with admin(context) as client:
+        found = client.ask(client.classes.ListDisposals, client.classes_pb.ListDisposalsRequest())
+    columns = ("job", "issued", "bucket", Column(name="prefix", rank=1), "class", "versions", "complete")
+    rows = [
+        (
+            one.job,
+            format_time(one.issued_unix_ms),
+            one.bucket,
+            one.prefix or "-",
+            one.data_class or "all",
+            f"{one.versions:,}",
+            "yes" if one.complete else "no",
+        )
+        for one in found.disposals
+    ]
+    output(as_json).table(table("certificates", columns, rows), as_document(found))
+
+
+@certificate_app.command(epilog="Example: dwctl compliance certificate show j142 --out j142.json")
+def show(
+    job: Annotated[str, typer.Argument(help="The job that disposed of the data.")],
+    out: Annotated[Path | None, typer.Option(help="Write the signed file, for `dwctl compliance verify`.")] = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show what a disposal has proven, and what remains of the data."""
+    with admin(context) as client:
+        found = client.ask(client.classes.GetDisposal, client.classes_pb.GetDisposalRequest(job=job))
+    if out is not None:
+        try:
+            write_whole(out, found.file)
+        except OSError as error:
+            message = f"{out} cannot be written: {error.strerror}"
+            raise InvalidArgument("dwctl.file", message, hint="name another file with --out") from error
+    under = f" under {found.prefix!r}" if found.prefix else ""
+    lines = [
+        f"{found.job}: {found.data_class or 'all'} data in bucket {found.bucket}{under}",
+        f"{counted(found.versions, 'version')} ({format_bytes(found.bytes)}), {format_time(found.issued_unix_ms)}",
+        f"asked for by {found.requested_by}: {found.reason}",
+        "this region can read none of it any more" if found.complete else "NOT COMPLETE: see what remains",
+        "",
+        "proven:",
+        *(f"  {one}" for one in found.proven),
+        "remains:",
+        *(f"  {one}" for one in found.remains),
+    ]
+    output(as_json).value(as_document(found), "\n".join(lines))

@@ -1,0 +1,133 @@
+"""The policy on cryptography: which algorithms dwd may use, which TLS it speaks, and how old keys may get.
+
+The code that makes keys and TLS contexts takes its values from here. A test reads all sources of dwd and dwctl, and
+fails where one uses a primitive that ALGORITHMS does not allow there.
+
+Source: NIST SP 800-57 part 1 (sizes and lifetimes of keys), SP 800-52 (TLS), SP 800-140C and D (what FIPS approves).
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+TLS_VERSION_MIN = "1.2"
+TLS_SUITES = "@SECLEVEL=2:ECDHE+AESGCM:ECDHE+CHACHA20"
+"""Those of TLS 1.2, as OpenSSL names them; all of TLS 1.3 are like them. The level refuses RSA below 2,048 bits."""
+CURVE = "SECP256R1"
+"""The keys of nodes, operators and the authority lie on it."""
+SYMMETRIC_KEY_BYTES = 32
+
+
+class KeyKind(StrEnum):
+    KEYRING = "keyring"
+    ACCESS_KEY = "access key"
+    CERTIFICATE = "certificate"
+
+
+AGE_DAYS_MAX = {KeyKind.KEYRING: 730, KeyKind.ACCESS_KEY: 365, KeyKind.CERTIFICATE: 398}
+"""A certificate may not be valid for longer than that."""
+
+
+class Library(StrEnum):
+    """Each of these brings cryptographic code of its own into the process."""
+
+    OPENSSL = "Python's OpenSSL"
+    CRYPTOGRAPHY = "cryptography"
+    GRPC = "gRPC"
+    PYTHON = "Python's own hashes"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Algorithm:
+    name: str
+    use: str
+    libraries: tuple[Library, ...]
+    approved: bool
+    """FIPS 140-3 approves the algorithm. That says nothing of the code which carries it out."""
+    protects: bool = True
+    """Otherwise it only names or checks things, and no secret rests on it."""
+    spelled: tuple[str, ...] = ()
+    """Its names in Python, in lower case."""
+    only_in: tuple[str, ...] = ()
+    """Where it protects something nevertheless. No other module may use it so."""
+
+
+_OPENSSL, _CRYPTOGRAPHY = (Library.OPENSSL,), (Library.CRYPTOGRAPHY,)
+ALGORITHMS = (
+    Algorithm(
+        name="AES-GCM",
+        use="objects, keys and backups at rest",
+        libraries=_CRYPTOGRAPHY,
+        approved=True,
+        spelled=("aesgcm", "aes_128_gcm", "aes_256_gcm"),
+    ),
+    Algorithm(
+        name="SHA-256, HMAC, HKDF",
+        use="signatures of requests, the audit chain, derived keys",
+        libraries=_OPENSSL + _CRYPTOGRAPHY,
+        approved=True,
+        spelled=("sha256", "hkdf", "hkdf_sha256"),
+    ),
+    Algorithm(
+        name="SHA-384, SHA-512",
+        use="time stamps and signatures of others",
+        libraries=_OPENSSL + _CRYPTOGRAPHY,
+        approved=True,
+        spelled=("sha384", "sha512"),
+    ),
+    Algorithm(
+        name="ECDSA P-256", use="certificates", libraries=_CRYPTOGRAPHY, approved=True, spelled=("ec", CURVE.lower())
+    ),
+    Algorithm(
+        name="Ed25519",
+        use="signatures of the trail, reports and backups",
+        libraries=_CRYPTOGRAPHY,
+        approved=True,
+        spelled=("ed25519privatekey", "ed25519publickey"),
+    ),
+    Algorithm(
+        name="X25519, HPKE",
+        use="keys sealed for a node or for a backup's owner",
+        libraries=_CRYPTOGRAPHY,
+        approved=False,
+        spelled=("x25519", "x25519privatekey", "x25519publickey", "hpke"),
+    ),
+    Algorithm(
+        name="TLS with AES-GCM",
+        use="every connection",
+        libraries=(Library.OPENSSL, Library.GRPC),
+        approved=True,
+    ),
+    Algorithm(
+        name="TLS with ChaCha20",
+        use="peers that prefer it",
+        libraries=(Library.OPENSSL, Library.GRPC),
+        approved=False,
+    ),
+    Algorithm(
+        name="SHA-1",
+        use="a checksum of S3; with HMAC, Signature Version 2 where it is switched on",
+        libraries=_OPENSSL,
+        approved=False,
+        protects=False,
+        spelled=("sha1",),
+        only_in=("dwd.gateway.core.sigv2", "dwd.gateway.core.post_policy"),
+    ),
+    Algorithm(
+        name="MD5",
+        use="ETags and Content-MD5, as S3 demands",
+        libraries=(Library.OPENSSL, Library.PYTHON),
+        approved=False,
+        protects=False,
+        spelled=("md5",),
+    ),
+    Algorithm(
+        name="BLAKE2b, SHAKE",
+        use="placement and comparison of replicas",
+        libraries=(Library.PYTHON, Library.OPENSSL),
+        approved=False,
+        protects=False,
+        spelled=("blake2b", "shake_128"),
+    ),
+)

@@ -1,0 +1,52 @@
+"""Finds card numbers in a stream, wherever its pieces happen to end."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from dwd.base.card_numbers import CHARACTERS_MAX, CONTEXT, card_numbers, masked
+from dwd.base.errors import InvariantViolation
+from dwd.base.units import KIB
+from dwd.objects.screen_port import EDGE_BYTES
+
+PIECE_BYTES = 32 * KIB
+"""One search holds the interpreter's lock, so it gets no more than this."""
+
+if EDGE_BYTES < CHARACTERS_MAX + 2 * CONTEXT:
+    raise InvariantViolation("the edge of a part must hold a card number and what stands around it")
+
+
+class CardScanner:
+    """Keeps EDGE_BYTES of the stream. Each method returns the first number that it finds, masked, or nothing.
+
+    `allowed` are masked numbers that do not count. Their last four digits may be stars too.
+    """
+
+    def __init__(self, allowed: Collection[str] = ()) -> None:
+        self._allowed = frozenset(allowed)
+        self._tail = b""
+        self._cut = False
+        """Something stands before the tail."""
+
+    def feed(self, data: bytes | bytearray | memoryview) -> str:
+        for at in range(0, len(data), PIECE_BYTES):
+            window = self._tail + bytes(data[at : at + PIECE_BYTES])
+            if found := self._search(window, len(window) - CONTEXT):
+                return found
+            self._tail, self._cut = window[-EDGE_BYTES:], self._cut or len(window) > EDGE_BYTES
+        return ""
+
+    def skip(self) -> None:
+        """Says that unseen bytes come next. Digits that touch them may belong to something longer, and do not count."""
+        self._tail, self._cut = b"", True
+
+    def end(self) -> str:
+        return self._search(self._tail, len(self._tail))
+
+    def _search(self, window: bytes, last: int) -> str:
+        first = CONTEXT if self._cut else 0
+        for start, end, digits in card_numbers(window):
+            shown = masked(digits)
+            if first <= start and end <= last and self._allowed.isdisjoint((shown, shown[:-4] + "****")):
+                return shown
+        return ""

@@ -1,0 +1,1 @@
+"""The job that disposes of data, and the certificates that it ends in."""

@@ -1,0 +1,219 @@
+"""The job `class.dispose`: it deletes data for good, proves that, and ends in a signed certificate.
+
+Invariants: nothing goes that a lock, a retention or a hold keeps. There is no certificate while a shard lists a version
+of the inventory. Whatever else is left of the data, the certificate names it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from dwd.audit.ports import Trail
+from dwd.base import subjects
+from dwd.base.audit.acts import Act, Kind, Outcome
+from dwd.base.classification import VERSION, Classification
+from dwd.base.errors import Conflict, InvariantViolation, SafetyRefused
+from dwd.base.ids import ClusterId, Stamp, job_name, stamp_ms
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import counted, format_instant
+from dwd.classification.disposal import proof
+from dwd.classification.disposal.certificates import Certificates, Signer, Statement, certify
+from dwd.classification.disposal.inventory import Inventory, Stock
+from dwd.classification.disposal.wish import KIND, Disposal, read_disposal
+from dwd.emptying.core.progress import Phase, Progress
+from dwd.emptying.job import require_possible
+from dwd.emptying.listing import Listing
+from dwd.emptying.walk import Walk, time_of_shards
+from dwd.healing.recount import Recount
+from dwd.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.queries import GcPage, GetCounts
+from dwd.objects.context import Context
+from dwd.objects.documents import require_known
+from dwd.objects.keeping import classification_of
+from dwd.placement.topology import Topology
+
+STEPS = ("take stock", "delete", "collect blocks", "certify")
+LOOK_SECONDS = 1.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DisposalKind:
+    """Implements `JobKind`. `repositories` tells the names of those that backups go to."""
+
+    cluster: ClusterId
+    objects: Context
+    recount: Recount
+    topology: Topology
+    signer: Signer
+    trail: Trail
+    repositories: Callable[[], Awaitable[Sequence[str]]]
+    name: str = KIND
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+        """Raises SafetyRefused disposal.held; as the jobs that empty do."""
+        require_known(self.objects, VERSION)
+        disposal, listing = self._read(arguments)
+        bucket = await listing.bucket()
+        require_possible(listing.meta.view, bucket)
+        require_no_hold(disposal, classification_of(listing.meta.view, bucket))
+        return JobPlan(
+            steps=STEPS,
+            lines=(
+                f"delete for good {disposal.words}, with all its versions and open uploads",
+                "what a lock or a retention keeps stays, and so does what is written after the job has begun",
+                "wait until its blocks are collected, ask every device for them, and sign a certificate",
+            ),
+            warnings=("the bucket's other regions delete it too",) if listing.meta.view.federation() else (),
+            unit="versions",
+            details=str(bucket.created).encode(),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        """Raises Conflict disposal.nothing, disposal.incomplete, disposal.reclassified, emptying.another_bucket."""
+        disposal, listing = self._read(job.arguments)
+        stock = Stock(job, listing, disposal)
+        try:
+            await (self._take_stock, self._delete, self._collect, self._certify)[job.step](job, stock)
+        except Conflict as error:
+            if error.code.startswith(("disposal.", "emptying.")):  # the job fails, so nobody else would
+                await stock.clear()
+            raise
+
+    async def verify(self, job: RunningJob) -> None:
+        certificate = await self._certificates().require(job_name(job.id))
+        statement = from_json(Statement, certificate.file)
+        await self.cancelled(job)
+        rest = "" if statement.complete else "; traces remain in this region"
+        job.conclude(f"disposed of {counted(statement.versions, 'version')}{rest}; certificate {certificate.job}")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """Removes the inventory. What was deleted stays deleted."""
+        disposal, listing = self._read(job.arguments)
+        await Stock(job, listing, disposal).clear()
+
+    async def _take_stock(self, job: RunningJob, stock: Stock) -> None:
+        disposal, listing = self._read(job.arguments)
+        inventory = from_json(Inventory, job.cursor) if job.cursor else None
+        more = True
+        while more:
+            bucket = await self._bucket(job, listing)
+            inventory = inventory or Inventory(
+                until=await time_of_shards(job, listing),
+                as_of_ms=listing.clock.unix_ms(),
+                classes=stock.classes(),
+            )
+            page = await listing.page(bucket, inventory.key, inventory.version)
+            inventory, more = await stock.add(inventory, page), page.more
+            await job.report(done=inventory.versions, cursor=to_json(inventory) if more else None)
+        if not inventory.versions:
+            kept = f"all of it is kept ({counted(inventory.kept, 'version')})" if inventory.kept else "there is none"
+            message = f"nothing can be disposed of among {disposal.words}: {kept}"
+            raise Conflict("disposal.nothing", message, hint="see `dwctl compliance classes`")
+        await stock.keep(inventory)
+
+    async def _delete(self, job: RunningJob, stock: Stock) -> None:
+        (_, listing), inventory = self._read(job.arguments), await _taken(stock)
+        if not job.cursor:
+            begun = Progress(until=inventory.until, phase=Phase.UPLOADS)
+            await job.report(total=inventory.versions, cursor=to_json(begun), flush=True)
+        await Walk(job, listing, created=int(job.plan.details), chosen=partial(stock.takes, inventory)).run()
+        key, version, more, left = "", 0, True, 0
+        while more:
+            page = await listing.page(await self._bucket(job, listing), key, version)
+            rows = await stock.covered(inventory, page)
+            key, version, more, left = page.key, page.version, page.more, left + len(rows)
+            if left > inventory.kept or any(stock.takes(inventory, row) for row in rows):
+                message = "versions of the inventory are still there, because they were locked meanwhile"
+                raise Conflict("disposal.incomplete", message, hint="start the job again for what can go")
+
+    async def _collect(self, job: RunningJob, _: Stock) -> None:
+        """Large objects give up their blocks bit by bit. Only after that does the collector's queue tell all."""
+        _, listing = self._read(job.arguments)
+        meta, bucket = listing.meta, listing.wish.bucket
+        for group in meta.holders(bucket):
+            while (await meta.read_group(group, GetCounts(), deadline=listing.soon())).drains_waiting:
+                await job.report(blocker=f"shard {group} is still taking large objects apart")
+                await job.wait(LOOK_SECONDS)
+        waiting = GcPage(before=Stamp(await time_of_shards(job, listing) + 1), limit=1)
+        for group in meta.holders(bucket):
+            while (await meta.read_group(group, waiting, deadline=listing.soon())).rows:
+                await job.report(blocker=f"blocks of shard {group} await the collector, which needs all their devices")
+                await job.wait(LOOK_SECONDS)
+
+    async def _certify(self, job: RunningJob, stock: Stock) -> None:
+        (disposal, listing), inventory = self._read(job.arguments), await _taken(stock)
+        traces = await proof.find_traces(listing, self.recount, self.topology, stock.blocks())
+        remains = proof.remaining(
+            inventory, traces, repositories=await self.repositories(), regions=self._regions(disposal.place.bucket)
+        )
+        row, now = (await listing.meta.read(GetJob(job=job.id), deadline=listing.soon())).job, listing.clock.unix_ms()
+        statement = Statement(
+            cluster=self.cluster,
+            job=job_name(job.id),
+            requested_by=row.asked_by if row else "",
+            reason=disposal.reason,
+            bucket=disposal.place.bucket,
+            prefix=disposal.place.prefix,
+            data_class=disposal.data_class or "",
+            written_until=format_instant(stamp_ms(inventory.until)),
+            issued=format_instant(now),
+            versions=inventory.versions,
+            size=inventory.size,
+            inventory=inventory.digest.hex(),
+            complete=traces.none and not inventory.sampled,
+            proven=tuple(proof.proven(inventory, traces)),
+            remains=tuple(remains),
+        )
+        await self._certificates().keep(await certify(statement, self.signer, now), job.fence)
+        await self._tell(job, statement, f"{counted(statement.versions, 'version')} of {disposal.words}")
+
+    async def _tell(self, job: RunningJob, statement: Statement, what: str) -> None:
+        self.trail.note(
+            Act(
+                at_ms=self.objects.clock.unix_ms(),
+                kind=Kind.SYSTEM,
+                outcome=Outcome.OK,
+                action="class.disposed",
+                user=statement.requested_by,
+                bucket=statement.bucket,
+                target=statement.prefix,
+                detail=f"{what}; certificate {statement.job}, inventory {statement.inventory}",
+            )
+        )
+        about = (subjects.bucket(statement.bucket),)
+        await job.record(RecordEvent(kind="class.disposed", text=f"The job disposed of {what}", about=about))
+
+    async def _bucket(self, job: RunningJob, listing: Listing) -> BucketRow:
+        return await listing.same_bucket(int(job.plan.details))
+
+    def _regions(self, bucket: str) -> list[str]:
+        view = self.objects.meta.view
+        federation = view.federation()
+        if federation is None or not view.shared_bucket(bucket):
+            return []
+        return [one.name for one in federation.charter.members() if one.number != federation.own.number]
+
+    def _certificates(self) -> Certificates:
+        return Certificates(self.objects.meta, self.objects.clock)
+
+    def _read(self, arguments: Mapping[str, str]) -> tuple[Disposal, Listing]:
+        disposal = read_disposal(arguments)
+        return disposal, Listing(meta=self.objects.meta, clock=self.objects.clock, wish=disposal.place)
+
+
+def require_no_hold(disposal: Disposal, classification: Classification) -> None:
+    """Raises SafetyRefused disposal.held where the class that is named is on legal hold."""
+    if disposal.data_class and (hold := classification.hold_on(frozenset({disposal.data_class}))):
+        message = f"{disposal.words} is on the legal hold {hold.name}"
+        raise SafetyRefused("disposal.held", message, hint=f"first say `dwctl compliance hold release {hold.name}`")
+
+
+async def _taken(stock: Stock) -> Inventory:
+    if (inventory := await stock.find()) is None:
+        raise InvariantViolation("a disposal has lost its inventory")
+    return inventory

@@ -1,0 +1,49 @@
+"""What is to be disposed of, read from the arguments of the job."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.classification import Classification, DataClass, parse_class, strictest
+from dwd.base.errors import InvalidArgument
+from dwd.classification.core.changes import Selector, check_reason
+from dwd.emptying.core.wish import PACE_DEFAULT, Wish
+from dwd.meta.core.shard.rows import ObjectRow, UploadRow
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.core.names import BUCKET_NAME
+
+KIND = "class.dispose"
+_ARGUMENTS = frozenset({"bucket", "prefix", "class", "reason"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Disposal:
+    place: Wish
+    data_class: DataClass | None
+    reason: str
+
+    @property
+    def words(self) -> str:
+        return f"{f'{self.data_class} data' if self.data_class else 'all data'} in {self.place.place}"
+
+    def covers(self, classification: Classification, row: ObjectRow | UploadRow) -> bool:
+        """An object is covered only by its strictest class, so that PHI does not go along with internal data."""
+        if self.data_class is None:
+            return True
+        tags = decode_headers(row.headers).tags if row.headers else {}
+        return self.data_class in strictest(classification.of(row.key, tags))
+
+
+def read_disposal(arguments: Mapping[str, str]) -> Disposal:
+    """Raises InvalidArgument."""
+    if unknown := set(arguments) - _ARGUMENTS:
+        message = f"{KIND} takes no {', '.join(sorted(unknown))[:80]}"
+        raise InvalidArgument("disposal.arguments", message, hint=f"it takes {', '.join(sorted(_ARGUMENTS))}")
+    bucket, prefix = arguments.get("bucket", ""), Selector(prefix=arguments.get("prefix", "")).prefix
+    BUCKET_NAME.check(bucket)
+    return Disposal(
+        place=Wish(bucket=bucket, prefix=prefix, all_versions=True, pace=PACE_DEFAULT),
+        data_class=parse_class(arguments["class"]) if arguments.get("class") else None,
+        reason=check_reason(arguments.get("reason", "")),
+    )

@@ -1,0 +1,32 @@
+"""The port through which classification looks at what is written. `dwd.classification.screening` implements it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Protocol
+
+from dwd.objects.upload_port import Body
+from dwd.objects.values import ObjectHeaders
+
+EDGE_BYTES = 32
+"""So much of either end of a part is looked at again when its upload is completed."""
+
+
+class Screen(Protocol):
+    """Every method refuses with PermissionDenied."""
+
+    def admit(self, bucket: str, key: str, headers: ObjectHeaders) -> bool:
+        """Judges a new object by key and headers. Returns whether its bytes have to pass through `screened`."""
+        ...
+
+    def admit_tags(self, bucket: str, key: str, headers: ObjectHeaders) -> None:
+        """Judges the new tags of an object that exists."""
+        ...
+
+    def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:
+        """Returns a body that raises where it must not be stored. What touches the ends of a `part` is judged later."""
+        ...
+
+    async def admit_edges(self, bucket: str, edges: AsyncIterator[bytes | None]) -> None:
+        """Judges the ends of an upload's parts, in order. None stands for the bytes between two ends of one part."""
+        ...

@@ -1,0 +1,71 @@
+"""What the tests of classification do to the bucket "bkt"."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from dwd.base.classification import DataClass, Hold, Retention
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId
+from dwd.classification.classifying import Classifier
+from dwd.classification.core.changes import Selector
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.commands import ShardCommand
+from dwd.objects.bodies import GivenBody
+from dwd.objects.values import Caller, ObjectHeaders, ObjectInfo, VersionRequest
+from tests.twins.meta_nodes import soon
+from tests.twins.object_node import ObjectNode
+from tests.twins.solo_job import SoloJob
+
+OWNER = Caller(user="u", access_key="k", admin=False)
+ADMIN = Caller(user="u", access_key="k", admin=True)
+CARD = "4111111111111111"
+MASKED = "411111******1111"
+
+
+class Job(SoloJob):
+    """Its proposals to shards take effect."""
+
+    node: ObjectNode
+
+    async def shard(self, group: GroupId, command: ShardCommand) -> Receipt:
+        return await self.node.meta.shard(group, command, deadline=soon())
+
+
+@contextmanager
+def refused(code: str) -> Iterator[pytest.ExceptionInfo[DwError]]:
+    with pytest.raises(DwError) as caught:
+        yield caught
+    assert caught.value.code == code
+
+
+async def put(node: ObjectNode, key: str, data: bytes = b"x", **tags: str) -> ObjectInfo:
+    return await node.service.put(OWNER, "bkt", key, GivenBody(data), headers=ObjectHeaders(tags=tags), deadline=soon())
+
+
+async def keys(node: ObjectNode) -> list[str]:
+    page = await node.service.list_versions(OWNER, VersionRequest(bucket="bkt"), deadline=soon())
+    return [one.object.key + ("!" if one.marker else "") for one in page.versions]
+
+
+async def setting(node: ObjectNode, name: str, value: str = "on") -> None:
+    await node.meta.control(SetSetting(name=name, value=value), deadline=soon())
+
+
+async def label(
+    node: ObjectNode, name: str, prefix: str = "", tag: tuple[str, str] | None = None, *, lower: bool = False
+) -> None:
+    await Classifier(node.context).label("bkt", Selector(prefix=prefix, tag=tag), DataClass(name), lower=lower)
+
+
+async def hold(node: ObjectNode, name: str) -> None:
+    await Classifier(node.context).place("", Hold(name="case", data_class=DataClass(name), everywhere=True))
+
+
+async def retain(node: ObjectNode, name: str, seconds: int = 86_400, *, shorten: bool = False) -> None:
+    retention = Retention(data_class=DataClass(name), seconds=seconds, everywhere=True)
+    await Classifier(node.context).retain("", retention, shorten=shorten)

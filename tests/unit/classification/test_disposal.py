@@ -1,0 +1,162 @@
+"""The job of disposal: what goes, and whether its certificate tells the truth."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, cast
+
+import pytest
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
+from dwd.base.ids import BlockId, DeviceId, Stamp
+from dwd.base.json_form import from_json
+from dwd.base.signed_reports import signature_of
+from dwd.classification.disposal.certificates import Certificates, Statement
+from dwd.classification.disposal.job import STEPS, DisposalKind
+from dwd.meta.catalogue import ClientCatalogue
+from dwd.meta.core.shard.queries import FROM_THE_START
+from dwd.objects.values import CopySource
+from tests.twins.memory_trail import MemoryTrail
+from tests.twins.meta_group import CLUSTER
+from tests.twins.meta_nodes import CLOCK, soon
+from tests.twins.object_node import ObjectNode
+from tests.unit.classification.acting import ADMIN, OWNER, Job, hold, keys, label, put, refused, retain
+
+LARGE = bytes(40_000)
+DISK = DeviceId(7)
+
+
+@dataclass
+class Disk:
+    """Stands for the topology and the recount: one device, which has every block until the collector has come."""
+
+    node: ObjectNode
+    collected: set[BlockId] = field(default_factory=set)
+    obeys: bool = True
+    answers: bool = True
+
+    def devices(self) -> dict[DeviceId, None]:
+        return {DISK: None}
+
+    async def ask(self, asked: Mapping[DeviceId, Sequence[BlockId]], **_: object) -> dict[DeviceId, Any]:
+        return {DISK: {block: 0 for block in asked[DISK] if block not in self.collected} if self.answers else None}
+
+    async def collect(self, _seconds: float) -> None:
+        catalogue, (group,) = ClientCatalogue(self.node.meta), self.node.meta.shards()
+        page = await catalogue.gc_page(group, before=Stamp(2**62), after=FROM_THE_START, limit=100, deadline=soon())
+        if blocks := tuple(row.stored.block for row in page.rows):
+            self.collected.update(blocks if self.obeys else ())
+            await catalogue.ack_gc(group, blocks, deadline=soon())
+
+
+class Disposing:
+    def __init__(self, node: ObjectNode, repositories: Sequence[str] = ()) -> None:
+        async def known() -> Sequence[str]:
+            return repositories
+
+        self.node, self.disk, self.trail = node, Disk(node), MemoryTrail()
+        disk = cast("Any", self.disk)
+        self.kind = DisposalKind(
+            cluster=CLUSTER,
+            objects=node.context,
+            recount=disk,
+            topology=disk,
+            signer=self.trail,
+            trail=self.trail,
+            repositories=known,
+        )
+
+    async def plan(self, **more: str) -> None:
+        arguments = {"bucket": "bkt", "reason": "done", **more}
+        self.job = Job(await self.kind.plan(arguments, force=False), arguments)
+        self.job.node, self.job.fence = self.node, cast("Any", None)
+        cast("Any", self.job).wait = self.disk.collect
+
+    async def steps(self, *numbers: int) -> None:
+        for number in numbers:
+            self.job.step, self.job.cursor = number, b""
+            await self.kind.run(self.job)
+
+    async def run(self, **more: str) -> Statement:
+        """Runs every step twice, as after the death of a runner."""
+        await self.plan(**more)
+        await self.steps(*sorted(2 * list(range(len(STEPS)))))
+        await self.kind.verify(self.job)
+        (self.certificate,) = [one async for one in Certificates(self.node.meta, CLOCK).each()]
+        return from_json(Statement, self.certificate.file)
+
+
+@pytest.fixture(autouse=True)
+def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dwd.emptying.listing.PAGE", 2)
+
+
+async def test_certificate_is_signed_when_all_of_the_class_is_gone(node: ObjectNode) -> None:
+    await label(node, "internal")
+    await label(node, "phi", "phi/")
+    for key, data in (("a", LARGE), ("b", b"small"), ("c", LARGE), ("phi/a", LARGE)):
+        await put(node, key, data)
+    disposing = Disposing(node, ["vault"])
+    said = await disposing.run(**{"class": "internal"})
+    assert await keys(node) == ["phi/a"]
+    assert (said.versions, said.size, said.complete) == (3, 80_005, True)
+    assert "Asked for 2 blocks by name, 1 device had no fragment." in said.proven
+    assert "were not touched, and may hold the data: vault" in " ".join(said.remains)
+    assert not node.meta.view.has_records("class.blocks")
+    assert disposing.trail.acts[0].action == "class.disposed"
+
+    key, file = Ed25519PublicKey.from_public_bytes(await disposing.trail.public_key()), disposing.certificate.file
+    key.verify(*signature_of(file))
+    with pytest.raises(InvalidSignature):
+        key.verify(*signature_of(file.replace(b'"versions": 3', b'"versions": 4')))
+
+
+@pytest.mark.parametrize(
+    ("fault", "told"), [("obeys", "1 stray fragment"), ("answers", "did not answer"), ("", "a copy")]
+)
+async def test_certificate_is_not_complete_when_bytes_may_be_left(node: ObjectNode, fault: str, told: str) -> None:
+    await put(node, "old/a", LARGE)
+    disposing = Disposing(node)
+    if fault:
+        setattr(disposing.disk, fault, False)
+    else:
+        await node.service.copy(OWNER, CopySource(bucket="bkt", key="old/a"), "bkt", "copy", deadline=soon())
+    said = await disposing.run(prefix="old/")
+    assert not said.complete
+    assert told in " ".join(said.remains)
+
+
+async def test_what_is_kept_stays_and_is_counted(node: ObjectNode) -> None:
+    await put(node, "free")
+    await put(node, "phi/a")
+    await label(node, "phi", "phi/")
+    await retain(node, "phi")
+    said = await Disposing(node).run()
+    assert (await keys(node), said.versions) == (["phi/a"], 1)
+    assert "keeps 1 other version" in said.remains[0]
+    with refused("disposal.nothing"):
+        await Disposing(node).run()
+    await hold(node, "phi")
+    with refused("disposal.held"):
+        await Disposing(node).plan(**{"class": "phi"})
+
+
+@pytest.mark.parametrize("code", ["disposal.incomplete", "disposal.reclassified"])
+async def test_there_is_no_certificate_when_a_hold_comes_between(node: ObjectNode, code: str) -> None:
+    await label(node, "phi")
+    await label(node, "pci", "other/")
+    await retain(node, "pci")
+    await put(node, "a")
+    disposing = Disposing(node)
+    await disposing.plan()
+    await disposing.steps(0)
+    if code == "disposal.incomplete":
+        await node.service.lock_version(ADMIN, "bkt", "a", hold=True, deadline=soon())
+    else:
+        await hold(node, "phi")
+    with refused(code):
+        await disposing.steps(1)
+    assert await keys(node) == ["a"]
+    assert not node.meta.view.has_records("class.inventory")
