@@ -91,7 +91,7 @@ ASKING: dict[str, Callable[[AdminClient], Values]] = {
     "operator": _operators,
     "region": _regions,
     "setting": _settings,
-    "shard": lambda client: (one for one in _groups(client) if one[1] == "shard"),
+    "shard": lambda client: (one for one in _groups(client) if one[1] not in {"control", "audit"}),
     "user": _users,
 }
 """How each kind of value is asked for. A parameter that is named like a kind takes that kind."""

@@ -91,7 +91,7 @@ class AdminCluster:
         context = SimpleNamespace(
             node=NodeId(number),
             clock=CLOCK,
-            meta=SimpleNamespace(view=view, shards=lambda: self.shards),
+            meta=SimpleNamespace(view=view, shards=lambda: self.shards, groups=lambda: (GroupId(0), *self.shards)),
             channels=channels,
             workers=workers,
             gateway_workers=tuple,

@@ -32,7 +32,7 @@ def test_the_tree_has_lines_on_a_terminal_and_paths_in_a_pipe(dwctl: Dwctl, node
     node.answers["ShowTree"] = pb.ShowTreeReply(domains=DOMAINS, now=FATAL, doubts=["1 shard did not tell"])
     ran = dwctl("topology", "tree")
     rows = [line.split("\t") for line in ran.out.splitlines()]
-    assert rows[1] == ["eu", "up", "25%", "4 B", "unreadable", "lost: 2 shards", "-"]
+    assert rows[1] == ["eu", "up", "25%", "4 B", "unreadable", "lost: 2 groups", "-"]
     assert rows[3] == ["eu/z1/n1", "up", "-", "-", "safe, 1 spare", "safe, 0 spare", "maintenance"]
     assert rows[6][0] == "eu/-/n2"
     assert all(words in ran.err for words in ("rs-4-2 may be unreadable", "2 shards without", "1 shard did not tell"))

@@ -1,0 +1,118 @@
+"""The audit trail of real daemons: edited on a disk, without its quorum, and at rest."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
+
+import pytest
+from botocore.exceptions import ClientError
+
+from dwd.base.ids import AUDIT_GROUP
+from tests.integration.clients import catch_up, client_at
+from tests.integration.harness import Cluster, until
+
+pytestmark = pytest.mark.campaign
+
+GROUP = str(AUDIT_GROUP)
+FORGE = "UPDATE chunks SET acts = CAST(replace(acts, 'secret-plan', 'lunch-order') AS BLOB)"
+FORGED = "SELECT count(*) FROM chunks WHERE instr(acts, CAST('lunch-order' AS BLOB))"
+PLANS = "SELECT count(*) FROM chunks WHERE instr(acts, CAST('secret-plan' AS BLOB))"
+
+
+def sql(cluster: Cluster, name: str, statement: str) -> int:
+    """Returns the statement's one number, or 0. A database that is being replaced makes whoever polls look again."""
+    folder = cluster.data(name) / "groups" / f"group-{AUDIT_GROUP:016x}"
+    try:
+        path = folder / (folder / "CURRENT").read_text().strip() / "state.db"
+        with closing(sqlite3.connect(f"file:{path}?mode=rw", uri=True, timeout=10)) as connection, connection:
+            return int((connection.execute(statement).fetchone() or (0,))[0])
+    except (OSError, sqlite3.OperationalError) as error:
+        raise AssertionError(error) from error
+
+
+def records(cluster: Cluster, *conditions: str) -> list[dict[str, Any]]:
+    found: list[dict[str, Any]] = cluster.dwctl("audit", "query", *conditions).good().json["records"]
+    return found
+
+
+def puts(cluster: Cluster, bucket: str) -> list[str]:
+    found = records(cluster, "--bucket", bucket, "--action", "s3:PutObject", "--outcome", "ok")
+    return [record["target"] for record in found]
+
+
+def audited(cluster: Cluster, bucket: str, level: str) -> None:
+    cluster.dwctl("bucket", "create", bucket).good()
+    cluster.dwctl("settings", "set", "audit.objects", level, "--bucket", bucket, "--yes").good()
+    catch_up(cluster)
+
+
+def put(cluster: Cluster, name: str, bucket: str, key: str) -> None:
+    client = client_at(cluster.document["s3"], f"http://{cluster.node(name)['s3']}")
+    client.put_object(Bucket=bucket, Key=key, Body=b"x")
+
+
+def test_edited_rows_are_never_shown_and_are_mended_and_told(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(3)
+    audited(cluster, "plans", "writes")
+    put(cluster, "n2", "plans", "secret-plan")
+    until("every replica has the record", lambda: all(sql(cluster, name, PLANS) for name in cluster.names))
+
+    def mended(name: str, times: int) -> None:
+        until(f"{name} is mended", lambda: sql(cluster, name, PLANS) and not sql(cluster, name, FORGED))
+        until("the trail tells of it", lambda: len(records(cluster, "--action", "audit:ReplicaWrong")) >= times)
+        cluster.wait_healthy()
+
+    cluster.act("stop", "n3")
+    sql(cluster, "n3", FORGE)
+    assert sql(cluster, "n3", FORGED)
+    cluster.act("start", "n3")  # its first scan finds it
+    mended("n3", 1)
+
+    cluster.dwctl("raft", "transfer", GROUP, "--to", "n1").good()
+    sql(cluster, "n1", FORGE)
+    assert puts(cluster, "plans") == ["secret-plan"]  # this read finds it
+    mended("n1", 2)
+
+
+def test_acts_wait_on_disk_without_a_quorum_and_strict_access_is_refused(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(3)
+    audited(cluster, "usual", "writes")
+    audited(cluster, "strict", "strict")
+    for name in ("n1", "n2"):
+        cluster.dwctl("raft", "member", "remove", GROUP, name, "--force", "--yes").good()
+    put(cluster, "n1", "strict", "before")
+    cluster.act("kill", "n3")
+
+    def refused() -> bool:
+        with pytest.raises(ClientError, match=r"ServiceUnavailable|SlowDown"):
+            put(cluster, "n2", "strict", "refused")
+        return any("n2 cannot reach the audit trail" in reason for reason in cluster.status()["reasons"])
+
+    until("n2 says that it cannot reach the trail", refused)
+    until("control and the shard have leaders", lambda: cluster.status()["health"] == "degraded")
+    keys = [f"key-{number}" for number in range(10)]
+    for key in keys:
+        put(cluster, "n2", "usual", key)
+    assert "audit-gap" in cluster.dwctl("doctor", json_out=False).out
+    spool = cluster.data("n2") / "audit"
+    until("they are on disk", lambda: any(keys[-1].encode() in path.read_bytes() for path in spool.glob("[0-9]*[0-9]")))
+    cluster.act("kill", "n2")
+    cluster.start_all(["n2", "n3"])
+    until("the spool is empty", lambda: not any(spool.iterdir()))
+    assert (puts(cluster, "usual"), puts(cluster, "strict")) == (keys, ["before"])
+    put(cluster, "n2", "strict", "after")
+    cluster.dwctl("raft", "member", "auto", GROUP, "--yes").good()
+    cluster.wait_healthy()
+
+
+def test_trail_rests_and_keeps_its_key_when_the_keyring_is_rotated(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(1)
+    key = cluster.dwctl("audit", "key").good().json
+    cluster.dwctl("keyring", "rotate", "--yes").good()
+    cluster.act("stop", "n1")
+    cluster.act("start", "n1")
+    assert cluster.dwctl("audit", "key").good().json == key
+    until("it rests", lambda: cluster.status()["groups"][-1]["hibernating"], seconds=120)
