@@ -36,8 +36,8 @@ class TrailReader(Protocol):
     """
 
     async def head(self, *, fresh: bool = False) -> Head:
-        """A fresh head includes all that was recorded before the call, and all that this node had noted. Later reads
-        on this node reach at least as far as any head that it was given.
+        """A fresh head includes all that was recorded before the call, and all that this node had noted. Only a
+        fresh head is confirmed by a second replica. Later reads on this node reach at least as far as either.
         """
         ...
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from operator import attrgetter
 
@@ -15,7 +16,7 @@ from dwd.audit.rooting import Rooting
 from dwd.base.audit.acts import TEXT_FIELDS
 from dwd.base.audit.records import Record
 from dwd.base.audit.roots import ROOT_PREFIX, Root
-from dwd.base.errors import InvalidArgument, InvariantViolation, NotFound
+from dwd.base.errors import Corrupt, InvalidArgument, InvariantViolation, NotFound
 from dwd.meta.core.trail.chunks import unpack_records
 from dwd.meta.core.trail.commands import ListRoots, SelectRecords, TrailHead, TrimTrail
 from dwd.meta.core.trail.read import SELECTED_MAX
@@ -36,9 +37,7 @@ class Reader:
         self._replicas, self._rooting, self._key, self._flush = replicas, rooting, key, flush
 
     async def head(self, *, fresh: bool = False) -> Head:
-        if fresh:
-            await self._flush()
-        head = await self._replicas.head(fresh=fresh)
+        head = await (self._confirmed_head() if fresh else self._replicas.head())
         return Head(first=head.first, last=head.last, hash=head.hash, roots=head.signed, rooted=head.rooted)
 
     async def read(self, first: int, limit: int) -> tuple[Record, ...]:
@@ -46,20 +45,14 @@ class Reader:
         if first < head.first:
             raise NotFound("audit.trimmed", f"the trail begins at record {head.first}", first=head.first)
         last = min(head.last, first + min(limit, SELECTED_MAX) - 1)
-        if last < first:
-            return ()
-        page = await self._select(SelectRecords(index_min=head.index, first=first, last=last, limit=SELECTED_MAX))
-        if len(page.records) != (page.cursor or last + 1) - first:
-            await self._replicas.doubt(f"records from {first} on are missing")
-            raise broken(f"some of the records from {first} to {last} are missing")
-        return page.records
+        return await self._run(head, first, last) if first <= last else ()
 
     async def query(self, query: Query, *, cursor: int = 0, limit: int = 1000) -> Page:
         if limit < 1 or not all(0 <= number <= INTEGER_MAX for number in (cursor, query.since_ms, query.until_ms)):
             raise InvalidArgument(
                 "audit.bad_query", "a query's times, cursor or limit mean nothing", hint="give times from 1970 on"
             )
-        head = await self._replicas.head()
+        head = await self._replicas.furthest()
         while True:
             question = _question(query, head, cursor, limit)
             if question.last < question.first:
@@ -79,8 +72,7 @@ class Reader:
         while (start := first + len(found)) <= last:
             roots = await self._signed(ListRoots(index_min=head.index, first=start, last=last))
             if not roots or [root.number for root in roots] != list(range(start, start + len(roots))):
-                await self._replicas.doubt(f"roots from {start} on are missing")
-                raise broken(f"some of the roots from {start} to {last} are missing")
+                raise await self._wrong(f"some of the roots from {start} to {last} are missing")
             found += roots
         return tuple(found)
 
@@ -90,8 +82,7 @@ class Reader:
             return None
         roots = await self._signed(ListRoots(index_min=head.index, first=1, last=head.signed, covering=sequence))
         if not roots or not roots[0].first <= sequence <= roots[0].last:
-            await self._replicas.doubt(f"the root of record {sequence} is missing")
-            raise broken(f"the root of record {sequence} is missing")
+            raise await self._wrong(f"the root of record {sequence} is missing")
         return roots[0]
 
     async def root_now(self) -> Root | None:
@@ -116,6 +107,25 @@ class Reader:
     def leads(self) -> bool:
         return self._rooting.leads()
 
+    async def _confirmed_head(self) -> TrailHead:
+        await self._flush()
+        head = await self._replicas.furthest(fresh=True)
+        with suppress(NotFound):  # the last record is trimmed, so a signed root names its hash
+            if head.last:
+                return replace(head, hash=(await self._run(head, head.last, head.last))[0].hash)
+        return head
+
+    async def _run(self, head: TrailHead, first: int, last: int) -> tuple[Record, ...]:
+        """Returns consecutive records from `first` on, at least one."""
+        page = await self._select(SelectRecords(index_min=head.index, first=first, last=last, limit=SELECTED_MAX))
+        if len(page.records) != (page.cursor or last + 1) - first:
+            raise await self._wrong(f"some of the records from {first} to {last} are missing")
+        return page.records
+
+    async def _wrong(self, why: str) -> Corrupt:
+        await self._replicas.doubt(why)
+        return broken(why)
+
     async def _select(self, question: SelectRecords) -> Page:
         brief = replace(question, digest_only=True)
         selection = await self._replicas.agreed(question, attrgetter("digest", "cursor"), brief=brief)
@@ -125,8 +135,7 @@ class Reader:
         roots = (await self._replicas.agreed(question, attrgetter("roots"))).roots
         key = await self.public_key()
         if forged := await asyncio.to_thread(lambda: [root.number for root in roots if not root.signed_by(key)]):
-            await self._replicas.doubt(f"root {forged[0]} does not bear the trail's signature")
-            raise broken(f"root {forged[0]} does not bear its signature")
+            raise await self._wrong(f"root {forged[0]} does not bear its signature")
         return roots
 
 

@@ -63,25 +63,19 @@ class Replicas:
 
     async def head(self, *, fresh: bool = False) -> TrailHead:
         """Returns the head of the nearest sound replica. Raises Unavailable, Corrupt."""
-        if not self._meta.has_trail():
-            raise unavailable(exists=False)
-        floor, deadline = self._index, self._clock.monotonic() + CALL_SECONDS
-        failures: dict[NodeId, DwError] = {}
-        for node in self._anybody():
-            try:
-                head = await self._ask(node, GetTrailHead(index_min=None if fresh else floor), deadline)
-            except DwError as error:
-                failures[node] = error
-                if self._clock.monotonic() >= deadline:
-                    break
-                continue
-            # An index below the floor is the group's newest, after the recovery of a lost quorum.
-            self._index = head.index if head.index < floor else max(self._index, head.index)
-            self._holders = head.holders
-            await self._mind(failures)
-            return head
-        await self._mind(failures)
-        raise _failure(failures)
+        return (await self._nearest(fresh=fresh))[1]
+
+    async def furthest(self, *, fresh: bool = False) -> TrailHead:
+        """Returns the longer of two replicas' heads, so that one whose end was cut off hides nothing."""
+        nearest, head = await self._nearest(fresh=fresh)
+        deadline = self._clock.monotonic() + ASK_SECONDS
+        for node in self._holding():
+            if node != nearest:
+                with suppress(DwError):
+                    other = await self._ask(node, GetTrailHead(index_min=head.index), deadline)
+                    self._index = max(self._index, other.index)
+                    return other if other.last > head.last else head
+        return head
 
     async def agreed(
         self, question: StaleQuery[A], gist: Callable[[A], Hashable], *, brief: StaleQuery[A] | None = None
@@ -139,6 +133,27 @@ class Replicas:
                 await self._suspect(node, why)
 
         await asyncio.gather(*map(tell, {self._node, *self._holding()}))
+
+    async def _nearest(self, *, fresh: bool) -> tuple[NodeId, TrailHead]:
+        if not self._meta.has_trail():
+            raise unavailable(exists=False)
+        floor, deadline = self._index, self._clock.monotonic() + CALL_SECONDS
+        failures: dict[NodeId, DwError] = {}
+        for node in self._anybody():
+            try:
+                head = await self._ask(node, GetTrailHead(index_min=None if fresh else floor), deadline)
+            except DwError as error:
+                failures[node] = error
+                if self._clock.monotonic() >= deadline:
+                    break
+                continue
+            # An index below the floor is the group's newest, after the recovery of a lost quorum.
+            self._index = head.index if head.index < floor else max(self._index, head.index)
+            self._holders = head.holders
+            await self._mind(failures)
+            return node, head
+        await self._mind(failures)
+        raise _failure(failures)
 
     async def _mind(self, failures: dict[NodeId, DwError], *, differ: bool = False) -> None:
         wrong = [f"on node {hex_id(node)}, {one.message}" for node, one in failures.items() if isinstance(one, Corrupt)]

@@ -144,7 +144,7 @@ def test_nothing_fires_when_a_cluster_is_healthy_idle_or_loaded(
             client.get_object(Bucket="load", Key=f"k{worker}")["Body"].read()
 
     until("all rules are judged", judged, seconds=360)
-    until("the shard rests all the same", lambda: any(group["hibernating"] for group in cluster.status()["groups"]))
+    until("the shard rests all the same", lambda: cluster.status()["groups"][1]["hibernating"])
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(load, range(3)))
     assert alerts.firing() == []

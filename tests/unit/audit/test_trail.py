@@ -143,9 +143,13 @@ async def test_edited_replica_is_outvoted_and_reported_and_two_that_differ_are_r
     assert nodes[0].suspected == {1, 2, 3}
     nodes[0].sql("UPDATE spans SET terms = x''")
     assert (await nodes[0].reader.query(Query(user="mallory"))).records == true, "nor can it hide records"
+    assert (await nodes[0].reader.head(fresh=True)).hash == true[-1].hash
+    nodes[0].sql("DELETE FROM chunks WHERE first = 3")
+    nodes[0].sql("UPDATE trail SET last = 2, hash = ?", true[1].hash)
+    assert (await nodes[0].reader.query(Query())).records == true, "nor cut the end off"
     nodes[1].sql("DELETE FROM chunks WHERE first = 2")
     with pytest.raises(Corrupt, match=r"audit\.chain_broken"):
-        await nodes[-1].reader.read(1, 10)
+        await nodes[-1].reader.query(Query(user="mallory"))
 
 
 async def test_only_replica_refuses_edited_records_and_roots(tmp_path: Path) -> None:
