@@ -10,6 +10,7 @@ from dwd.geo.schedule import BANDWIDTH
 from dwd.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
 from dwd.lifecycle.core.days import DAY
 from dwd.meta.workers.version import VERSION_MAX
+from dwd.monitor.core.settings import SETTINGS as MONITOR_SETTINGS
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.placement.goals import GOAL
 from dwd.placement.settings import AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
@@ -36,6 +37,7 @@ _DECLARED: tuple[AnySetting, ...] = (
     GOAL,
     GRACE,
     HOLD_RISKY_WORK,
+    *MONITOR_SETTINGS,
     PACE,
     PERIOD_DAYS,
     *SHARD_SETTINGS,

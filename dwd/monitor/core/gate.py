@@ -1,0 +1,94 @@
+"""Refuses the requests that a lockout covers, and holds those of slowed keys to their rate."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from dwd.base.errors import Busy, Unauthenticated
+from dwd.base.units import format_time
+from dwd.monitor.core.detectors import Answer
+from dwd.monitor.core.directory import Directory
+from dwd.monitor.core.lockouts import UNFAMILIAR, Allowance, Lockout, Lockouts, Subject, is_allowed
+from dwd.monitor.core.places import places_of
+from dwd.monitor.core.settings import Policy
+from dwd.validation.rates import Rate, Rates
+
+LOCKED_OUT = "security.locked_out"
+SLOWED = "security.slowed"
+
+
+class Gate:
+    """The lockouts that hold at one node. `suspects` are the credentials and places that they name."""
+
+    def __init__(self, directory: Directory, policy: Policy) -> None:
+        self._directory, self._policy = directory, policy
+        self._lockouts = Lockouts()
+        self._allowances: Sequence[Allowance] = ()
+        self._rates = _rates(policy)
+        self.suspects: frozenset[str] = frozenset()
+
+    def follow(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance], now_ms: int) -> None:
+        """Takes over what control says now."""
+        if policy.slow_rate != self._policy.slow_rate:
+            self._rates = _rates(policy)
+        held = [one for one in lockouts if policy.watching and now_ms < one.until_ms]
+        self._policy, self._lockouts, self._allowances = policy, Lockouts(held), allowances
+        self.suspects = frozenset(one.subject.credential or one.subject.place for one in held)
+
+    def admit(self, credential: str, address: str, now_ms: int, *, proved: bool) -> None:
+        """Call it before and after the credential is `proved`. Raises Unauthenticated or Busy.
+
+        Guesses are slowed before they are verified. A key's own requests are slowed after that, so that a stranger
+        cannot use up their rate.
+        """
+        for lockout in self._holding(credential, address, now_ms):
+            if lockout.answer is Answer.LOCK:
+                raise self._blocked(credential, address, now_ms) or _locked_out("the key", lockout)
+            if proved is not bool(lockout.subject.place) and self._rates.take(lockout.subject.name, now_ms / 1000):
+                hint = "an operator can end this with `dwctl security unlock`"
+                raise Busy(SLOWED, "the key is slowed down", hint=hint, retry_after_seconds=1)
+
+    def mask(self, credential: str, address: str, now_ms: int) -> Unauthenticated | None:
+        """Returns what to answer instead of the true reason why a sign-in failed.
+
+        Without it a blocked address would learn which keys exist, and a locked guesser which guess was right.
+        """
+        locks = (one for one in self._holding(credential, address, now_ms) if one.answer is Answer.LOCK)
+        locked = next((_locked_out("the key", one) for one in locks), None)
+        return self._blocked(credential, address, now_ms) or locked
+
+    def _holding(self, credential: str, address: str, now_ms: int) -> Iterator[Lockout]:
+        """Yields the lockouts of the credential that hold at the address."""
+        if credential in self.suspects:
+            host, network = places_of(address)
+            for place in dict.fromkeys(("", host, network, UNFAMILIAR)):
+                lockout = self._lockouts.find(credential, place, now_ms)
+                if lockout is not None and self._holds(lockout, lockout.subject.who, credential, address, now_ms):
+                    yield lockout
+
+    def _blocked(self, credential: str, address: str, now_ms: int) -> Unauthenticated | None:
+        """Returns the one answer to all failures, where the address is blocked."""
+        for place in places_of(address):
+            if place in self.suspects and (block := self._lockouts.find("", place, now_ms)) is not None:
+                known = self._directory.credential(credential)
+                if self._holds(block, known.who if known else "", credential, address, now_ms):
+                    return _locked_out("the address", block)
+        return None
+
+    def _holds(self, lockout: Lockout, who: str, credential: str, address: str, now_ms: int) -> bool:
+        host, network = places_of(address)
+        if is_allowed(self._allowances, lockout.detector, Subject(who=who, credential=credential, place=host), now_ms):
+            return False
+        place = lockout.subject.place
+        if not place or not who or (self._policy.lock_familiar and place != UNFAMILIAR):
+            return True
+        return not self._directory.familiar(who).knows(network, now_ms)
+
+
+def _rates(policy: Policy) -> Rates:
+    return Rates(Rate(per_second=policy.slow_rate, burst=policy.slow_rate))
+
+
+def _locked_out(what: str, lockout: Lockout) -> Unauthenticated:
+    hint = "an operator can end this sooner with `dwctl security unlock`"
+    return Unauthenticated(LOCKED_OUT, f"{what} is locked out until {format_time(lockout.until_ms)}", hint=hint)

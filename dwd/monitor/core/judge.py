@@ -1,0 +1,54 @@
+"""Runs the reports of all nodes through the detectors, and keeps their findings from becoming a flood."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Sequence
+
+from dwd.base.work import Work
+from dwd.monitor.core.detectors import MINUTE
+from dwd.monitor.core.guessing import Guessing
+from dwd.monitor.core.misuse import Misuse
+from dwd.monitor.core.tally import Report
+from dwd.monitor.core.verdicts import Finding, Round
+from dwd.validation.rates import Rate, Rates
+
+OF_A_SUBJECT = Rate(per_second=1 / (10 * MINUTE), burst=1)
+OF_A_DETECTOR = Rate(per_second=1 / 10, burst=30)
+"""How many findings are recorded. Those that lock or slow always are, and there is only room for so many lockouts."""
+STEPS_IN_A_PIECE = 16
+
+
+class Judge:
+    """The windows of the whole cluster."""
+
+    def __init__(self) -> None:
+        self._guessing, self._misuse = Guessing(), Misuse()
+        self._of_subjects, self._of_detectors = Rates(OF_A_SUBJECT), Rates(OF_A_DETECTOR)
+
+    def judge(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
+        """Fills the round."""
+        for step, _ in enumerate(self._steps(round_, reports), 1):
+            if not step % STEPS_IN_A_PIECE:
+                yield
+
+    def is_news(self, finding: Finding, now_seconds: float) -> bool:
+        """Returns whether the finding is to be recorded. The time is monotonic."""
+        if finding.lockout is not None:
+            return True
+        repeated = self._of_subjects.take(f"{finding.detector} {finding.subject}", now_seconds)
+        return not repeated and not self._of_detectors.take(finding.detector, now_seconds)
+
+    def failing(self, now_ms: int, most: int) -> list[tuple[str, int]]:
+        """Returns the addresses with the most failed sign-ins in the last hour, and their counts."""
+        return heapq.nlargest(most, self._guessing.by_address.totals(now_ms), key=lambda one: one[1])
+
+    def _steps(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
+        """Uses come first, so that a caller who mistyped and then got in is familiar when its failures are judged."""
+        for report in reports:
+            for use in report.uses:
+                self._misuse.judge(round_, use)
+                yield
+        for report in reports:
+            for failures in report.failures:
+                yield from self._guessing.judge(round_, failures)

@@ -1,0 +1,39 @@
+"""Tries the lockout on a canary, for self-tests. The detector and the policy are the real ones, and nothing is kept."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.base.work import finish
+from dwd.monitor.core.directory import Credential
+from dwd.monitor.core.familiar import Familiar
+from dwd.monitor.core.guessing import Guessing
+from dwd.monitor.core.lockouts import Lockouts
+from dwd.monitor.core.settings import Policy
+from dwd.monitor.core.tally import Failures
+from dwd.monitor.core.verdicts import Round
+
+
+class Rehearsal:
+    """It is its own `Directory`, in which the canary is a plain key that has never signed in."""
+
+    def __init__(self, canary: str) -> None:
+        self._canary, self._guessing = canary, Guessing()
+        self.lockouts = Lockouts()
+
+    def fail(self, address: str, policy: Policy, now_ms: int) -> None:
+        """Judges one failed sign-in of the canary."""
+        round_ = Round(now_ms=now_ms, policy=policy, directory=self, lockouts=self.lockouts, allowances=())
+        finish(self._guessing.judge(round_, Failures(address=address, count=1, keys={self._canary: 1})))
+
+    def credential(self, claimed: str) -> Credential | None:
+        return Credential(who=f"canary/{claimed}", created_ms=0)
+
+    def admins(self) -> Sequence[Credential]:
+        return ()
+
+    def owner(self, bucket: str) -> str:
+        return ""
+
+    def familiar(self, who: str) -> Familiar:
+        return Familiar()

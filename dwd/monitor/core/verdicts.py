@@ -1,0 +1,112 @@
+"""One round of judging: what it goes by, and how a finding gets its answer.
+
+Invariant: no answer locks out the last administrator, or a caller without a key or token.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from dwd.base.units import format_duration
+from dwd.monitor.core.detectors import TABLE, Answer, Detector
+from dwd.monitor.core.directory import Directory
+from dwd.monitor.core.familiar import Familiar
+from dwd.monitor.core.lockouts import Allowance, Lockout, Lockouts, Subject, is_allowed
+from dwd.monitor.core.settings import Policy
+
+CHANGES_MAX = 50
+"""A round changes about so many lockouts, and as many accounts' networks. An attack that goes on comes up again."""
+_BLOCKING = frozenset({Detector.SPRAYING, Detector.ENUMERATION})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Finding:
+    """`answer` is what was really done: NOTE, ALERT, SLOW or LOCK. The last two come with their lockout."""
+
+    detector: Detector
+    subject: Subject
+    text: str
+    answer: Answer
+    address: str = ""
+    bucket: str = ""
+    lockout: Lockout | None = None
+
+
+class Round:
+    """Gathers `findings`, the changes of `lockouts`, and what accounts have `learnt` of networks."""
+
+    def __init__(
+        self, *, now_ms: int, policy: Policy, directory: Directory, lockouts: Lockouts, allowances: Sequence[Allowance]
+    ) -> None:
+        self.now_ms, self.policy, self.directory, self.lockouts = now_ms, policy, directory, lockouts
+        self._allowances = allowances
+        self.findings: list[Finding] = []
+        self.learnt: dict[str, Familiar] = {}
+
+    def familiar(self, who: str) -> Familiar:
+        return self.learnt.get(who) or self.directory.familiar(who)
+
+    def watches(self, detector: Detector, caller: Subject) -> bool:
+        """Returns whether the detector counts what this caller does."""
+        return self.policy.answers[detector] is not Answer.OFF and not is_allowed(
+            self._allowances, detector, caller, self.now_ms
+        )
+
+    def report(
+        self,
+        detector: Detector,
+        subject: Subject,
+        text: str,
+        *,
+        address: str = "",
+        bucket: str = "",
+        new_network: bool = False,
+        spared: str = "",
+    ) -> None:
+        """Answers a finding as the policy says. `spared` tells why it must not be more than an alert."""
+        answer, lockout = self.policy.answers[detector], None
+        if answer is Answer.AUTO:
+            answer = TABLE[detector].strong if new_network else Answer.ALERT
+        if answer in {Answer.SLOW, Answer.LOCK}:
+            if not spared and (subject.credential or detector in _BLOCKING):
+                if answer is Answer.LOCK and self._is_last_admin(subject):
+                    answer, text = Answer.SLOW, f"{text}; the last administrator is never locked out"
+                held = self.lockouts.find(subject.credential, subject.place, self.now_ms)
+                if held is not None and held.answer in {answer, Answer.LOCK}:
+                    return
+                lockout = self._impose(subject, answer, detector)
+                spared = "" if lockout else "there are too many lockouts to add one"
+            if lockout is None:
+                answer, text = Answer.ALERT, f"{text}; {spared}" if spared else text
+        self.findings.append(
+            Finding(
+                detector=detector,
+                subject=subject,
+                text=text,
+                answer=answer,
+                address=address,
+                bucket=bucket,
+                lockout=lockout,
+            )
+        )
+
+    def _impose(self, subject: Subject, answer: Answer, detector: Detector) -> Lockout | None:
+        if subject.place and len(self.lockouts.changes) >= CHANGES_MAX:
+            return None
+        return self.lockouts.impose(subject, answer, detector, self.policy.lockout_seconds, self.now_ms)
+
+    def _is_last_admin(self, subject: Subject) -> bool:
+        """Users and operators' tokens cannot stand in for each other, so each kind has its last administrator."""
+        own = self.directory.credential(subject.credential) if subject.credential else None
+        if own is None or not own.admin_since_ms:
+            return False
+        kind = own.who.partition("/")[0]
+        locked = {one.subject.who for one in self.lockouts.in_force(self.now_ms) if one.answer is Answer.LOCK}
+        others = {one.who for one in self.directory.admins() if one.who.startswith(kind)} - {own.who}
+        return others <= locked
+
+
+def within(detector: Detector) -> str:
+    """Returns the end of a finding's sentence: "within 10 min"."""
+    return f"within {format_duration(TABLE[detector].seconds)}"

@@ -1,0 +1,85 @@
+"""Sliding windows over many subjects, in bounded memory.
+
+Invariant: a window holds at most CELLS_MAX cells. Past that it forgets the subjects that it heard of least recently.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Hashable, Iterator
+from typing import Generic, TypeVar
+
+Cell = TypeVar("Cell", bound=Hashable)
+
+CELLS_MAX = 6_000
+SUBJECT_CELLS = 3
+"""What a subject costs before it has a cell, in cells."""
+SLOTS = 12
+"""A count leaves its window up to one slot early."""
+
+
+class _Window(Generic[Cell]):
+    """Each subject has cells that hold a number, the oldest first."""
+
+    def __init__(self, seconds: int) -> None:
+        self._span_ms = seconds * 1000
+        self._subjects: OrderedDict[str, dict[Cell, int]] = OrderedDict()
+        self.cells = 0
+
+    def forget(self, subject: str) -> None:
+        if (cells := self._subjects.pop(subject, None)) is not None:
+            self.cells -= SUBJECT_CELLS + len(cells)
+
+    def _take(self, subject: str) -> dict[Cell, int]:
+        cells = self._subjects.get(subject, {})
+        self.forget(subject)
+        return cells
+
+    def _put(self, subject: str, cells: dict[Cell, int]) -> None:
+        self._subjects[subject] = cells
+        self.cells += SUBJECT_CELLS + len(cells)
+        while self.cells > CELLS_MAX:
+            self.forget(next(iter(self._subjects)))
+
+
+class Counts(_Window[int]):
+    """Tells how often something happened to each subject. A cell is a slot of time with its count."""
+
+    def add(self, subject: str, amount: int, now_ms: int) -> int:
+        """Returns the count in the window that ends now."""
+        slot = self._slot(now_ms)
+        cells = _live(self._take(subject), slot)
+        cells[slot] = cells.get(slot, 0) + amount
+        self._put(subject, cells)
+        return sum(cells.values())
+
+    def total(self, subject: str, now_ms: int) -> int:
+        return sum(_live(self._subjects.get(subject, {}), self._slot(now_ms)).values())
+
+    def totals(self, now_ms: int) -> Iterator[tuple[str, int]]:
+        """Yields the subjects that have a count now."""
+        for subject in self._subjects:
+            if total := self.total(subject, now_ms):
+                yield subject, total
+
+    def _slot(self, now_ms: int) -> int:
+        return now_ms * SLOTS // self._span_ms
+
+
+class Members(_Window[Hashable]):
+    """Tells how many different things each subject has met. A cell is such a thing with the time of the last meeting."""
+
+    def add(self, subject: str, member: Hashable, now_ms: int) -> int:
+        """Returns the number of members in the window that ends now."""
+        cells = self._take(subject)
+        cells.pop(member, None)
+        cells[member] = now_ms
+        while cells[oldest := next(iter(cells))] <= now_ms - self._span_ms:
+            del cells[oldest]
+        self._put(subject, cells)
+        return len(cells)
+
+
+def _live(cells: dict[int, int], slot: int) -> dict[int, int]:
+    """Slots that lie ahead go too: the clock was set back."""
+    return {earlier: count for earlier, count in cells.items() if 0 <= slot - earlier < SLOTS}

@@ -1,0 +1,70 @@
+"""Writes findings into the audit trail, the log and the metrics, and reads them back from the trail."""
+
+from __future__ import annotations
+
+import structlog
+
+from dwd.audit.core.queries import Query
+from dwd.audit.ports import Trail, TrailReader
+from dwd.base.audit.acts import Act, Kind, Outcome
+from dwd.base.audit.records import Record
+from dwd.base.units import format_time
+from dwd.monitor.core.detectors import Answer, Detector
+from dwd.monitor.core.verdicts import Finding
+from dwd.observability.metrics import Audience, counter
+
+ACTION = "security:Finding"
+PAGES_MAX = 100
+"""A search of the trail ends after so many pages, and says that there may be more."""
+
+_FOUND = counter(
+    "dwd.security.findings",
+    "Findings of the detectors, by what was done about them",
+    "{finding}",
+    labels=("detector", "answer"),
+    needed_by=Audience.ON_CALL,
+)
+_log = structlog.get_logger("dwd.monitor")
+
+
+def count(finding: Finding) -> None:
+    _FOUND.add(1, detector=finding.detector.value, answer=finding.answer.value)
+
+
+def record(trail: Trail, finding: Finding, now_ms: int) -> None:
+    """The act has the detector as its code, the subject as its target, and the answer as its `after`."""
+    subject, lockout = finding.subject, finding.lockout
+    done = finding.answer.value + (f" until {format_time(lockout.until_ms)}" if lockout else "")
+    act = Act(
+        at_ms=now_ms,
+        kind=Kind.SYSTEM,
+        outcome=Outcome.OK,
+        action=ACTION,
+        user=subject.who,
+        credential=subject.credential,
+        address=finding.address,
+        bucket=finding.bucket,
+        target=str(subject),
+        code=finding.detector.value,
+        after=done,
+        detail=finding.text,
+    )
+    trail.note(act)
+    if finding.answer is not Answer.NOTE:
+        _log.warning("an attack was seen", detector=act.code, subject=act.target, seen=act.detail, answer=done)
+
+
+async def recorded(
+    reader: TrailReader, *, since_ms: int, detector: Detector | None, limit: int
+) -> tuple[list[Record], bool]:
+    """Returns the newest findings, the oldest of them first, and whether there may be earlier ones."""
+    query = Query(since_ms=since_ms, action=ACTION, kind=Kind.SYSTEM, newest_first=True)
+    found: list[Record] = []
+    cursor = 0
+    for _ in range(PAGES_MAX):
+        page = await reader.query(query, cursor=cursor, limit=limit)
+        found += [one for one in page.records if detector in {None, one.act.code}]
+        cursor = page.cursor
+        if not cursor or len(found) > limit:
+            break
+    return found[:limit][::-1], bool(cursor) or len(found) > limit

@@ -1,0 +1,75 @@
+"""What operators do to the monitor: end lockouts, and keep the allow-list."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.base.errors import Busy, InvalidArgument, NotFound
+from dwd.monitor.core.detectors import Detector
+from dwd.monitor.core.lockouts import ALLOWANCES_MAX, Allowance, Lockout
+from dwd.monitor.core.places import parse_place, written
+from dwd.monitor.store import MonitorStore
+
+TARGET_CHARACTERS_MAX = 100
+COMMENT_CHARACTERS_MAX = 200
+_ACCOUNTS = ("user/", "token/", "operator/")
+_TARGETS = "name an address, a network like 10.1.0.0/16, a key's or a token's id, or an account like user/ann"
+
+
+async def unlock(store: MonitorStore, target: str, now_ms: int) -> list[Lockout]:
+    """Ends the lockouts that the target names, and forgets their strikes. Returns them. Raises NotFound."""
+    target = _canonical(target)
+    named = [one for one in await store.newest_lockouts() if one.subject.is_named(target)]
+    if not (ended := [one for one in named if now_ms < one.until_ms]):
+        hint = f"`dwctl security lockouts` lists them; {_TARGETS}"
+        raise NotFound("security.no_lockout", f"no lockout of {target} is in force", hint=hint)
+    await store.write({one.subject.name: None for one in named}, {})
+    return ended
+
+
+async def allow(
+    store: MonitorStore, target: str, *, detectors: Sequence[str], until_ms: int, comment: str, author: str, now_ms: int
+) -> Allowance:
+    """Puts the target on the allow-list, in the place of what it had there. Raises InvalidArgument, Busy."""
+    target = _canonical(target)
+    if not (parse_place(target) or target.startswith(_ACCOUNTS) or store.credential(target)):
+        raise InvalidArgument("security.target", f"{target} is no address, account or key in force", hint=_TARGETS)
+    if not 0 < len(comment) <= COMMENT_CHARACTERS_MAX or not comment.isprintable():
+        hint = f"say why in one line of at most {COMMENT_CHARACTERS_MAX} characters"
+        raise InvalidArgument("security.comment", "an entry of the allow-list needs a comment", hint=hint)
+    chosen = tuple(dict.fromkeys(map(detector_named, detectors)))
+    others = [kept async for kept in store.allowed.each() if kept.name != target]
+    if sum(kept.value.holds(now_ms) for kept in others) >= ALLOWANCES_MAX:
+        hint = "remove one, or name a network instead of its addresses"
+        raise Busy("security.allowances", f"the allow-list holds {ALLOWANCES_MAX} entries", hint=hint)
+    for kept in others:
+        if not kept.value.holds(now_ms):
+            _ = await store.allowed.remove(kept.name, expected=kept.revision)
+    made = Allowance(target=target, detectors=chosen, until_ms=until_ms, comment=comment, author=author)
+    _ = await store.allowed.put(target, made)
+    return made
+
+
+async def disallow(store: MonitorStore, target: str) -> Allowance:
+    """Takes the target off the allow-list. Raises NotFound."""
+    target = _canonical(target)
+    if (kept := await store.allowed.find(target)) is None:
+        hint = "`dwctl security allow list` shows it"
+        raise NotFound("security.not_allowed", f"{target} is not on the allow-list", hint=hint)
+    _ = await store.allowed.remove(target)
+    return kept.value
+
+
+def detector_named(name: str) -> Detector:
+    """Raises InvalidArgument."""
+    try:
+        return Detector(name)
+    except ValueError:
+        hint = f"there are {', '.join(Detector)}"
+        raise InvalidArgument("security.detector", f"no detector is called {name[:40]!r}", hint=hint) from None
+
+
+def _canonical(target: str) -> str:
+    if not 0 < len(target) <= TARGET_CHARACTERS_MAX or not target.isprintable():
+        raise InvalidArgument("security.target", "the target is empty, too long or not printable", hint=_TARGETS)
+    return written(place) if (place := parse_place(target)) else target

@@ -1,0 +1,1 @@
+"""Reports of the monitor as messages between nodes."""
