@@ -1,6 +1,6 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
-#   users        setup run demo demo-regions demo-recovery tour tour-seeing test
+#   users        setup run demo demo-regions demo-recovery demo-attack tour tour-seeing test
 #   developers   proto fmt lint type unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 SHELL := /bin/bash
@@ -25,7 +25,7 @@ unexport PYTHONDONTWRITEBYTECODE
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery tour tour-seeing test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery demo-attack tour tour-seeing test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -54,6 +54,9 @@ demo-regions: $(READY) ## three regions: cut apart, healed, one lost, failed ove
 
 demo-recovery: $(READY) ## a cluster is deleted under its clients, restored from its backup, and drilled
 	$(PY) -m perf.demo_recovery
+
+demo-attack: $(READY) ## an intruder guesses, sprays, probes and deletes, and is stopped at each step
+	$(PY) -m perf.demo_attack
 
 OBJECTS ?= 100000
 tour: $(READY) ## a drain, a split, a lost zone and the doctor on six nodes; writes docs/tour.md (OBJECTS=5000 is quicker)

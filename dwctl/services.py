@@ -37,6 +37,7 @@ if TYPE_CHECKING:
         layout_pb2_grpc,
         lifecycle_pb2_grpc,
         metrics_pb2_grpc,
+        monitor_pb2_grpc,
         operators_pb2_grpc,
         placement_pb2_grpc,
         profiles_pb2_grpc,
@@ -116,6 +117,8 @@ class Services:
     diagnosis: cached_property[diagnosis_pb2_grpc.DiagnosisStub] = _stub("diagnosis", "DiagnosisStub")
     metrics_pb = _messages("metrics")
     metrics: cached_property[metrics_pb2_grpc.MetricsStub] = _stub("metrics", "MetricsStub")
+    monitor_pb = _messages("monitor")
+    monitor: cached_property[monitor_pb2_grpc.MonitorStub] = _stub("monitor", "MonitorStub")
     operators_pb = _messages("operators")
     operators: cached_property[operators_pb2_grpc.OperatorsStub] = _stub("operators", "OperatorsStub")
     runbooks_pb = _messages("runbooks")

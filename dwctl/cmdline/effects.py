@@ -40,6 +40,8 @@ READING = frozenset(
         "object versions",
         "region accounts",
         "region health",
+        "security events",
+        "security lockouts",
         "security scan",
         "shard forecast",
         "shard hot",

@@ -39,6 +39,7 @@ BY_CODE = {
     "blocks.depot_away": S3Error("ServiceUnavailable", 503),
     "blocks.no_placement": S3Error("ServiceUnavailable", 503),
     "blocks.no_space": S3Error("ServiceUnavailable", 503),
+    "security.locked_out": S3Error("InvalidAccessKeyId", 403),
     "s3.temporary_redirect": S3Error("TemporaryRedirect", 307),
     "geo.bucket_elsewhere": S3Error("InvalidBucketState", 409),
     "geo.stale_copies": S3Error("InvalidBucketState", 409),

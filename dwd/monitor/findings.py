@@ -19,16 +19,22 @@ PAGES_MAX = 100
 
 _FOUND = counter(
     "dwd.security.findings",
-    "Findings of the detectors, by what was done about them",
+    "Findings of the detectors that call for an alert, a slowdown or a lockout",
     "{finding}",
-    labels=("detector", "answer"),
+    labels=("detector",),
     needed_by=Audience.ON_CALL,
 )
 _log = structlog.get_logger("dwd.monitor")
 
 
+def begin_counts() -> None:
+    """Prometheus sees no increase in a series that begins with its first finding."""
+    for detector in Detector:
+        _FOUND.add(0, detector=detector.value)
+
+
 def count(finding: Finding) -> None:
-    _FOUND.add(1, detector=finding.detector.value, answer=finding.answer.value)
+    _FOUND.add(finding.answer is not Answer.NOTE, detector=finding.detector.value)
 
 
 def record(trail: Trail, finding: Finding, now_ms: int) -> None:

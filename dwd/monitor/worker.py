@@ -14,11 +14,11 @@ from typing import Protocol
 
 from dwd.audit.ports import Trail
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError, Unavailable
+from dwd.base.errors import Busy, DwError, OutcomeUnknown, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.doors.request import Request
 from dwd.meta.client import MetaClient
-from dwd.meta.core.versions import TRUST
+from dwd.meta.core.trail.commands import VERSION
 from dwd.monitor import findings
 from dwd.monitor.core.detectors import Answer
 from dwd.monitor.core.gate import Gate
@@ -75,10 +75,11 @@ class Monitor:
         self._unsent: Report | None = None
         self._sent_at = -math.inf
         self._rehearsals: dict[str, Rehearsal] = {}
+        findings.begin_counts()
 
     def is_supported(self) -> bool:
         """Returns whether all nodes have a monitor, without which a lockout would hold only at some of them."""
-        return self._meta.version(CONTROL_GROUP) >= TRUST
+        return self._meta.version(CONTROL_GROUP) >= VERSION
 
     def follow(self) -> None:
         """Brings the doors up to date with this node's copy of control. Without a copy, they stay as they are."""
@@ -147,6 +148,8 @@ class Monitor:
                 await self._leaders.tell(leader, report)
         except (Unavailable, Busy):
             self._unsent = report
+        except (OutcomeUnknown, VersionRefused):
+            return
 
     async def _decide(self) -> None:
         reports, self._inbox = self._inbox, []

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import typer
 
-from dwctl.commands.security import advisories, scan
+from dwctl.commands.security import advisories, allow, attacks, scan
 
 app = typer.Typer(no_args_is_help=True)
+app.add_typer(attacks.app)
+app.add_typer(allow.app, name="allow", help="Who is left alone by the detectors: list, add, remove.")
 app.add_typer(scan.app)
 app.add_typer(advisories.app, name="advisories")

@@ -19,6 +19,11 @@ _NODE_OVERDUE = Threshold(flag("dwd.node.certificate.overdue", NODE, urgency="so
 _NODE_URGENT = Threshold(flag("dwd.node.certificate.overdue", NODE, urgency="urgent"))
 _OPERATOR_OVERDUE = Threshold(flag("dwd.operators.certificate.overdue", "operator", of_leader=True))
 
+
+def _findings(detectors: str) -> Rate:
+    return Rate(gain("dwd.security.findings", "detector", seconds=15 * MINUTE, detector=detectors), 1, "Findings: {value}")
+
+
 RULES = (
     Rule(
         name="CertificateEnding",
@@ -90,5 +95,33 @@ RULES = (
         command="dwctl metrics query dwd.authentication.refused --by node",
         mitigation="Give the application its new key, or block the address. Rotate keys that may have leaked.",
         runbook="docs/how-to/rotate-keys.md",
+    ),
+    Rule(
+        name="AttackSeen",
+        condition=_findings("brute_force|spraying|enumeration|distributed|rate|new_network|listing_sweep"),
+        severity=Severity.WARNING,
+        for_seconds=0,
+        clear_seconds=MINUTE,
+        summary="The detector {detector} has seen an attack",
+        meaning="Somebody guesses secrets, probes for keys or buckets, or uses a key in a way that its owner does not.",
+        impact="A key may be slowed or locked out. If the requests were an application's own, it may not work.",
+        diagnosis="See who it was, and what was done about it.",
+        command="dwctl security events --detector {detector}",
+        mitigation="Replace a key that may have leaked. Unlock an honest client, and put it on the allow-list.",
+        runbook="docs/how-to/answer-an-attack.md",
+    ),
+    Rule(
+        name="DataUnderAttack",
+        condition=_findings("mass_delete|ransomware"),
+        severity=Severity.CRITICAL,
+        for_seconds=0,
+        clear_seconds=MINUTE,
+        summary="The detector {detector} has seen objects being destroyed",
+        meaning="A caller with a valid key deletes many objects after a change of privileges, or encrypts them.",
+        impact="Without versions or a backup those objects are gone. Unless the key was locked out, it goes on.",
+        diagnosis="See which key it is, and whether it was locked out.",
+        command="dwctl security events --detector {detector}",
+        mitigation="Disable the key now, for a lockout ends by itself. Then restore what was destroyed.",
+        runbook="docs/how-to/answer-an-attack.md",
     ),
 )

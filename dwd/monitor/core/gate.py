@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Sequence
 
 from dwd.base.errors import Busy, Unauthenticated
@@ -18,13 +19,14 @@ SLOWED = "security.slowed"
 
 
 class Gate:
-    """The lockouts that hold at one node. `suspects` are the credentials and places that they name."""
+    """The lockouts that hold at one node. `suspects` are the credentials that they name."""
 
     def __init__(self, directory: Directory, policy: Policy) -> None:
         self._directory, self._policy = directory, policy
         self._lockouts = Lockouts()
         self._allowances: Sequence[Allowance] = ()
         self._rates = _rates(policy)
+        self._next_end_ms = math.inf
         self.suspects: frozenset[str] = frozenset()
 
     def follow(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance], now_ms: int) -> None:
@@ -33,7 +35,12 @@ class Gate:
             self._rates = _rates(policy)
         held = [one for one in lockouts if policy.watching and now_ms < one.until_ms]
         self._policy, self._lockouts, self._allowances = policy, Lockouts(held), allowances
-        self.suspects = frozenset(one.subject.credential or one.subject.place for one in held)
+        self.suspects = frozenset(one.subject.credential for one in held if one.subject.credential)
+        self._next_end_ms = min((one.until_ms for one in held), default=math.inf)
+
+    def has_lapsed(self, now_ms: int) -> bool:
+        """Returns whether a lockout has ended since `follow`. It holds no more, but its key is still a suspect."""
+        return self._next_end_ms <= now_ms
 
     def admit(self, credential: str, address: str, now_ms: int, *, proved: bool) -> None:
         """Call it before and after the credential is `proved`. Raises Unauthenticated or Busy.
@@ -69,7 +76,7 @@ class Gate:
     def _blocked(self, credential: str, address: str, now_ms: int) -> Unauthenticated | None:
         """Returns the one answer to all failures, where the address is blocked."""
         for place in places_of(address):
-            if place in self.suspects and (block := self._lockouts.find("", place, now_ms)) is not None:
+            if (block := self._lockouts.find("", place, now_ms)) is not None:
                 known = self._directory.credential(credential)
                 if self._holds(block, known.who if known else "", credential, address, now_ms):
                     return _locked_out("the address", block)

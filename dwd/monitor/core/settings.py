@@ -101,3 +101,11 @@ def policy_of(stored: Stored) -> Policy:
         limits={detector: setting.of(stored) for detector, setting in LIMITS.items()},
         answers={detector: setting.of(stored) for detector, setting in ANSWERS.items()},
     )
+
+
+class _Unset:
+    def setting(self, name: str) -> str:
+        return ""
+
+
+DEFAULTS = policy_of(_Unset())
