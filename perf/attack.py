@@ -152,7 +152,7 @@ class Attack:
 
     def _new_key(self, user: str) -> Key:
         made = self._dwctl("key", "create", user)
-        return Key(made["access_key"], made["secret_key"])
+        return Key(made["id"], made["secret"])
 
     def _until_stopped(self, replies: Iterator[Reply], pause_seconds: float = PAUSE_SECONDS) -> tuple[int, Reply]:
         deadline = time.monotonic() + PATIENCE_SECONDS

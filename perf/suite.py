@@ -38,6 +38,7 @@ QUICK = {
     "history": "--quick",
     "alerts": "",
     "seeing": "",
+    "monitor": "--seconds 2",
     "audit": "--records 200_000",
     "console": "--objects 50_000 --rounds 2 --seconds 10",
     "regions": "--quick",

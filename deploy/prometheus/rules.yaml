@@ -520,6 +520,26 @@ groups:
       description: Somebody guesses keys or tokens, or an application goes on with one that was revoked. They were all refused. If it is an application of yours, it does not work.
       command: dwctl metrics query dwd.authentication.refused --by node
       runbook: docs/how-to/rotate-keys.md
+  - alert: AttackSeen
+    expr: sum by (cluster, detector) (((dwd_security_findings_total{detector=~"brute_force|spraying|enumeration|distributed|rate|new_network|listing_sweep"} unless dwd_security_findings_total{detector=~"brute_force|spraying|enumeration|distributed|rate|new_network|listing_sweep"} offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_security_findings_total{detector=~"brute_force|spraying|enumeration|distributed|rate|new_network|listing_sweep"}[15m])) >= 1
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The detector {{ $labels.detector }} has seen an attack
+      description: Somebody guesses secrets, probes for keys or buckets, or uses a key in a way that its owner does not. A key may be slowed or locked out. If the requests were an application's own, it may not work.
+      command: dwctl security events --detector {{ $labels.detector }}
+      runbook: docs/how-to/answer-an-attack.md
+  - alert: DataUnderAttack
+    expr: sum by (cluster, detector) (((dwd_security_findings_total{detector=~"mass_delete|ransomware"} unless dwd_security_findings_total{detector=~"mass_delete|ransomware"} offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_security_findings_total{detector=~"mass_delete|ransomware"}[15m])) >= 1
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The detector {{ $labels.detector }} has seen objects being destroyed
+      description: A caller with a valid key deletes many objects after a change of privileges, or encrypts them. Without versions or a backup those objects are gone. Unless the key was locked out, it goes on.
+      command: dwctl security events --detector {{ $labels.detector }}
+      runbook: docs/how-to/answer-an-attack.md
 - name: 'dwd: audit trail'
   rules:
   - alert: AuditTrailBehind

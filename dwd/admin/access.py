@@ -215,7 +215,7 @@ METHODS: Mapping[str, Access] = {
         "Metrics/QueryMetrics": _LOOK,
         "Metrics/TellMetrics": Access(nodes=True, without_control=True),
         "Monitor/GetSecurityStatus": _LOOK,
-        "Monitor/ListSecurityEvents": _READ,
+        "Monitor/ListSecurityEvents": Access(roles=EVERYBODY, effect=Effect.INSPECT),
         "Monitor/ListLockouts": _LOOK,
         "Monitor/Unlock": _ADMIN,
         "Monitor/ListAllowances": _LOOK,

@@ -37,6 +37,7 @@ from dwd.healing.healing import HealParts
 from dwd.jobs.book import JobBook
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import Role
+from dwd.monitor.worker import Monitor
 from dwd.objects.context import Context
 from dwd.objects.ports import Objects
 from dwd.objects.values import Caller
@@ -208,6 +209,7 @@ class AdminContext:
     alerts: AlertDesk
     history: ClusterHistory
     """The metrics that all nodes have recorded."""
+    monitor: Monitor
     channels: Channels
     workers: WorkerRunner
     gateway_workers: Callable[[], Iterable[GatewayWorker]]

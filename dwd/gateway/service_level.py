@@ -45,4 +45,4 @@ def judge(meter: SloMeter, record: AccessRecord, seconds: float, classes: Classe
 
 def _is_over_its_rate(record: AccessRecord) -> bool:
     """S3 has one answer for a caller over its rate and for a node that is overloaded. The node sheds before parsing."""
-    return record.error == "s3.slow_down" and record.head is not None
+    return record.error in {"s3.slow_down", "security.slowed"} and record.head is not None

@@ -27,50 +27,48 @@ _FOUND = counter(
 _log = structlog.get_logger("dwd.monitor")
 
 
-def begin_counts() -> None:
-    """Prometheus sees no increase in a series that begins with its first finding."""
-    for detector in Detector:
-        _FOUND.add(0, detector=detector.value)
+class Findings:
+    """One a node. Only the leader of control has findings to write."""
 
+    def __init__(self, trail: Trail, reader: TrailReader) -> None:
+        self._trail, self._reader = trail, reader
+        for detector in Detector:  # Prometheus sees no increase in a series that begins with its first finding
+            _FOUND.add(0, detector=detector.value)
 
-def count(finding: Finding) -> None:
-    _FOUND.add(finding.answer is not Answer.NOTE, detector=finding.detector.value)
+    def count(self, finding: Finding) -> None:
+        _FOUND.add(finding.answer is not Answer.NOTE, detector=finding.detector.value)
 
+    def record(self, finding: Finding, now_ms: int) -> None:
+        """The act has the detector as its code, the subject as its target, and the answer as its `after`."""
+        subject, lockout = finding.subject, finding.lockout
+        done = finding.answer.value + (f" until {format_time(lockout.until_ms)}" if lockout else "")
+        act = Act(
+            at_ms=now_ms,
+            kind=Kind.SYSTEM,
+            outcome=Outcome.OK,
+            action=ACTION,
+            user=subject.who,
+            credential=subject.credential,
+            address=finding.address,
+            bucket=finding.bucket,
+            target=str(subject),
+            code=finding.detector.value,
+            after=done,
+            detail=finding.text,
+        )
+        self._trail.note(act)
+        if finding.answer is not Answer.NOTE:
+            _log.warning("an attack was seen", detector=act.code, subject=act.target, seen=act.detail, answer=done)
 
-def record(trail: Trail, finding: Finding, now_ms: int) -> None:
-    """The act has the detector as its code, the subject as its target, and the answer as its `after`."""
-    subject, lockout = finding.subject, finding.lockout
-    done = finding.answer.value + (f" until {format_time(lockout.until_ms)}" if lockout else "")
-    act = Act(
-        at_ms=now_ms,
-        kind=Kind.SYSTEM,
-        outcome=Outcome.OK,
-        action=ACTION,
-        user=subject.who,
-        credential=subject.credential,
-        address=finding.address,
-        bucket=finding.bucket,
-        target=str(subject),
-        code=finding.detector.value,
-        after=done,
-        detail=finding.text,
-    )
-    trail.note(act)
-    if finding.answer is not Answer.NOTE:
-        _log.warning("an attack was seen", detector=act.code, subject=act.target, seen=act.detail, answer=done)
-
-
-async def recorded(
-    reader: TrailReader, *, since_ms: int, detector: Detector | None, limit: int
-) -> tuple[list[Record], bool]:
-    """Returns the newest findings, the oldest of them first, and whether there may be earlier ones."""
-    query = Query(since_ms=since_ms, action=ACTION, kind=Kind.SYSTEM, newest_first=True)
-    found: list[Record] = []
-    cursor = 0
-    for _ in range(PAGES_MAX):
-        page = await reader.query(query, cursor=cursor, limit=limit)
-        found += [one for one in page.records if detector in {None, one.act.code}]
-        cursor = page.cursor
-        if not cursor or len(found) > limit:
-            break
-    return found[:limit][::-1], bool(cursor) or len(found) > limit
+    async def recorded(self, *, since_ms: int, detector: Detector | None, limit: int) -> tuple[list[Record], bool]:
+        """Returns the newest findings, the oldest of them first, and whether there may be earlier ones."""
+        query = Query(since_ms=since_ms, action=ACTION, kind=Kind.SYSTEM, newest_first=True)
+        found: list[Record] = []
+        cursor = 0
+        for _ in range(PAGES_MAX):
+            page = await self._reader.query(query, cursor=cursor, limit=limit)
+            found += [one for one in page.records if detector in {None, one.act.code}]
+            cursor = page.cursor
+            if not cursor or len(found) > limit:
+                break
+        return found[:limit][::-1], bool(cursor) or len(found) > limit

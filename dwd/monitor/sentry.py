@@ -7,14 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from dwd.base.clock import Clock
 from dwd.doors.request import Effect, Request
 from dwd.doors.seam import Seam
 from dwd.monitor.core.directory import Directory
-from dwd.monitor.core.gate import LOCKED_OUT, SLOWED, Gate
 from dwd.monitor.core.overwrites import Overwrites
 from dwd.monitor.core.places import places_of
 from dwd.monitor.core.tally import Tally
+from dwd.monitor.gate import LOCKED_OUT, SLOWED, Gate
 from dwd.observability.metrics import Audience, counter
 
 UNKNOWN_KEY = "s3.invalid_access_key"
@@ -29,15 +28,16 @@ _STOPPED = counter(
     labels=("code",),
     needed_by=Audience.ON_CALL,
 )
+_STOPS = frozenset({LOCKED_OUT, SLOWED})
 _READ, _WRITE, _DELETE, _LIST = Effect.READ, Effect.WRITE, Effect.DELETE, Effect.LIST
-"""Looking a member of an enum up would be a third of what counting costs."""
+"""A global is looked up faster than a member of an enum."""
 
 
 class Sentry:
     """It counts nothing until `watching` is set. The cluster's own self-tests go to `on_canary` instead."""
 
-    def __init__(self, gate: Gate, directory: Directory, clock: Clock) -> None:
-        self._gate, self._directory, self._clock = gate, directory, clock
+    def __init__(self, gate: Gate, directory: Directory) -> None:
+        self._gate, self._directory = gate, directory
         self._overwrites = Overwrites()
         self.tally = Tally()
         self.watching = False
@@ -47,44 +47,46 @@ class Sentry:
         gate = self._gate
         seam.screens.append(self.screen)
         seam.checks.append(self.check)
-        seam.masks.append(lambda request: gate.mask(request.credential, request.address, self._clock.unix_ms()))
+        seam.masks.append(lambda request: gate.mask(request.credential, request.address))
         seam.observers.append(self.observe)
         seam.suspects.append(lambda: gate.suspects)
 
     def screen(self, request: Request) -> None:
         if request.credential in self._gate.suspects:
-            self._gate.admit(request.credential, request.address, self._clock.unix_ms(), proved=False)
+            self._gate.admit(request.credential, request.address, proved=False)
 
     def check(self, request: Request) -> None:
         if request.credential in self._gate.suspects:
-            self._gate.admit(request.credential, request.address, self._clock.unix_ms(), proved=True)
+            self._gate.admit(request.credential, request.address, proved=True)
 
     def observe(self, request: Request) -> None:
         if not self.watching:
             return
-        who, code, effect = request.who, request.code, request.effect
         if request.canary:
             self.on_canary(request)
-        elif code in (LOCKED_OUT, SLOWED):
-            _STOPPED.add(1, code=code)
-        elif request.unproven and not who:
+        elif request.code in _STOPS:
+            _STOPPED.add(1, code=request.code)
+        elif request.unproven and not request.who:
             self._failed(request)
         else:
-            credential = request.credential if who else ""
-            use = self.tally.use(who, credential, request.address, request.bucket, request.presigned)
-            use.requests += request.whole is None
-            if effect is _LIST:
-                use.listed = True
-            elif code:
-                return
-            elif effect is _READ:
-                self._overwrites.read(who, request.bucket, request.key)
-            elif effect is _WRITE:
-                use.scrambled += self._overwrites.written(who, request.bucket, request.key, request.sample)
-            elif effect is _DELETE:
-                use.deletes += 1
-            elif request.action in REGRANTS:
-                use.regranted = True
+            self._used(request)
+
+    def _used(self, request: Request) -> None:
+        who, effect = request.who, request.effect
+        use = self.tally.use(who, who and request.credential, request.address, request.bucket, request.presigned)
+        use.requests += request.whole is None
+        if effect is _LIST:
+            use.listed = True
+        elif request.code:
+            return
+        elif effect is _READ:
+            self._overwrites.read(who, request.bucket, request.key)
+        elif effect is _WRITE:
+            use.scrambled += self._overwrites.written(who, request.bucket, request.key, request.sample)
+        elif effect is _DELETE:
+            use.deletes += 1
+        elif request.action in REGRANTS:
+            use.regranted = True
 
     def _failed(self, request: Request) -> None:
         """A key that is too new for this node is not one at which somebody guesses, so the door's word counts."""

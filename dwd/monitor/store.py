@@ -1,8 +1,8 @@
 """What the monitor keeps in control, and what it reads there of accounts.
 
-    security.lockout/CREDENTIAL@PLACE    a `Lockout`
-    security.allowed/TARGET              an `Allowance`
-    security.familiar/ACCOUNT/           a `Familiar`; the last slash keeps one name from being the prefix of another
+security.lockout/CREDENTIAL@PLACE    a `Lockout`
+security.allowed/TARGET              an `Allowance`
+security.familiar/ACCOUNT/           a `Familiar`; the last slash keeps one name from being the prefix of another
 """
 
 from __future__ import annotations

@@ -12,16 +12,13 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Protocol
 
-from dwd.audit.ports import Trail
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, OutcomeUnknown, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.doors.request import Request
 from dwd.meta.client import MetaClient
 from dwd.meta.core.trail.commands import VERSION
-from dwd.monitor import findings
 from dwd.monitor.core.detectors import Answer
-from dwd.monitor.core.gate import Gate
 from dwd.monitor.core.judge import Judge
 from dwd.monitor.core.lockouts import Lockouts
 from dwd.monitor.core.places import places_of
@@ -29,6 +26,8 @@ from dwd.monitor.core.rehearsal import Rehearsal
 from dwd.monitor.core.settings import DEFAULTS, policy_of
 from dwd.monitor.core.tally import Report
 from dwd.monitor.core.verdicts import Finding, Round
+from dwd.monitor.findings import Findings
+from dwd.monitor.gate import Gate
 from dwd.monitor.sentry import GUESSES, Sentry
 from dwd.monitor.store import MonitorStore
 from dwd.observability.metrics import Audience, counter
@@ -63,19 +62,18 @@ class Monitor:
     idle_seconds = 1.0
 
     def __init__(
-        self, *, meta: MetaClient, leader: Callable[[], NodeId], leaders: Leaders, trail: Trail, clock: Clock
+        self, *, meta: MetaClient, leader: Callable[[], NodeId], leaders: Leaders, findings: Findings, clock: Clock
     ) -> None:
-        self._meta, self.leader, self._leaders, self._trail, self._clock = meta, leader, leaders, trail, clock
+        self._meta, self.leader, self._leaders, self.findings, self._clock = meta, leader, leaders, findings, clock
         self.store, self.policy = MonitorStore(meta, clock), DEFAULTS
-        self._gate = Gate(self.store, self.policy)
-        self.sentry = Sentry(self._gate, self.store, clock)
+        self._gate = Gate(self.store, self.policy, clock)
+        self.sentry = Sentry(self._gate, self.store)
         self.sentry.on_canary = self._rehearse
         self._judge: Judge | None = None
         self._inbox: list[Report] = []
         self._unsent: Report | None = None
         self._sent_at = -math.inf
         self._rehearsals: dict[str, Rehearsal] = {}
-        findings.begin_counts()
 
     def is_supported(self) -> bool:
         """Returns whether all nodes have a monitor, without which a lockout would hold only at some of them."""
@@ -86,11 +84,11 @@ class Monitor:
         with suppress(Unavailable):
             now_ms, self.policy = self._clock.unix_ms(), policy_of(self._meta.view.topology())
             rehearsed = [one for stage in self._rehearsals.values() for one in stage.lockouts.in_force(now_ms)]
-            self._gate.follow(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances(), now_ms)
+            self._gate.follow(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
             self.sentry.watching = self.policy.watching and self.is_supported()
 
     async def work(self) -> Progress:
-        if self._gate.has_lapsed(self._clock.unix_ms()):
+        if self._gate.has_lapsed():
             self.follow()
         tally = self.sentry.tally
         if tally.missed:
@@ -170,9 +168,9 @@ class Monitor:
             raise
         finally:
             for finding in found:
-                findings.count(finding)
+                self.findings.count(finding)
                 if judge.is_news(finding, self._clock.monotonic()):
-                    findings.record(self._trail, finding, round_.now_ms)
+                    self.findings.record(finding, round_.now_ms)
 
     def _require_lead(self) -> None:
         if not self._meta.leads(CONTROL_GROUP):
@@ -182,4 +180,6 @@ class Monitor:
 def _unconfirmed(finding: Finding) -> Finding:
     if finding.lockout is None:
         return finding
-    return replace(finding, answer=Answer.ALERT, lockout=None, text=f"{finding.text}; control did not confirm a lockout")
+    return replace(
+        finding, answer=Answer.ALERT, lockout=None, text=f"{finding.text}; control did not confirm a lockout"
+    )

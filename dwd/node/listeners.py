@@ -23,6 +23,7 @@ from dwd.custody.parts import Custody
 from dwd.failover.local.door import Door
 from dwd.gateway.server import S3Server, s3_sockets
 from dwd.meta.core.control.rows import NodeAddresses, Role
+from dwd.monitor.worker import Monitor
 from dwd.node.advisories import cluster_scans
 from dwd.node.alerting import alerting
 from dwd.node.background import Background
@@ -37,6 +38,7 @@ from dwd.node.history import NodeHistory
 from dwd.node.installation import installation_of, s3_listener
 from dwd.node.keyring import KeyringKeeper
 from dwd.node.metadata import Metadata
+from dwd.node.monitor import monitoring
 from dwd.node.network import Network
 from dwd.node.readiness import health_of
 from dwd.node.rest import rest_server
@@ -80,7 +82,8 @@ class Listeners:
             crew = Crew(essentials, metadata)
             alerts = stack.enter_context(alerting(essentials, network, metadata, background, history.cluster))
             custody = await stack.enter_async_context(keeping(background))
-            admin_context = _admin_context(background, history, alerts, custody, crew, lag)
+            monitor = stack.enter_context(monitoring(background))
+            admin_context = _admin_context(background, history, alerts, custody, monitor, crew, lag)
             stack.enter_context(watching_state(admin_context))
             declare_settings()
             services = servicers(admin_context)
@@ -160,7 +163,13 @@ def _heed(door: Door, rest: RestServer, s3: S3Server, crew: Crew) -> None:
 
 
 def _admin_context(
-    background: Background, history: NodeHistory, alerts: AlertDesk, custody: Custody, crew: Crew, lag: LoopLag
+    background: Background,
+    history: NodeHistory,
+    alerts: AlertDesk,
+    custody: Custody,
+    monitor: Monitor,
+    crew: Crew,
+    lag: LoopLag,
 ) -> AdminContext:
     essentials, network, metadata = background.essentials, background.network, background.metadata
     return AdminContext(
@@ -188,6 +197,7 @@ def _admin_context(
         history=history.cluster,
         alerts=alerts,
         trail_standing=metadata.trail_parts.recorder.standing,
+        monitor=monitor,
         channels=network.channels,
         workers=background.workers,
         gateway_workers=crew.status,

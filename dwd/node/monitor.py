@@ -8,22 +8,22 @@ from functools import partial
 
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.state import Part
+from dwd.monitor.findings import Findings
 from dwd.monitor.rpc.reports import GrpcLeaders
 from dwd.monitor.worker import Monitor
 from dwd.node.background import Background
-from dwd.node.network import Network
 from dwd.runtime.pacing import PACE_FULL
 
 
 @contextmanager
-def monitoring(network: Network, background: Background) -> Iterator[Monitor]:
+def monitoring(background: Background) -> Iterator[Monitor]:
     """Enter it before the listeners start, so that lockouts hold from the first request on."""
     essentials, metadata = background.essentials, background.metadata
     monitor = Monitor(
         meta=metadata.client,
         leader=partial(metadata.host.leader_node, CONTROL_GROUP),
-        leaders=GrpcLeaders(network.channels),
-        trail=metadata.trail,
+        leaders=GrpcLeaders(background.network.channels),
+        findings=Findings(metadata.trail, metadata.trail_reader),
         clock=essentials.clock,
     )
     monitor.follow()

@@ -34,6 +34,7 @@ from dwd.admin.rpc.keys import KeysServicer
 from dwd.admin.rpc.layouts import LayoutsServicer
 from dwd.admin.rpc.lifecycle import LifecycleServicer
 from dwd.admin.rpc.metrics.servicer import MetricsServicer
+from dwd.admin.rpc.monitor import MonitorServicer
 from dwd.admin.rpc.operators import OperatorsServicer
 from dwd.admin.rpc.placement import PlacementServicer
 from dwd.admin.rpc.profiles import ProfilesServicer
@@ -81,6 +82,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         LayoutsServicer(context),
         LifecycleServicer(context),
         MetricsServicer(context.history, context.clock),
+        MonitorServicer(context),
         OperatorsServicer(context),
         PlacementServicer(context),
         ProfilesServicer(context),

@@ -22,20 +22,25 @@ def test_script_refuses_a_target_that_is_no_address_of_loopback(target: str) -> 
         require_loopback(target)
 
 
-def test_guesser_is_locked_out_at_all_nodes_until_an_operator_unlocks_it(cluster: Cluster) -> None:
+def test_guesser_is_locked_out_at_all_nodes_until_an_operator_lets_it_in(cluster: Cluster) -> None:
     attack = attack_on(cluster)
     user, key = attack.employ("ann")
     try:
         attack.guess(key)
+        cluster.dwctl("security", "allow", "add", GUESSER, "--comment", "a scanner of our own").good()
+        attack.works(GUESSER, key)
+        cluster.dwctl("security", "allow", "remove", GUESSER).good()
         (lockout,) = cluster.dwctl("security", "unlock", GUESSER).good().json["lockouts"]
         assert (lockout["account"], lockout["until_unix_ms"] - lockout["since_unix_ms"]) == (f"user/{user}", 1_800_000)
-        attack.works(GUESSER, key)
     finally:
         cluster.dwctl("user", "delete", user, "--yes").good()
 
 
 @pytest.mark.campaign
 def test_every_step_is_stopped_and_alerted_and_lockouts_outlast_a_restart(make_cluster: Callable[..., Cluster]) -> None:
+    def lockouts(place: str) -> list[object]:
+        return [one for one in cluster.dwctl("security", "lockouts").good().json["lockouts"] if one["place"] == place]
+
     cluster = make_cluster(3)
     attack = attack_on(cluster)
     cluster.dwctl("settings", "set", "security.learning_time", "0s").good()
@@ -43,8 +48,8 @@ def test_every_step_is_stopped_and_alerted_and_lockouts_outlast_a_restart(make_c
     user, key = attack.employ("ann")
     attack.spray([attack.employ(f"staff{number}")[1] for number in range(SPRAYED)], neighbour=key)
     attack.probe(key)
+    until("the prober's try is locked", lambda: attack.send(PROBER, key.guessed()) and len(lockouts(PROBER)) == 2)
     attack.destroy(user, key, attack.fill(key, OBJECTS), OBJECTS)
-    assert PROBER in {one["address"] for one in cluster.dwctl("security", "status").good().json["failing"]}
     rules = {"AttackSeen", "DataUnderAttack"}
     until("alerts fire", lambda: rules <= {one["rule"] for one in cluster.dwctl("alert", "list").good().json["alerts"]})
     cluster.act("kill", *cluster.names)
@@ -52,5 +57,5 @@ def test_every_step_is_stopped_and_alerted_and_lockouts_outlast_a_restart(make_c
     attack.works(HOME, key)
     attack.works(THIEF, key)
     assert attack.send(PROBER, key).is_lockout
-    cluster.dwctl("security", "allow", "add", PROBER, "--comment", "a scanner of our own").good()
+    cluster.dwctl("security", "unlock", PROBER).good()
     attack.works(PROBER, key)

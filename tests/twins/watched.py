@@ -11,11 +11,11 @@ from dwd.doors.request import Door, Effect, Request
 from dwd.doors.seam import Seam
 from dwd.monitor.core.directory import Credential
 from dwd.monitor.core.familiar import Familiar
-from dwd.monitor.core.gate import Gate
 from dwd.monitor.core.judge import Judge
 from dwd.monitor.core.lockouts import Allowance, Lockouts
 from dwd.monitor.core.settings import policy_of
 from dwd.monitor.core.verdicts import Finding, Round
+from dwd.monitor.gate import Gate
 from dwd.monitor.sentry import UNKNOWN_KEY, Sentry
 from tests.twins.manual_clock import ManualClock
 
@@ -56,8 +56,8 @@ class Watched:
         self.writes = 0
         """Records that control would have been told to change."""
         self._policy = policy_of(self)
-        self._gate = Gate(self, self._policy)
-        self.sentry = Sentry(self._gate, self, self.clock)
+        self._gate = Gate(self, self._policy, self.clock)
+        self.sentry = Sentry(self._gate, self)
         self.sentry.watching = True
         self.sentry.plug(self.seam)
 
@@ -71,7 +71,7 @@ class Watched:
             self.passes(2 * 86_400)
         return made
 
-    def send(self, key: str, address: str, effect: Effect = Effect.LOOK, *, wrong: bool = False, **more: Any) -> str:
+    def send(self, key: str, address: str, effect: Effect = Effect.LOOK, /, *, wrong: bool = False, **more: Any) -> str:
         known = self.keys.get(key)
         failure = UNKNOWN_KEY if key and known is None else WRONG * wrong
         request = Request(door=Door.S3, address=address, credential=key, effect=effect, **more)
@@ -95,7 +95,7 @@ class Watched:
         self.writes += len(round_.learnt) + len(self.lockouts.changes)
         self.lockouts.changes.clear()
         self.findings += [one for one in round_.findings if self.judge.is_news(one, self.clock.monotonic())]
-        self._gate.follow(self._policy, self.lockouts.in_force(now_ms), self.allowances, now_ms)
+        self._gate.follow(self._policy, self.lockouts.in_force(now_ms), self.allowances)
 
     def told(self) -> list[str]:
         return [f"{one.detector} {one.answer} {one.subject}" for one in self.findings]

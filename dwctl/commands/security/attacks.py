@@ -60,7 +60,7 @@ def events(
     with admin(context) as client:
         request = client.monitor_pb.ListSecurityEventsRequest(seconds=seconds, detector=detector, limit=limit)
         found = client.ask(client.monitor.ListSecurityEvents, request)
-    columns = ("time", "detector", "answer", "subject", "seen", Column(name="bucket", rank=1))
+    columns = ("time", "detector", "answer", "subject", Column(name="seen", rank=1), Column(name="bucket", rank=2))
     rows = ((when(one.unix_ms), one.detector, one.answer, one.subject, one.seen, one.bucket) for one in found.events)
     out = output(as_json)
     out.table(table("findings", columns, rows), as_document(found))

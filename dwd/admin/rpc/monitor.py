@@ -12,7 +12,7 @@ from dwd.base.audit.records import Record
 from dwd.base.errors import DwError
 from dwd.base.units import DAY_SECONDS
 from dwd.meta.core.control.naming import node_name
-from dwd.monitor import findings, operating
+from dwd.monitor import operating
 from dwd.monitor.core.detectors import TABLE
 from dwd.monitor.core.lockouts import Allowance, Lockout, Lockouts
 from dwd.monitor.rpc.reports import decode_report
@@ -68,8 +68,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
     async def ListSecurityEvents(
         self, request: pb.ListSecurityEventsRequest, context: Context
     ) -> pb.ListSecurityEventsReply:
-        records, more = await findings.recorded(
-            self._context.trail_reader,
+        records, more = await self._context.monitor.findings.recorded(
             since_ms=max(0, self._context.clock.unix_ms() - 1000 * (request.seconds or DAY_SECONDS)),
             detector=operating.detector_named(request.detector) if request.detector else None,
             limit=min(request.limit or EVENTS_DEFAULT, EVENTS_MAX),

@@ -21,7 +21,9 @@ _OPERATOR_OVERDUE = Threshold(flag("dwd.operators.certificate.overdue", "operato
 
 
 def _findings(detectors: str) -> Rate:
-    return Rate(gain("dwd.security.findings", "detector", seconds=15 * MINUTE, detector=detectors), 1, "Findings: {value}")
+    return Rate(
+        gain("dwd.security.findings", "detector", seconds=15 * MINUTE, detector=detectors), 1, "Findings: {value}"
+    )
 
 
 RULES = (

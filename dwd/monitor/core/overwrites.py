@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections import OrderedDict
 from zlib import crc32
 
-ONE_IN = 8
+ONE_IN = 5
+"""It is odd, because the low bits of a CRC alone follow the patterns of numbered names."""
 FOLLOWED_MAX = 4_096
 SAMPLE_BYTES_MIN = 128
 RANDOM_SHARE = 0.85

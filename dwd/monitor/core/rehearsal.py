@@ -32,8 +32,8 @@ class Rehearsal:
     def admins(self) -> Sequence[Credential]:
         return ()
 
-    def owner(self, bucket: str) -> str:
+    def owner(self, bucket: str) -> str:  # noqa: ARG002 - the port names it
         return ""
 
-    def familiar(self, who: str) -> Familiar:
+    def familiar(self, who: str) -> Familiar:  # noqa: ARG002 - as above
         return Familiar()

@@ -104,7 +104,7 @@ def policy_of(stored: Stored) -> Policy:
 
 
 class _Unset:
-    def setting(self, name: str) -> str:
+    def setting(self, name: str) -> str:  # noqa: ARG002 - the port names it
         return ""
 
 

@@ -67,7 +67,7 @@ class Counts(_Window[int]):
 
 
 class Members(_Window[Hashable]):
-    """Tells how many different things each subject has met. A cell is such a thing with the time of the last meeting."""
+    """Tells how many different things each subject has met. A cell is such a thing with its last time."""
 
     def add(self, subject: str, member: Hashable, now_ms: int) -> int:
         """Returns the number of members in the window that ends now."""

@@ -76,6 +76,7 @@ _BY_CODE = {
     "rest.method_not_allowed": 405,
     "rest.request_timeout": 408,
     "rest.too_many_requests": 429,
+    "security.slowed": 429,
 }
 _TITLES = {
     400: "Bad Request",

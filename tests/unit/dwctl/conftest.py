@@ -41,6 +41,7 @@ from dwd.pb.admin.v1 import (
     layout_pb2,
     lifecycle_pb2,
     metrics_pb2,
+    monitor_pb2,
     operators_pb2,
     placement_pb2,
     profiles_pb2,
@@ -95,6 +96,7 @@ class Node:
     events_pb = events_pb2
     shards_pb = shards_pb2
     slos_pb = slos_pb2
+    monitor_pb = monitor_pb2
     tokens_pb = tokens_pb2
     topology_pb = topology_pb2
     validation_pb = validation_pb2
@@ -187,6 +189,10 @@ class Node:
 
     @property
     def settings(self) -> Node:
+        return self
+
+    @property
+    def monitor(self) -> Node:
         return self
 
     @property

@@ -6,9 +6,9 @@ import pytest
 
 from dwd.doors.request import Door, Request
 from dwd.monitor.core.detectors import Detector
-from dwd.monitor.core.gate import LOCKED_OUT, SLOWED
 from dwd.monitor.core.lockouts import GUESSERS_MAX, Allowance
 from dwd.monitor.core.tally import ADDRESSES_MAX, KEYS_MAX
+from dwd.monitor.gate import LOCKED_OUT, SLOWED
 from dwd.monitor.sentry import UNKNOWN_KEY
 from tests.twins.watched import HOME, WRONG, Watched, knock
 
@@ -151,7 +151,9 @@ def test_flood_from_many_addresses_is_bounded_in_lockouts_and_findings() -> None
     assert watched.send(key, AWAY) == LOCKED_OUT
 
 
-@pytest.mark.parametrize(("real", "minutes", "subject"), [(True, 10, "KEY0 of user/ann at"), (False, 30, "the cluster")])
+@pytest.mark.parametrize(
+    ("real", "minutes", "subject"), [(True, 10, "KEY0 of user/ann at"), (False, 30, "the cluster")]
+)
 def test_one_failure_a_minute_from_ever_new_addresses_is_seen(real: bool, minutes: int, subject: str) -> None:
     watched = Watched()
     key = watched.key("ann", home=HOME)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import gzip
 import json
-import random
+import random  # noqa: TID251 - seeded contents
 
 import pytest
 
 from dwd.doors.request import SAMPLE_BYTES, Effect
 from dwd.monitor.core.familiar import FORGET_MS, NETWORKS_MAX
-from dwd.monitor.core.gate import LOCKED_OUT, SLOWED
 from dwd.monitor.core.overwrites import looks_encrypted
 from dwd.monitor.core.tally import USES_MAX
 from dwd.monitor.core.windows import CELLS_MAX, Counts, Members
+from dwd.monitor.gate import LOCKED_OUT, SLOWED
 from tests.twins.watched import HOME, Watched
 
 AWAY = "203.0.113.7"

@@ -15,11 +15,12 @@ from dwd.doors.seam import Seam
 from dwd.meta.core.control.commands import ControlCommand, CreateAccessKey, CreateUser, SetSetting, SetUserState
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.versions import NEWEST
-from dwd.monitor import findings, operating
+from dwd.monitor import operating
 from dwd.monitor.core.detectors import Detector
 from dwd.monitor.core.familiar import Familiar, Network
-from dwd.monitor.core.gate import LOCKED_OUT
 from dwd.monitor.core.tally import Report
+from dwd.monitor.findings import Findings
+from dwd.monitor.gate import LOCKED_OUT
 from dwd.monitor.rpc.reports import decode_report, encode_report
 from dwd.monitor.worker import Monitor
 from tests.twins.memory_trail import MemoryTrail
@@ -35,7 +36,7 @@ class Nodes:
 
     def __init__(self, nodes: dict[NodeId, Node]) -> None:
         self.meta, self.trail = nodes[NodeId(1)].client, MemoryTrail()
-        self.told = 0
+        self.findings, self.told = Findings(self.trail, self.trail), 0
         self.trouble: DwError | None = None
         self.monitors: list[Monitor] = []
         self._seams: list[Seam] = []
@@ -43,7 +44,7 @@ class Nodes:
     def start(self, *, leading: bool) -> Monitor:
         """All monitors share one copy of control. Those that are not `leading` are told that another node leads."""
         meta = self.meta if leading else _Following(self.meta)
-        monitor = Monitor(meta=meta, leader=lambda: NodeId(1), leaders=self, trail=self.trail, clock=CLOCK)  # type: ignore[arg-type]
+        monitor = Monitor(meta=meta, leader=lambda: NodeId(1), leaders=self, findings=self.findings, clock=CLOCK)  # type: ignore[arg-type]
         self.monitors.append(monitor)
         self._seams.append(Seam())
         monitor.sentry.plug(self._seams[-1])
@@ -113,9 +114,9 @@ async def test_failures_at_all_nodes_add_up_to_a_lockout_that_outlasts_a_restart
     assert await nodes.monitors[2].failing(ask=True) == [(AWAY, 6)]
     nodes.start(leading=False)
     assert [nodes.send(at) for at in range(4)] == [LOCKED_OUT] * 4
-    (record,), more = await findings.recorded(nodes.trail, since_ms=0, detector=Detector.BRUTE_FORCE, limit=1)
+    (record,), more = await nodes.findings.recorded(since_ms=0, detector=Detector.BRUTE_FORCE, limit=1)
     assert (record.act.user, record.act.address, record.act.after[:10], more) == ("user/u", AWAY, "lock until", False)
-    assert await findings.recorded(nodes.trail, since_ms=0, detector=Detector.RATE, limit=1) == ([], False)
+    assert await nodes.findings.recorded(since_ms=0, detector=Detector.RATE, limit=1) == ([], False)
 
 
 async def test_idle_nodes_send_nothing_and_steady_traffic_writes_nothing(nodes: Nodes) -> None:
@@ -153,7 +154,9 @@ async def test_finding_claims_no_lockout_when_control_did_not_take_it(
 
 async def test_admin_is_the_last_when_the_other_is_disabled(nodes: Nodes) -> None:
     for name in "ab":
-        await nodes.change(CreateUser(name=name, admin=True), CreateAccessKey(access_key=name, user=name, sealed_secret=b""))
+        await nodes.change(
+            CreateUser(name=name, admin=True), CreateAccessKey(access_key=name, user=name, sealed_secret=b"")
+        )
     await nodes.guess(6, "a")
     await operating.unlock(nodes.monitors[1].store, "user/a", CLOCK.unix_ms())
     await nodes.change(SetUserState(name="b", standing=Standing.DISABLED))

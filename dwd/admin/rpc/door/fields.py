@@ -23,6 +23,7 @@ TOLD = frozenset(
     relearn_without remove remove_devices remove_nodes repo role rpo_guard s3_url scenario schedule schedules seen
     seen_etag sender severities severity step strategy suffix tags teams tier types unset upload user value version
     voters work zone
+    detector detectors target
     address credential outcome place request_id target_prefix
     """.split()  # noqa: SIM905 - a list would take a line for each
 )

@@ -142,7 +142,9 @@ def api_tokens(reader: Reader, query: ListApiTokens) -> ApiTokensAnswer:
 
 def admin_tokens(reader: Reader) -> tuple[ApiTokenRow, ...]:
     """Returns up to a page of the tokens with the role admin that are not revoked, those that end last first."""
-    statement = f"SELECT {_COLUMNS} FROM api_tokens WHERE role = ? AND standing = ? ORDER BY expires_unix_ms DESC LIMIT ?"  # noqa: S608 - as above
+    statement = (
+        f"SELECT {_COLUMNS} FROM api_tokens WHERE role = ? AND standing = ? ORDER BY expires_unix_ms DESC LIMIT ?"  # noqa: S608 - as above
+    )
     wanted = (int(TokenRole.ADMIN), int(Standing.ENABLED), PAGE_MAX)
     return tuple(map(_row, reader.rows(statement, wanted))) if are_known(reader) else ()
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import threading
 from collections.abc import AsyncIterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -36,6 +37,10 @@ from dwd.meta.core.control.commands import UpdateNode
 from dwd.meta.core.control.operator_commands import AddOperator, RevokeOperator
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.versions import NEWEST
+from dwd.monitor.core.detectors import Answer, Detector
+from dwd.monitor.core.lockouts import Subject
+from dwd.monitor.core.verdicts import Finding
+from dwd.monitor.findings import Findings
 from dwd.node import network
 from dwd.node.block_reports import NodeBlockReports
 from dwd.node.devices import DeviceSet
@@ -48,6 +53,7 @@ from dwd.runtime.workers import WorkerRunner
 from dwd.security.authority import AUTHORITY_DAYS, create_authority
 from tests.twins.advisory_sources import osv
 from tests.twins.alert_bench import Bench
+from tests.twins.memory_trail import MemoryTrail
 from tests.twins.meta_nodes import CLOCK, CLUSTER, add_node, running, soon
 from tests.twins.object_node import object_node
 from tests.twins.proofs import proves
@@ -86,6 +92,21 @@ async def test_versions_are_mixed_until_the_last_node_is_upgraded(alerts: Bench,
         await alerts.fires("VersionMix")
         await upgrade(2)
         await alerts.resolves("VersionMix")
+
+
+@proves("AttackSeen", "DataUnderAttack")
+async def test_findings_alert_for_a_quarter_of_an_hour_and_notes_do_not(alerts: Bench) -> None:
+    findings = Findings(MemoryTrail(), MemoryTrail())
+
+    def find(detector: Detector, answer: Answer) -> None:
+        findings.count(Finding(detector=detector, subject=Subject(), text="", answer=answer))
+
+    for rule, detector in (("AttackSeen", Detector.SPRAYING), ("DataUnderAttack", Detector.RANSOMWARE)):
+        await alerts.record(MINUTE, 1, partial(find, detector, Answer.NOTE))
+        await alerts.is_quiet("AttackSeen", "DataUnderAttack")
+        await alerts.record(MINUTE, 1, partial(find, detector, Answer.LOCK))
+        assert (await alerts.fires(rule)).labels == (("detector", detector),)
+        await alerts.resolves(rule, lambda: None, more_seconds=15 * MINUTE)
 
 
 @proves("GroupsWithoutLeader", "ReplicaBroken")

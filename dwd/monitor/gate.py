@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Iterator, Sequence
 
+from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Unauthenticated
 from dwd.base.units import format_time
 from dwd.monitor.core.detectors import Answer
@@ -21,69 +22,71 @@ SLOWED = "security.slowed"
 class Gate:
     """The lockouts that hold at one node. `suspects` are the credentials that they name."""
 
-    def __init__(self, directory: Directory, policy: Policy) -> None:
-        self._directory, self._policy = directory, policy
+    def __init__(self, directory: Directory, policy: Policy, clock: Clock) -> None:
+        self._directory, self._policy, self._clock = directory, policy, clock
         self._lockouts = Lockouts()
         self._allowances: Sequence[Allowance] = ()
         self._rates = _rates(policy)
         self._next_end_ms = math.inf
         self.suspects: frozenset[str] = frozenset()
 
-    def follow(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance], now_ms: int) -> None:
+    def follow(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance]) -> None:
         """Takes over what control says now."""
         if policy.slow_rate != self._policy.slow_rate:
             self._rates = _rates(policy)
-        held = [one for one in lockouts if policy.watching and now_ms < one.until_ms]
+        held = [one for one in lockouts if policy.watching and self._clock.unix_ms() < one.until_ms]
         self._policy, self._lockouts, self._allowances = policy, Lockouts(held), allowances
         self.suspects = frozenset(one.subject.credential for one in held if one.subject.credential)
         self._next_end_ms = min((one.until_ms for one in held), default=math.inf)
 
-    def has_lapsed(self, now_ms: int) -> bool:
+    def has_lapsed(self) -> bool:
         """Returns whether a lockout has ended since `follow`. It holds no more, but its key is still a suspect."""
-        return self._next_end_ms <= now_ms
+        return self._next_end_ms <= self._clock.unix_ms()
 
-    def admit(self, credential: str, address: str, now_ms: int, *, proved: bool) -> None:
+    def admit(self, credential: str, address: str, *, proved: bool) -> None:
         """Call it before and after the credential is `proved`. Raises Unauthenticated or Busy.
 
         Guesses are slowed before they are verified. A key's own requests are slowed after that, so that a stranger
         cannot use up their rate.
         """
-        for lockout in self._holding(credential, address, now_ms):
+        for lockout in self._holding(credential, address):
             if lockout.answer is Answer.LOCK:
-                raise self._blocked(credential, address, now_ms) or _locked_out("the key", lockout)
-            if proved is not bool(lockout.subject.place) and self._rates.take(lockout.subject.name, now_ms / 1000):
+                raise self._blocked(credential, address) or _locked_out("the key", lockout)
+            if proved is not bool(lockout.subject.place) and self._rates.take(
+                lockout.subject.name, self._clock.monotonic()
+            ):
                 hint = "an operator can end this with `dwctl security unlock`"
                 raise Busy(SLOWED, "the key is slowed down", hint=hint, retry_after_seconds=1)
 
-    def mask(self, credential: str, address: str, now_ms: int) -> Unauthenticated | None:
+    def mask(self, credential: str, address: str) -> Unauthenticated | None:
         """Returns what to answer instead of the true reason why a sign-in failed.
 
         Without it a blocked address would learn which keys exist, and a locked guesser which guess was right.
         """
-        locks = (one for one in self._holding(credential, address, now_ms) if one.answer is Answer.LOCK)
+        locks = (one for one in self._holding(credential, address) if one.answer is Answer.LOCK)
         locked = next((_locked_out("the key", one) for one in locks), None)
-        return self._blocked(credential, address, now_ms) or locked
+        return self._blocked(credential, address) or locked
 
-    def _holding(self, credential: str, address: str, now_ms: int) -> Iterator[Lockout]:
+    def _holding(self, credential: str, address: str) -> Iterator[Lockout]:
         """Yields the lockouts of the credential that hold at the address."""
         if credential in self.suspects:
             host, network = places_of(address)
             for place in dict.fromkeys(("", host, network, UNFAMILIAR)):
-                lockout = self._lockouts.find(credential, place, now_ms)
-                if lockout is not None and self._holds(lockout, lockout.subject.who, credential, address, now_ms):
+                lockout = self._lockouts.find(credential, place, self._clock.unix_ms())
+                if lockout is not None and self._holds(lockout, lockout.subject.who, credential, address):
                     yield lockout
 
-    def _blocked(self, credential: str, address: str, now_ms: int) -> Unauthenticated | None:
+    def _blocked(self, credential: str, address: str) -> Unauthenticated | None:
         """Returns the one answer to all failures, where the address is blocked."""
         for place in places_of(address):
-            if (block := self._lockouts.find("", place, now_ms)) is not None:
+            if (block := self._lockouts.find("", place, self._clock.unix_ms())) is not None:
                 known = self._directory.credential(credential)
-                if self._holds(block, known.who if known else "", credential, address, now_ms):
+                if self._holds(block, known.who if known else "", credential, address):
                     return _locked_out("the address", block)
         return None
 
-    def _holds(self, lockout: Lockout, who: str, credential: str, address: str, now_ms: int) -> bool:
-        host, network = places_of(address)
+    def _holds(self, lockout: Lockout, who: str, credential: str, address: str) -> bool:
+        (host, network), now_ms = places_of(address), self._clock.unix_ms()
         if is_allowed(self._allowances, lockout.detector, Subject(who=who, credential=credential, place=host), now_ms):
             return False
         place = lockout.subject.place
