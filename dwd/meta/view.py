@@ -237,9 +237,9 @@ class ControlView:
             lambda: self._read(lambda reader: api_tokens.api_token(reader, token)).token,
         )
 
-    def admins(self) -> tuple[tuple[AccessKeyAnswer, ...], tuple[ApiTokenRow, ...]]:
-        """Returns the access keys and the tokens of administrators, read anew each time."""
-        return self._read(lambda reader: (read.admin_keys(reader), api_tokens.admin_tokens(reader)))
+    def admins(self, limit: int) -> tuple[tuple[AccessKeyAnswer, ...], tuple[ApiTokenRow, ...]]:
+        """Returns up to so many access keys, and as many tokens, of administrators, read anew each time."""
+        return self._read(lambda reader: (read.admin_keys(reader, limit), api_tokens.admin_tokens(reader, limit)))
 
     def group_of(self, bucket: str, key: str) -> GroupId:
         """The shard that owns (bucket, key). Raises Unavailable as `shard_ranges` does."""

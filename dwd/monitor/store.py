@@ -27,6 +27,8 @@ from dwd.security.api_tokens import PREFIX as TOKEN_PREFIX
 
 LOCKOUTS = "security.lockout/"
 FAMILIAR = "security.familiar/"
+ADMINS_MAX = 100
+"""Missing an administrator can only make another one seem to be the last."""
 SWEPT_AT_ONCE = 8
 """Whenever networks are written, so many accounts are looked at to see whether they can be forgotten."""
 
@@ -40,7 +42,7 @@ class MonitorStore:
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._view, self._clock = meta, meta.view, clock
         self.allowed = Records("security.allowed", Allowance, meta=meta, clock=clock)
-        self._admins: tuple[int, list[Credential]] = (-1, [])
+        self._admins: tuple[int, Sequence[AccessKeyAnswer], Sequence[ApiTokenRow]] = (-1, (), ())
         self._swept = ""
 
     def lockouts(self) -> list[Lockout]:
@@ -68,9 +70,9 @@ class MonitorStore:
     def admins(self) -> Sequence[Credential]:
         revision = self._view.revision((Part.USERS, Part.API_TOKENS))
         if self._admins[0] != revision:
-            keys, tokens = self._view.admins()
-            self._admins = (revision, [one for one in (*map(_of_key, keys), *map(self._of_token, tokens)) if one])
-        return self._admins[1]
+            self._admins = (revision, *self._view.admins(ADMINS_MAX))
+        _, keys, tokens = self._admins
+        return [one for one in (*map(_of_key, keys), *map(self._of_token, tokens)) if one]
 
     def owner(self, bucket: str) -> str:
         row = self._view.bucket(bucket)

@@ -19,11 +19,9 @@ from dwd.blocks.rpc.server import FragmentServer
 from dwd.config.fields import declare_settings
 from dwd.config.listing import listing
 from dwd.config.values import Address
-from dwd.custody.parts import Custody
 from dwd.failover.local.door import Door
 from dwd.gateway.server import S3Server, s3_sockets
 from dwd.meta.core.control.rows import NodeAddresses, Role
-from dwd.monitor.worker import Monitor
 from dwd.node.advisories import cluster_scans
 from dwd.node.alerting import alerting
 from dwd.node.background import Background
@@ -81,9 +79,7 @@ class Listeners:
             background.healing.pacing.lag = lag.seconds
             crew = Crew(essentials, metadata)
             alerts = stack.enter_context(alerting(essentials, network, metadata, background, history.cluster))
-            custody = await stack.enter_async_context(keeping(background))
-            monitor = stack.enter_context(monitoring(background))
-            admin_context = _admin_context(background, history, alerts, custody, monitor, crew, lag)
+            admin_context = await _admin_context(background, history, alerts, crew, lag, stack)
             stack.enter_context(watching_state(admin_context))
             declare_settings()
             services = servicers(admin_context)
@@ -162,15 +158,10 @@ def _heed(door: Door, rest: RestServer, s3: S3Server, crew: Crew) -> None:
     door.count(lambda: len(rest.clients) + s3.active + sum(worker.requests for worker in crew.status()))
 
 
-def _admin_context(
-    background: Background,
-    history: NodeHistory,
-    alerts: AlertDesk,
-    custody: Custody,
-    monitor: Monitor,
-    crew: Crew,
-    lag: LoopLag,
+async def _admin_context(
+    background: Background, history: NodeHistory, alerts: AlertDesk, crew: Crew, lag: LoopLag, stack: AsyncExitStack
 ) -> AdminContext:
+    """Also starts the parts that nothing else needs before. They end with `stack`."""
     essentials, network, metadata = background.essentials, background.network, background.metadata
     return AdminContext(
         node=essentials.identity.node_id,
@@ -190,14 +181,14 @@ def _admin_context(
         advisories=cluster_scans(background, network.channels),
         regions=background.regions.parts,
         dr=background.dr,
-        custody=custody,
+        custody=await stack.enter_async_context(keeping(background)),
         shards=background.shards,
         survival=background.survival,
         jobs=background.jobs.book,
         history=history.cluster,
         alerts=alerts,
         trail_standing=metadata.trail_parts.recorder.standing,
-        monitor=monitor,
+        monitor=stack.enter_context(monitoring(background)),
         channels=network.channels,
         workers=background.workers,
         gateway_workers=crew.status,

@@ -140,12 +140,12 @@ def api_tokens(reader: Reader, query: ListApiTokens) -> ApiTokensAnswer:
     return ApiTokensAnswer(tokens=tuple(_row(row) for row in rows[:limit]), more=len(rows) > limit)
 
 
-def admin_tokens(reader: Reader) -> tuple[ApiTokenRow, ...]:
-    """Returns up to a page of the tokens with the role admin that are not revoked, those that end last first."""
+def admin_tokens(reader: Reader, limit: int) -> tuple[ApiTokenRow, ...]:
+    """Returns the tokens with the role admin that are not revoked, those that end last first."""
     statement = (
         f"SELECT {_COLUMNS} FROM api_tokens WHERE role = ? AND standing = ? ORDER BY expires_unix_ms DESC LIMIT ?"  # noqa: S608 - as above
     )
-    wanted = (int(TokenRole.ADMIN), int(Standing.ENABLED), PAGE_MAX)
+    wanted = (TokenRole.ADMIN, Standing.ENABLED, limit)
     return tuple(map(_row, reader.rows(statement, wanted))) if are_known(reader) else ()
 
 

@@ -299,12 +299,12 @@ def oldest_access_key(reader: Reader) -> AccessKeyRow | None:
     return None if row is None else _key(row)
 
 
-def admin_keys(reader: Reader) -> tuple[queries.AccessKeyAnswer, ...]:
-    """Returns up to a page of the enabled keys of enabled administrators, those of the oldest users first."""
+def admin_keys(reader: Reader, limit: int) -> tuple[queries.AccessKeyAnswer, ...]:
+    """Returns the enabled keys of enabled administrators, those of the oldest users first."""
     rows = reader.rows(
         "SELECT access_key FROM users JOIN access_keys ON user = name WHERE admin AND users.standing = ?1"
         " AND access_keys.standing = ?1 ORDER BY users.created LIMIT ?2",
-        (int(Standing.ENABLED), PAGE_MAX),
+        (Standing.ENABLED, limit),
     )
     return tuple(access_key(reader, row[0]) for row in list(rows))
 
