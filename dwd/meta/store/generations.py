@@ -59,6 +59,11 @@ class Generations:
 
     def make_live(self, database: Path) -> None:
         """Durably: the file and its name first, then the pointer."""
+        self.sync(database)
+        self.point_to(database)
+
+    def sync(self, database: Path) -> None:
+        """No connection may be open: closing any descriptor of a file drops all locks that the process has on it."""
         opened = self._files.open(database)
         try:
             opened.sync()
@@ -66,6 +71,9 @@ class Generations:
             opened.close()
         self._files.sync_directory(database.parent)
         self._files.sync_directory(self._directory)
+
+    def point_to(self, database: Path) -> None:
+        """Makes a database live that was synced."""
         self._files.write_durably(self._directory / CURRENT, f"{database.parent.name}\n".encode())
 
     def quarantine(self, reason: str) -> None:

@@ -183,10 +183,11 @@ class SqliteMachine:
         self._files.rename(source, path)
         connection: apsw.Connection | None = None
         try:
+            self._generations.sync(path)
             with translated("opening the installed snapshot"):
                 connection = database.connect(path, vfs=self._vfs)
                 _ = database.read_position(connection)  # now it holds all descriptors that it needs
-            self._generations.make_live(path)
+            self._generations.point_to(path)
         except (NoSpace, Busy):
             if connection is not None:
                 connection.close()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -172,6 +174,14 @@ def test_selection_that_reaches_a_limit_goes_on_at_its_cursor(
         )
     assert found == sorted([*range(1, 201), *range(401, 801)], reverse=newest_first)
     assert pages > 1
+
+
+def test_installed_snapshot_keeps_its_log_when_another_process_opens_it(trail: Group, tmp_path: Path) -> None:
+    trail.machine.install_snapshot(tmp_path / "copy", trail.machine.copy_snapshot(tmp_path / "copy"))
+    trail.send(batch(1, 1))
+    look = "import sqlite3, sys; c = sqlite3.connect(sys.argv[1]); c.execute('SELECT 1 FROM trail'); c.close()"
+    subprocess.run([sys.executable, "-S", "-c", look, trail.machine.live.path], check=True)
+    assert Path(f"{trail.machine.live.path}-wal").exists(), "it took itself for the last to close the database"
 
 
 def test_group_takes_only_its_own_commands_and_is_no_shard(trail: Group) -> None:
