@@ -45,9 +45,9 @@ def locks(pyproject: str) -> dict[Path, list[str]]:
     return {LOCK: requirements(pyproject)} | {ROOT / f"requirements-{group}.lock": groups[group] for group in APART}
 
 
-def compiled(wanted: list[str], lock: Path, *, upgrade: bool) -> str:
+def compiled(wanted: list[str], lock: Path, *, upgrade: list[str]) -> str:
     """pip-compile's answer, without the annotations that would name the scratch input. What `lock` pins already
-    stays as it is, unless `upgrade` is asked for.
+    stays as it is, unless `upgrade` holds pip-compile's options that ask for more.
     """
     with tempfile.TemporaryDirectory() as folder:
         # pip-compile reads the pins of the file that it writes, and says on its error stream what it dropped of them.
@@ -57,7 +57,7 @@ def compiled(wanted: list[str], lock: Path, *, upgrade: bool) -> str:
             *(sys.executable, "-m", "piptools", "compile", "-", "--output-file", str(scratch)),
             *("--generate-hashes", "--allow-unsafe", "--strip-extras", "--no-header", "--no-annotate", "--quiet"),
             *("--no-emit-index-url", "--no-emit-find-links", "--no-emit-trusted-host", "--no-emit-options"),
-            *(["--upgrade"] if upgrade else []),
+            *upgrade,
         ]
         done = subprocess.run(command, input="\n".join(wanted), capture_output=True, text=True, check=False, cwd=ROOT)
         if done.returncode != 0:
@@ -88,7 +88,7 @@ def main() -> None:
         print(runtime(pyproject, LOCK.read_text(), lambda name: metadata.requires(name) or []), end="")
         return
     for lock, wanted in locks(pyproject).items():
-        lock.write_text(HEADER + compiled(wanted, lock, upgrade="--upgrade" in sys.argv[1:]))
+        lock.write_text(HEADER + compiled(wanted, lock, upgrade=sys.argv[1:]))
 
 
 if __name__ == "__main__":
