@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
 #   users        setup run demo demo-regions demo-recovery demo-attack tour tour-seeing test
-#   developers   proto fmt lint type unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
+#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -15,6 +15,8 @@ PYTHON ?= $(shell for name in python3.13 python3.12 python3.11 python3; do \
 READY := $(VENV)/.ready
 S3_VENV := .venv-s3
 S3_READY := $(S3_VENV)/.ready
+SECURITY_VENV := .venv-security
+SECURITY_READY := $(SECURITY_VENV)/.ready
 SOURCES := dwd dwctl tools tests $(wildcard perf) examples
 PYTEST := $(PY) -m pytest
 # One more than two cores: tests of elections and time-outs wait much, and a core would idle meanwhile.
@@ -25,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery demo-attack tour tour-seeing test proto generated fmt fmt-check lint type contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery demo-attack tour tour-seeing test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -100,6 +102,25 @@ tidy: $(READY)
 type: $(READY) ## mypy --strict
 	$(PY) -m mypy
 
+# Analysers and pip-audit, in an environment of their own: they pin their dependencies narrowly.
+$(SECURITY_READY): requirements-security.lock | $(READY)
+	test -x $(SECURITY_VENV)/bin/python || $(PYTHON) -m venv --clear $(SECURITY_VENV)
+	@echo "installing analysers into $(SECURITY_VENV)"
+	$(SECURITY_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes --only-binary :all: -r requirements-security.lock
+	touch $(SECURITY_READY)
+
+analyse: $(SECURITY_READY) ## bandit, our rules for semgrep and a search for secrets; it calls nobody
+	$(SECURITY_VENV)/bin/python -m tools.analyse
+
+# Not part of `check`: its answer changes without a change of ours, and it needs the Internet or a database.
+audit: $(SECURITY_READY) ## known vulnerabilities in .venv and in the locks; reports go to dist/audit (offline: DB=file KEY=hex)
+	@mkdir -p dist/audit
+	@$(VENV)/bin/dwctl security scan --no-system $(addprefix --lock ,$(wildcard requirements*.lock)) \
+		--ignore tools/analysis/ignored-advisories.toml --pip-audit $(SECURITY_VENV)/bin/pip-audit \
+		$(if $(DB),--db "$(DB)") $(if $(KEY),--public-key "$(KEY)") \
+		$(addprefix --out dist/audit/,scan.json scan.sarif scan.html sbom.cdx.json) \
+		|| { code=$$?; [[ $$code != 5 ]] || echo "with a database: make audit DB=FILE KEY=HEX (docs/how-to/scan-without-the-internet.md)"; exit $$code; }
+
 unit: $(READY) ## unit tests only
 	$(PYTEST) -n $(TEST_WORKERS) --dist worksteal tests/unit
 
@@ -126,7 +147,7 @@ s3-conformance: $(S3_READY) ## the public suite in S3_TESTS=DIR (a checkout of c
 	@test -n "$(S3_TESTS)" || { echo "say where the suite is: S3_TESTS=DIR make s3-conformance (a checkout of ceph/s3-tests)"; exit 2; }
 	$(PY) -m tests.s3.conformance.run --suite $(S3_TESTS) --python $(S3_VENV)/bin/python
 
-campaign: $(READY) ## the long ones: damaged disks, logs and databases, rude clients, lying devices
+campaign: $(READY) $(SECURITY_READY) ## the long ones: damaged disks, logs and databases, rude clients, lying devices
 	$(PYTEST) -m campaign
 
 console: $(READY) ## every page of the console in Chromium, against a cluster with faults (PICTURES=folder keeps screenshots)
@@ -201,13 +222,13 @@ man: $(READY) ## write the man pages of dwd and dwctl into dist/man
 	$(PY) tools/man.py dist/man
 
 # Exactly what CI runs. The tests come last: their closing line ends the output.
-check: $(READY) fmt-check lint type generated ## everything that must hold before a change lands
+check: $(READY) fmt-check lint type generated analyse ## everything that must hold before a change lands
 	@$(MAKE) --no-print-directory test
 
-lock: ## resolve the dependencies anew into both lock files (UPGRADE=1 takes newer versions)
+lock: ## resolve the dependencies anew into the lock files (UPGRADE=1 takes newer versions; ONLY="a b": of those)
 	scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; \
 	$(PYTHON) -m venv "$$scratch" && "$$scratch/bin/pip" install --quiet pip-tools && \
-	"$$scratch/bin/python" tools/lock.py $(if $(UPGRADE),--upgrade)
+	"$$scratch/bin/python" tools/lock.py $(if $(UPGRADE),--upgrade) $(addprefix --upgrade-package=,$(ONLY))
 
 clean: ## remove everything that make made (not ./data)
-	rm -rf $(VENV) $(S3_VENV) .mypy_cache .ruff_cache .import_linter_cache .hypothesis dist
+	rm -rf $(VENV) $(S3_VENV) $(SECURITY_VENV) .mypy_cache .ruff_cache .import_linter_cache .hypothesis dist

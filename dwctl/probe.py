@@ -93,8 +93,8 @@ def _silent(address: str, told: str) -> Finding:
 def _context(pair: str) -> ssl.SSLContext:
     """Accepts any certificate, in order to say what is wrong with it: nothing is sent over such a connection."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
+    context.check_hostname = False  # nosemgrep: tls-off - see above
+    context.verify_mode = ssl.CERT_NONE  # nosemgrep: tls-off - see above
     context.load_cert_chain(pair)
     context.set_alpn_protocols(["h2"])
     return context

@@ -57,5 +57,7 @@ async def _get(url: str, query: Mapping[str, str], seconds: float) -> tuple[int,
                 if len(body) > ANSWER_BYTES_MAX:
                     raise Unavailable("advisories.unreachable", "its answer is too long")
             return answer.status, bytes(body)
+    except aiohttp.ClientConnectorDNSError as error:
+        raise Unavailable("advisories.unreachable", f"the name {error.host} was not resolved") from None
     except (aiohttp.ClientError, OSError, ValueError) as error:
         raise Unavailable("advisories.unreachable", failure_of(error, seconds)) from None

@@ -123,7 +123,7 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
         recording = tracing.Recording(clock, _SPAN_NAMES[verb])
         try:
             with recording:
-                pieces: Pieces = _DONE, await handlers[verb](called)
+                pieces: Pieces = (_DONE, await handlers[verb](called))
         except DwError as error:
             pieces = _Rules().refusal(request, error)
         spans = recording.encode()
