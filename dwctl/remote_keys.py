@@ -45,13 +45,13 @@ def find_keys(*, access_key: str, secret_file: str, profile: str) -> AwsKeys:
     return found
 
 
-def read_secret(name: str) -> str:
-    """The first line of a file, or of standard input. Raises NotFound."""
+def read_secret(name: str, *, whole: bool = False) -> str:
+    """The first line of a file or of standard input, or the `whole` of it. Raises NotFound."""
     if name == STANDARD_INPUT:
-        return sys.stdin.readline().strip()
+        return (sys.stdin.read() if whole else sys.stdin.readline()).strip()
     try:
         with Path(name).open() as stream:
-            return stream.readline().strip()
+            return (stream.read() if whole else stream.readline()).strip()
     except (OSError, UnicodeDecodeError) as error:
         raise NotFound("remote.secret_file", f"cannot read {name}: {error}") from error
 
@@ -66,3 +66,12 @@ def _text(place: tuple[str, str], environment: Mapping[str, str]) -> str:
         return ""
     except (OSError, UnicodeDecodeError) as error:
         raise NotFound("remote.profile_file", f"cannot read {path}: {error}") from error
+
+
+def read_option_secret(option: str, file: str, *, code: str, whole: bool = False) -> str:
+    """Reads a secret. The error does not name the file, because somebody may have typed the secret in its place."""
+    try:
+        return read_secret(file, whole=whole) if file else ""
+    except NotFound:
+        hint = f"{option} takes the name of a file that holds the secret, or - for standard input"
+        raise NotFound(code, f"the file of {option} cannot be read", hint=hint) from None

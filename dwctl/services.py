@@ -48,6 +48,7 @@ if TYPE_CHECKING:
         runbooks_pb2_grpc,
         settings_pb2_grpc,
         shards_pb2_grpc,
+        siem_pb2_grpc,
         slos_pb2_grpc,
         tokens_pb2_grpc,
         topology_pb2_grpc,
@@ -77,6 +78,8 @@ class Services:
     advisories: cached_property[advisories_pb2_grpc.AdvisoriesStub] = _stub("advisories", "AdvisoriesStub")
     alerts_pb = _messages("alerts")
     alerts: cached_property[alerts_pb2_grpc.AlertsStub] = _stub("alerts", "AlertsStub")
+    siem_pb = _messages("siem")
+    siem: cached_property[siem_pb2_grpc.SiemStub] = _stub("siem", "SiemStub")
     alert_channels_pb = _messages("alert_channels")
     alert_channels: cached_property[alert_channels_pb2_grpc.AlertChannelsStub] = _stub(
         "alert_channels", "AlertChannelsStub"

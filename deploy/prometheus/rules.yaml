@@ -540,6 +540,17 @@ groups:
       description: A caller with a valid key deletes many objects after a change of privileges, or encrypts them. Without versions or a backup those objects are gone. Unless the key was locked out, it goes on.
       command: dwctl security events --detector {{ $labels.detector }}
       runbook: docs/how-to/answer-an-attack.md
+  - alert: SiemBehind
+    expr: max by (cluster, sink) (dwd_siem_lag_seconds) > 900
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: The sink {{ $labels.sink }} is behind the audit trail
+      description: The sink is down, refuses its token, or takes events more slowly than they come. Whoever watches that sink does not see what happens. Nothing is lost, but the trail is not trimmed.
+      command: dwctl security siem list
+      runbook: docs/how-to/send-the-trail-to-a-siem.md
 - name: 'dwd: audit trail'
   rules:
   - alert: AuditTrailBehind

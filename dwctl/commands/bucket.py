@@ -8,6 +8,7 @@ import typer
 
 from dwctl.commands import bucket_rules, bucket_survive, transfer
 from dwctl.commands.profile import CriticalityOption, TierOption, explanation_lines
+from dwctl.commands.settings.changes import node_lines
 from dwctl.compression import CompressionOption, compression_name, parse_compression
 from dwctl.holding import ask_holding, holding_document, holding_lines
 from dwctl.jobs import DryRunFlag, PaceOption, WaitFlag, run_job
@@ -130,13 +131,32 @@ def set_(
     compression: CompressionOption = "",
     encryption: EncryptionOption = "",
     named_key: NamedKeyOption = "",
+    audit: Annotated[
+        str,
+        typer.Option(
+            help="Record access to its objects in the audit trail: off, writes, all, or strict, which also refuses "
+            "what cannot be recorded."
+        ),
+    ] = "",
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Change how objects stored from now on lie at rest: compression, encryption. What is there stays as it is."""
-    if not (compression or encryption or named_key):
-        raise InvalidArgument("bucket.nothing_to_set", "nothing to set", hint="say --compression or --encryption")
+    """Change how objects stored from now on lie at rest, or which access to objects is recorded."""
+    if bool(audit) == bool(compression or encryption or named_key):
+        message = "--audit is set by itself" if audit else "nothing to set"
+        raise InvalidArgument(
+            "bucket.nothing_to_set", message, hint="say --compression or --encryption, or else --audit"
+        )
     with admin(context) as client:
+        if audit:
+            wish = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
+            done = client.change(
+                client.settings.ChangeSettings, client.settings_pb.SettingsChangeRequest(wishes=[wish])
+            )
+            output(as_json).value(
+                as_document(done), "\n".join((f"bucket {name}: audit {audit}", *node_lines(done.pending)))
+            )
+            return
         request = client.keys_pb.SetBucketAtRestRequest(
             name=name,
             compression=parse_compression(compression) if compression else None,

@@ -17,7 +17,7 @@ from dwctl.renewal import certificate_request, new_key, renew
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
-from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed
+from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed, VersionRefused
 from dwd.base.units import DAY_MS, time_left
 
 if TYPE_CHECKING:
@@ -48,6 +48,9 @@ def add(
             "what objects hold; backup: reads objects too."
         ),
     ] = Role.OPERATOR,
+    bucket: Annotated[
+        list[str] | None, typer.Option(help="Confine them to this bucket, or to all that begin so, like 'team-*'.")
+    ] = None,
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -55,7 +58,7 @@ def add(
     key = _key(out)
     with admin(context) as client:
         request = client.operators_pb.AddOperatorRequest(
-            name=name, role=role.value, certificate_request=certificate_request(key)
+            name=name, role=role.value, certificate_request=certificate_request(key), buckets=bucket
         )
         try:
             issued = client.change(client.operators.AddOperator, request)
@@ -66,12 +69,17 @@ def add(
         except Exception:
             _give_up(out)
             raise
+        if bucket and not issued.operator.buckets:  # a daemon of an earlier release ignores the field
+            client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
+            _give_up(out)
+            message = f"the node knows no scopes, so operator {name} was revoked again"
+            raise VersionRefused("operator.scope", message, hint="upgrade every node first")
     _write_context(out, issued)
     found = issued.operator
     output(as_json).value(
         {"directory": str(out), **as_document(found)},
-        f"operator {found.name} is admitted as {found.role}; the certificate lasts until {when(found.ends_unix_ms)}, "
-        "and dwctl renews it\n"
+        f"operator {found.name} is admitted as {_role(found)}; the certificate lasts until "
+        f"{when(found.ends_unix_ms)}, and dwctl renews it\n"
         f"next: give {out} to {found.name}, who says: dwctl context use {out}",
     )
 
@@ -90,7 +98,7 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         Column(name="added by", rank=1),
     )
     rows = (
-        (o.name, o.role, o.state, _left(o, found.now_unix_ms), when(o.ends_unix_ms)[:10], o.added_by)
+        (o.name, _role(o), o.state, _left(o, found.now_unix_ms), when(o.ends_unix_ms)[:10], o.added_by)
         for o in found.operators
     )
     sink = output(as_json)
@@ -111,7 +119,7 @@ def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = 
         raise NotFound("operator.not_found", f"no operator {name!r}", hint="`dwctl operator list` shows them")
     output(as_json).value(
         _document(one, found.now_unix_ms),
-        f"operator {one.name}\n  role         {one.role}\n  state        {one.state}\n"
+        f"operator {one.name}\n  role         {_role(one)}\n  state        {one.state}\n"
         f"  certificate  until {when(one.ends_unix_ms)} ({_left(one, found.now_unix_ms)})\n"
         f"  key          {one.key or 'not known yet'}\n"
         f"  added        {when(one.created_unix_ms)} by {one.added_by}"
@@ -140,6 +148,10 @@ def revoke(name: NameArgument, yes: YesFlag = False, context: ContextOption = No
     with admin(context) as client:
         found = client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
     output(as_json).value(as_document(found), f"operator {name} is revoked; what it is doing ends within seconds")
+
+
+def _role(found: operators_pb2.OperatorInfo) -> str:
+    return f"{found.role} of {', '.join(found.buckets)}" if found.buckets else found.role
 
 
 def _left(one: operators_pb2.OperatorInfo, now_ms: int) -> str:

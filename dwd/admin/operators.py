@@ -1,17 +1,17 @@
 """Operators: admitted, renewed and revoked. Keys are made where they are used: here requests are signed.
 
-Whoever is admitted, renewed or revoked is in the log with who asked for it, and in control's row; the audit trail
-takes it from the same places.
+Whoever is admitted, renewed or revoked is in the log with who asked for it, in control's row, and in the audit trail.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 
 import structlog
 
+from dwd.admin import scopes
 from dwd.admin.access import role_name
 from dwd.admin.context import AdminContext
 from dwd.admin.joins import open_cluster_authority
@@ -65,7 +65,9 @@ async def list_operators(context: AdminContext) -> OperatorsAnswer:
         return context.meta.view.operators()
 
 
-async def add_operator(context: AdminContext, name: str, role: Role, request: bytes, *, added_by: str) -> Issued:
+async def add_operator(
+    context: AdminContext, name: str, role: Role, request: bytes, *, added_by: str, buckets: Sequence[str] = ()
+) -> Issued:
     """Admit an operator and sign its request; one whose certificate ran out is admitted anew. Raises InvalidArgument,
     AlreadyExists, Conflict, Busy.
     """
@@ -73,7 +75,11 @@ async def add_operator(context: AdminContext, name: str, role: Role, request: by
     known = await context.meta.read(ListOperators(), deadline=context.deadline())
     now_ms = context.clock.unix_ms()
     expired = any(row.name == name and state_of(row, now_ms) == "expired" for row in known.operators)
+    if buckets:
+        await scopes.confine(context, name, made.peer.key, role, buckets)
     await propose(context, _adding(made, role, added_by, replace=expired), deadline=context.deadline())
+    if not buckets:
+        await scopes.forget(context, name, made.peer.key)
     _log.warning("operator added", operator=name, role=role_name(role), by=added_by)
     return await _issued(context, made)
 
@@ -98,7 +104,9 @@ async def revoke_operator(context: AdminContext, name: str, *, by: str) -> Opera
     """Refuse the operator's certificates from now on. Raises NotFound, SafetyRefused (the last admin)."""
     await propose(context, RevokeOperator(name=name), deadline=context.deadline())
     _log.warning("operator revoked", operator=name, by=by)
-    return await find_operator(context, name)
+    row = await find_operator(context, name)
+    await scopes.forget(context, name, row.key)
+    return row
 
 
 async def issue_operator(context: AdminContext, peer: Peer, name: str, role_wanted: str, request: bytes) -> Issued:
@@ -120,6 +128,9 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
     made = _sign(context, name, request, context.operator_life)
     try:
         deadline = context.deadline(ISSUE_SECONDS)
+        scope = scopes.scope_of(context.meta.view, name, old.key) if old is not None and role is not Role.ADMIN else ()
+        if scope:
+            await scopes.confine(context, name, made.peer.key, role, scope)
         await propose(context, _adding(made, role, added_by, replace=True), deadline=deadline)
     except (Unavailable, DeadlineExceeded, OutcomeUnknown):
         if old is None or old.key not in {b"", made.peer.key} or old.standing is not Standing.ENABLED:

@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 
 from dwd.custody.anchors.book import BEHIND
 from dwd.custody.parts import Custody
 from dwd.node.background import Background
+from dwd.siem.store import oldest_needed
 
 
 @asynccontextmanager
 async def keeping(background: Background) -> AsyncIterator[Custody]:
     metadata, workers = background.metadata, background.workers
-
-    async def needed_from() -> int | None:
-        return None
 
     custody = Custody(
         cluster=background.essentials.identity.cluster_id,
@@ -25,7 +24,7 @@ async def keeping(background: Background) -> AsyncIterator[Custody]:
         remotes=background.dr.remotes,
         links=background.regions.parts.links,
         clock=background.essentials.clock,
-        needed_from=needed_from,
+        needed_from=partial(oldest_needed, metadata.client, background.essentials.clock),
     )
     async with AsyncExitStack() as stack:
         stack.callback(BEHIND.watch(custody.anchors.behind))

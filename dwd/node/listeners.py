@@ -11,6 +11,7 @@ from functools import partial
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.door.grpc_door import GrpcDoor
 from dwd.admin.rpc.dr.local_admin import LocalAdmin
+from dwd.admin.scopes import require_scope
 from dwd.admin.tokens import role_of_bearer
 from dwd.alerting.engine.desk import AlertDesk
 from dwd.base.ids import NodeId
@@ -41,6 +42,7 @@ from dwd.node.network import Network
 from dwd.node.readiness import health_of
 from dwd.node.rest import rest_server
 from dwd.node.servicers import servicers
+from dwd.node.siem import siem_courier
 from dwd.node.signals import watching_state
 from dwd.node.slo import counting
 from dwd.node.tls import ReloadingTls, tls_for
@@ -95,6 +97,7 @@ class Listeners:
             options = gateway_options(settings, essentials.descriptors.s3, s3_tls)
             s3 = S3Server(objects, credentials, essentials.clock, options, seam=seam)
             background.workers.add(s3.logs)
+            background.workers.add(await stack.enter_async_context(siem_courier(essentials, metadata)))
             rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
             _heed(background.survival.door, rest, s3, crew)
             grpc_port = await network.server.start()
@@ -129,6 +132,7 @@ def _open_seam(
 ) -> GrpcDoor:
     seam = background.essentials.seam
     background.workers.add(stack.enter_context(witnessing(seam, metadata.trail, metadata.client.view, context.clock)))
+    seam.checks.insert(0, partial(require_scope, metadata.client.view))
     door = GrpcDoor(seam, context.role_of)
     network.server.guard_with(door)
     return door

@@ -42,6 +42,7 @@ from dwd.admin.rpc.regions import RegionsServicer
 from dwd.admin.rpc.remotes import RemotesServicer
 from dwd.admin.rpc.servicer import AdminServicer
 from dwd.admin.rpc.shards import ShardsServicer
+from dwd.admin.rpc.siem import SiemServicer
 from dwd.admin.rpc.slo.servicer import SlosServicer
 from dwd.admin.rpc.tokens import TokensServicer
 from dwd.admin.rpc.topology import TopologyServicer
@@ -95,6 +96,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         RestoresServicer(context),
         RunbooksServicer(context),
         ShardsServicer(context),
+        SiemServicer(context),
         SlosServicer(context),
         TokensServicer(context),
         TopologyServicer(context),

@@ -63,6 +63,8 @@ class Line:
 
 
 INSTEAD = (
+    Line("security siem add soc splunk https://splunk.example.com:8088 --secret-file file"),
+    Line("security siem test soc", {"TestSinkReply.failure": ""}),
     Line("alert channels add pager pagerduty --secret-file file --severity critical"),
     Line(
         "alert test pager",

@@ -16,6 +16,7 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotoKeys
 
+from dwd.doors.seam import Seam
 from dwd.gateway.main_server import MainServer
 from dwd.gateway.options import GatewayOptions
 from dwd.gateway.server import S3Server
@@ -148,12 +149,13 @@ async def gateway(
     objects: Objects | None = None,
     keys: Credentials | None = None,
     main_server: MainServer | None = None,
+    seam: Seam | None = None,
 ) -> AsyncIterator[Gateway]:
     """On this event loop. Without `keys` those of ALICE and BOB open it."""
     clock = SystemClock()
     store = objects if objects is not None else MemoryObjects(clock)
     options = options or GatewayOptions(port=0)
-    server = S3Server(store, keys or credentials(), clock, options, main_server)
+    server = S3Server(store, keys or credentials(), clock, options, main_server, seam)
     running = Gateway(port=await server.start(), server=server, objects=store, region=options.region)
     try:
         yield running

@@ -13,6 +13,7 @@ import aiohttp
 from yarl import URL
 
 from dwd.base.ids import Stamp
+from dwd.doors.seam import Seam
 from dwd.meta.core.control.api_token_rows import ApiTokenRow, ScopeAccess, TokenRole, TokenScope
 from dwd.meta.core.control.rows import Standing, UserRow
 from dwd.objects.ports import Objects
@@ -122,7 +123,10 @@ class Rest:
 
 @asynccontextmanager
 async def rest(
-    options: RestOptions | None = None, objects: Objects | None = None, more: Iterable[Endpoint] = ()
+    options: RestOptions | None = None,
+    objects: Objects | None = None,
+    more: Iterable[Endpoint] = (),
+    seam: Seam | None = None,
 ) -> AsyncIterator[Rest]:
     """On this event loop."""
     tokens, health = MemoryTokens(), Health()
@@ -134,6 +138,7 @@ async def rest(
         Authenticator(tokens, CLOCK),
         CLOCK,
         options or RestOptions(port=0),
+        seam,
     )
     port = await server.start()
     try:

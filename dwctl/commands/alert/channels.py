@@ -8,11 +8,11 @@ import typer
 
 from dwctl.commands.remote import AuthorityOption, read_authority
 from dwctl.output import confirm
-from dwctl.remote_keys import STANDARD_INPUT, read_secret
+from dwctl.remote_keys import STANDARD_INPUT, read_option_secret
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.units import format_duration
 
@@ -73,7 +73,8 @@ def add(
         raise InvalidArgument("alert.channel", "only one secret can come from standard input", hint="use a file")
     if "@" in endpoint or "?" in endpoint:
         raise InvalidArgument("alert.channel", "--endpoint takes no secret", hint="see --url-file and --secret-file")
-    secret, url = _secret("--secret-file", secret_file), _secret("--url-file", url_file)
+    secret = read_option_secret("--secret-file", secret_file, code="alert.secret_file")
+    url = read_option_secret("--url-file", url_file, code="alert.secret_file")
     priorities = dict(one.partition("=")[::2] for one in priority or ())
     with admin(context) as client:
         pb = client.alert_channels_pb
@@ -178,15 +179,6 @@ def try_out(
     sink.note(f"{found.node} sent the test; {after}" if found.results else NOBODY_IS_TOLD)
     if not found.results or any(one.outcome != "delivered" for one in found.results):
         raise typer.Exit(Exit.FAILED)
-
-
-def _secret(option: str, file: str) -> str:
-    """Reads a secret. The error does not name the file, because somebody may have typed the secret in its place."""
-    try:
-        return read_secret(file) if file else ""
-    except NotFound:
-        hint = f"{option} takes the name of a file that holds the secret, or - for standard input"
-        raise NotFound("alert.secret_file", f"the file of {option} cannot be read", hint=hint) from None
 
 
 def _split(texts: Texts) -> list[str]:

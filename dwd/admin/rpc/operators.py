@@ -9,6 +9,7 @@ import grpc
 from dwd.admin import operators
 from dwd.admin.access import role_name
 from dwd.admin.context import AdminContext
+from dwd.admin.scopes import scope_of
 from dwd.base.ids import hex_id, stamp_ms
 from dwd.meta.core.control.rows import OperatorRow
 from dwd.pb.admin.v1 import operators_pb2 as pb
@@ -36,12 +37,13 @@ class OperatorsServicer(operators_pb2_grpc.OperatorsServicer):
             operators.parse_role(request.role),
             request.certificate_request,
             added_by=str(peer_of(context)),
+            buckets=request.buckets,
         )
         return self._issued(issued)
 
     async def ListOperators(self, request: pb.ListOperatorsRequest, context: Context) -> pb.ListOperatorsReply:
         found, now = await operators.list_operators(self._context), self._context.clock.unix_ms()
-        infos = [operator_info(row, now) for row in found.operators]
+        infos = [self._info(row, now) for row in found.operators]
         return pb.ListOperatorsReply(operators=infos, known=found.known, now_unix_ms=now)
 
     async def RenewOperator(self, request: pb.RenewOperatorRequest, context: Context) -> pb.IssuedOperator:
@@ -67,10 +69,15 @@ class OperatorsServicer(operators_pb2_grpc.OperatorsServicer):
         peer, wanted = peer_of(context), request.certificate_request
         return self._issued(await operators.issue_operator(self._context, peer, request.name, request.role, wanted))
 
+    def _info(self, row: OperatorRow, now_ms: int) -> pb.OperatorInfo:
+        info = operator_info(row, now_ms)
+        info.buckets.extend(scope_of(self._context.meta.view, row.name, row.key))
+        return info
+
     def _issued(self, found: operators.Issued) -> pb.IssuedOperator:
         cluster = found.topology.cluster
         return pb.IssuedOperator(
-            operator=operator_info(found.row, self._context.clock.unix_ms()),
+            operator=self._info(found.row, self._context.clock.unix_ms()),
             certificate=found.certificate,
             authority=found.authority,
             cluster_name=cluster.name if cluster is not None else "",

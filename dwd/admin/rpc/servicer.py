@@ -12,6 +12,7 @@ from dwd.admin import joins, keys, profiles, users
 from dwd.admin.context import OPERATOR, AdminContext
 from dwd.admin.newcomer import Newcomer
 from dwd.admin.rpc import objects, settings, status, workers
+from dwd.admin.scopes import covers, scope_of
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.ids import NodeId, parse_hex_id, stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
@@ -105,7 +106,9 @@ class AdminServicer(admin_pb2_grpc.AdminServicer):
 
     async def ListBuckets(self, request: pb.ListBucketsRequest, context: Context) -> pb.ListBucketsReply:
         deadline = self._context.deadline()
-        found = {one.name: _bucket(one, self._context) for one in await self._buckets(request, deadline)}
+        peer = peer_of(context)
+        scope, buckets = scope_of(self._context.meta.view, peer.name, peer.key), await self._buckets(request, deadline)
+        found = {one.name: _bucket(one, self._context) for one in buckets if covers(scope, one.name)}
         if request.without_usage:
             return pb.ListBucketsReply(buckets=found.values())
         async for held in usage(self._context.meta, found, deadline=deadline):

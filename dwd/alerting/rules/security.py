@@ -126,4 +126,20 @@ RULES = (
         mitigation="Disable the key now, for a lockout ends by itself. Then restore what was destroyed.",
         runbook="docs/how-to/answer-an-attack.md",
     ),
+    Rule(
+        name="SiemBehind",
+        condition=Threshold(
+            level("dwd.siem.lag", "sink", unit=Unit.SECONDS), Is.ABOVE, 15 * MINUTE, "A record has waited for {value}"
+        ),
+        severity=Severity.WARNING,
+        for_seconds=MINUTE,
+        clear_seconds=MINUTE,
+        summary="The sink {sink} is behind the audit trail",
+        meaning="The sink is down, refuses its token, or takes events more slowly than they come.",
+        impact="Whoever watches that sink does not see what happens. Nothing is lost, but the trail is not trimmed.",
+        diagnosis="Read why sending fails.",
+        command="dwctl security siem list",
+        mitigation="Mend the sink, or add it anew with `--replace`. Remove a sink that is gone for good.",
+        runbook="docs/how-to/send-the-trail-to-a-siem.md",
+    ),
 )

@@ -27,11 +27,11 @@ def outcome_of(request: Request) -> Outcome:
     return Outcome.REFUSED if request.refused else Outcome.FAILED
 
 
-def act_of(request: Request, outcome: Outcome, at_ms: int, kind: Kind | None = None) -> Act:
+def act_of(request: Request, outcome: Outcome, at_ms: int) -> Act:
     credential = request.credential
     return Act(
         at_ms=at_ms,
-        kind=kind or KINDS[request.effect],
+        kind=KINDS[request.effect],
         outcome=outcome,
         action=action_of(request),
         door=request.door,

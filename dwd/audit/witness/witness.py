@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from contextlib import suppress
+from dataclasses import replace
 
 from dwd.audit.ports import Trail
 from dwd.audit.witness.acts import act_of, outcome_of
@@ -115,8 +116,8 @@ class TrailWitness:
         if len(self._uses) >= KEY_USES_MAX:
             self._uses.clear()
         self._uses.add(use)
-        first = request.next(request.action, request.effect)
-        self._trail.note(act_of(first, Outcome.OK, self._clock.unix_ms(), Kind.KEY_USE))
+        act = act_of(request.next(request.action, request.effect), Outcome.OK, self._clock.unix_ms())
+        self._trail.note(replace(act, kind=Kind.KEY_USE, action=f"{request.door}:UseKey"))
 
     def _note_refusal(self, request: Request) -> None:
         if request.begun:

@@ -20,6 +20,7 @@ from dwd.console.options import ConsoleOptions
 from dwd.console.page import Arguments, Done, Door, Page, Part, Section, Transfer, Values, View
 from dwd.console.sessions import Links
 from dwd.console.site import Site
+from dwd.doors.seam import Seam
 from dwd.gateway.exchange import Reply
 from dwd.meta.core.control.rows import Role
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -159,6 +160,7 @@ class Rig:
     admin: AdminServicer = field(default_factory=AdminServicer)
     roles: dict[str, Role] = field(default_factory=lambda: {"ann": Role.ADMIN, "bob": Role.ADMIN, "eve": Role.AUDITOR})
     quorum: bool = True
+    seam: Seam = field(default_factory=Seam)
 
     def __post_init__(self) -> None:
         self.links = Links(self.clock)
@@ -170,6 +172,7 @@ class Rig:
             tokens=self.api.tokens,
             role_of=self._role_of,
             ensure_fresh=self._ensure_fresh,
+            seam=self.seam,
         )
         self.api.server.mounts["/ui"] = self.site = Site(means, [PAGE])
         templates = self.site._renderer._templates

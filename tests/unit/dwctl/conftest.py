@@ -52,6 +52,7 @@ from dwd.pb.admin.v1 import (
     runbooks_pb2,
     settings_pb2,
     shards_pb2,
+    siem_pb2,
     slos_pb2,
     tokens_pb2,
     topology_pb2,
@@ -95,6 +96,7 @@ class Node:
     drills_pb = drills_pb2
     events_pb = events_pb2
     shards_pb = shards_pb2
+    siem_pb = siem_pb2
     slos_pb = slos_pb2
     monitor_pb = monitor_pb2
     tokens_pb = tokens_pb2
@@ -133,6 +135,10 @@ class Node:
 
     @property
     def geo(self) -> Node:
+        return self
+
+    @property
+    def siem(self) -> Node:
         return self
 
     @property

@@ -32,7 +32,7 @@ READ = """
     compliance proposal list;
     debug bundle; debug perf; doctor; top;
     security advisories status; security scan;
-    security allow list; security events; security lockouts; security status;
+    security allow list; security events; security lockouts; security status; security siem list;
     backup list; backup open; backup repo list; backup repo show; backup show;
     bucket list; bucket rules show; bucket rules test; bucket show; cluster authority show; cluster recover history;
     cluster recover plan; cluster status; completion; config show; context list; context show; dev env; dev status;
@@ -68,7 +68,7 @@ ADD_OR_TUNE = """
     compliance proposal dismiss;
     drill canary; drill stop;
     security advisories build; security advisories keygen;
-    security allow add; security allow remove; security unlock;
+    security allow add; security allow remove; security unlock; security siem add; security siem test;
     dev link cut; dev link delay; dev link heal; dev link one-way; dev link rate;
     failover auto; geo bandwidth; geo consistency; geo sync; region invite; region resume; region set; region undrain;
     heal retry; job pause; job resume; key create; key enable; keyring create; keyring defaults; keyring enable;

@@ -43,6 +43,8 @@ def describe(request: Request, message: Message) -> None:
         named = message
     if request.action in _NAME_A_BUCKET or _text(named, "holder") == "bucket":
         request.bucket = named.name
+    elif getattr(named, "is_bucket", False):
+        request.bucket = named.what
     else:
         request.bucket = _text(named, "bucket") or getattr(named, "arguments", {}).get("bucket", "")
     request.key, request.version = _text(named, "key") or _text(named, "prefix"), _text(named, "version")
@@ -51,7 +53,9 @@ def describe(request: Request, message: Message) -> None:
     if request.effect in _WITH_FIELDS or request.action == "Browsing/ShareObject":
         request.fields = told_fields(message)
     if request.effect not in OF_OBJECTS:
-        request.target = next(filter(None, (_text(named, name) for name in _TARGETS)), "")
+        request.target = next(
+            (text for name in _TARGETS if (text := _text(named, name)) not in {"", request.bucket}), ""
+        )
 
 
 async def unary(seam: Seam, request: Request, message: Message, behaviour: Callable[[Any], Awaitable[Any]]) -> Any:

@@ -16,15 +16,14 @@ from dwd.base.redaction import REDACTED, SECRET_NAME, redact_text
 
 TOLD = frozenset(
     """
-    access action add add_escrows after arguments backup block bucket channel channels comment consistency
-    content_type criticality cron depot device encryption endpoint endpoints escrows etag fingerprint format group_by
-    hash holder hook id ids job keep key kind labels location matchers name named_key names networks node nodes owner
-    pace parameters part places plan_hash prefix priorities profile purpose rack reason recipients region regions
-    relearn_without remove remove_devices remove_nodes repo role rpo_guard s3_url scenario schedule schedules seen
-    seen_etag sender severities severity step strategy suffix tags teams tier types unset upload user value version
-    voters work zone
-    detector detectors target
-    address credential outcome place request_id target_prefix
+    access action add add_escrows address after arguments backup block bucket buckets channel channels comment
+    consistency content_type credential criticality cron depot detector detectors device encryption endpoint
+    endpoints escrows etag fingerprint format group_by hash holder hook id ids index job keep key kind labels
+    location matchers name named_key names networks node nodes outcome owner pace parameters part place places
+    plan_hash prefix priorities profile purpose rack reason recipients region regions relearn_without remove
+    remove_devices remove_nodes repo request_id role rpo_guard s3_url scenario schedule schedules seen seen_etag
+    sender severities severity step strategy suffix tags target target_prefix teams tier types unset upload user
+    value version voters work zone
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
 ITEMS_MAX = 100

@@ -31,6 +31,7 @@ class OperatorInfo(_message.Message):
     ADDED_BY_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
     ALARM_FIELD_NUMBER: _builtins.int
+    BUCKETS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     role: _builtins.str
     """"admin", "operator", "auditor", "backup" """
@@ -45,6 +46,10 @@ class OperatorInfo(_message.Message):
     """SHA-256 of its public key, in hex; empty: not known"""
     alarm: _builtins.str
     """"", "soon", "urgent", "expired" """
+    @_builtins.property
+    def buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """that it is confined to; empty: it is not confined"""
+
     def __init__(
         self,
         *,
@@ -57,10 +62,11 @@ class OperatorInfo(_message.Message):
         added_by: _builtins.str = ...,
         key: _builtins.str = ...,
         alarm: _builtins.str = ...,
+        buckets: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_by", b"added_by", "alarm", b"alarm", "changed_unix_ms", b"changed_unix_ms", "created_unix_ms", b"created_unix_ms", "ends_unix_ms", b"ends_unix_ms", "key", b"key", "name", b"name", "role", b"role", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_by", b"added_by", "alarm", b"alarm", "buckets", b"buckets", "changed_unix_ms", b"changed_unix_ms", "created_unix_ms", b"created_unix_ms", "ends_unix_ms", b"ends_unix_ms", "key", b"key", "name", b"name", "role", b"role", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -73,20 +79,26 @@ class AddOperatorRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
     CERTIFICATE_REQUEST_FIELD_NUMBER: _builtins.int
+    BUCKETS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     role: _builtins.str
     certificate_request: _builtins.bytes
     """PEM"""
+    @_builtins.property
+    def buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """confines it to these; "team-*" stands for all that begin so"""
+
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         role: _builtins.str = ...,
         certificate_request: _builtins.bytes = ...,
+        buckets: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_request", b"certificate_request", "name", b"name", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "certificate_request", b"certificate_request", "name", b"name", "role", b"role"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

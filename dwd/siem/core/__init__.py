@@ -1,0 +1,1 @@
+"""What sinks are, what they are sent, and what their answers mean."""

@@ -1,0 +1,166 @@
+"""Brings the trail to each sink, from the node that leads the audit group.
+
+Invariants: a cursor passes a record only once the sink has it, so a sink gets each record at least once, and in order.
+No sink waits for another, and the trail waits for none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import accumulate
+
+import structlog
+
+from dwd.audit.ports import TrailReader
+from dwd.base.audit.records import Record
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import stamp_ms
+from dwd.base.units import KIB
+from dwd.meta.records import Kept
+from dwd.observability.metrics import Audience, counter, gauge
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+from dwd.siem.core.events import shortened
+from dwd.siem.core.sinks import Cursor, Receipt, Sink
+from dwd.siem.store import SinkStore
+
+BATCH_RECORDS = 200
+BATCH_BYTES = 256 * KIB
+ROUND_SECONDS = 10.0
+"""A sink is sent batch after batch for so long. Then the worker looks again whether it still should."""
+SAVE_SECONDS = 5.0
+"""A cursor is written to control at most this often. What was sent since may be sent again by the next leader."""
+BACK_OFF_SECONDS_MAX = 60.0
+
+Send = Callable[[Sink, str, Sequence[Record]], Awaitable[Receipt]]
+
+LAG = gauge(
+    "dwd.siem.lag",
+    "Age of the oldest record that a sink does not have yet, on the node that sends",
+    "s",
+    labels=("sink",),
+    needed_by=Audience.ON_CALL,
+)
+_EVENTS = counter(
+    "dwd.siem.events",
+    "Events that a sink took, whole or shortened",
+    "{event}",
+    labels=("sink", "form"),
+    needed_by=Audience.AUDITORS,
+)
+_log = structlog.get_logger("dwd.siem")
+
+
+@dataclass(slots=True, kw_only=True)
+class _Route:
+    """What this node knows of a sink. `cursor` may be ahead of the one that is kept."""
+
+    kept: Kept[Sink]
+    cursor: Cursor
+    task: asyncio.Task[None] | None = None
+    batch: int = BATCH_RECORDS
+    waiting_since_ms: int = 0
+    back_off_seconds: float = 0.0
+    due: float = -math.inf
+    saved: float = -math.inf
+
+
+class Courier:
+    """A worker. It starts a round for each sink that has none under way, and does not wait for them."""
+
+    name = "siem.courier"
+    idle_seconds = 1.0
+
+    def __init__(self, store: SinkStore, reader: TrailReader, send: Send, clock: Clock, tasks: Tasks) -> None:
+        self._store, self._reader, self._send, self._clock, self._tasks = store, reader, send, clock, tasks
+        self._routes: dict[str, _Route] = {}
+
+    async def work(self) -> Progress:
+        known = {kept.name: kept for kept in self._store.known()} if self._reader.leads() else {}
+        for name, route in list(self._routes.items()):
+            if name not in known or not _is_same(known[name].value, route.kept.value):
+                if route.task is not None:
+                    route.task.cancel()
+                del self._routes[name]
+        for name, kept in known.items():
+            route = self._routes.setdefault(name, _Route(kept=kept, cursor=kept.value.cursor))
+            if route.task is None or route.task.done():
+                route.kept = kept
+                route.task = self._tasks.spawn(self._round(route), name=name)
+        return Progress.IDLE
+
+    def rounds(self) -> list[asyncio.Task[None]]:
+        """Returns the newest round of each sink."""
+        return [route.task for route in self._routes.values() if route.task is not None]
+
+    def lags(self) -> Iterator[tuple[float, dict[str, str]]]:
+        now_ms = self._clock.unix_ms()
+        for name, route in self._routes.items():
+            yield max(0, now_ms - (route.waiting_since_ms or now_ms)) / 1000, {"sink": name}
+
+    async def _round(self, route: _Route) -> None:
+        began = self._clock.monotonic()
+        try:
+            while route.due <= self._clock.monotonic() < began + ROUND_SECONDS:
+                if not await self._step(route):
+                    break
+                await asyncio.sleep(0)  # a sink that takes none of the records makes no step wait
+        except DwError as error:
+            self._fail(route, f"this node cannot send: {error.message}")
+        if route.cursor != route.kept.value.cursor and self._clock.monotonic() >= route.saved + SAVE_SECONDS:
+            route.saved = self._clock.monotonic()
+            with suppress(DwError):  # sending goes on without control, and a later round saves the cursor
+                await self._store.advance(route.kept, route.cursor)
+
+    async def _step(self, route: _Route) -> bool:
+        """Sends one batch. Returns whether there may be more."""
+        records, sink = await self._next_records(route), route.kept.value
+        route.waiting_since_ms = stamp_ms(records[0].stamp) if records else 0
+        if not records:
+            route.cursor = Cursor(next=route.cursor.next)
+            return False
+        wanted, secret = [one for one in records if sink.takes(one.act)], self._store.secret(route.kept)
+        receipt, form = await self._send(sink, secret, wanted) if wanted else Receipt(taken=0), "whole"
+        if receipt.blames_event and len(wanted) == 1:
+            receipt, form = await self._send(sink, secret, [shortened(wanted[0])]), "shortened"
+        _EVENTS.add(receipt.taken, sink=sink.name, form=form)
+        if not receipt.failure:
+            route.cursor, route.back_off_seconds = Cursor(next=records[-1].sequence + 1), 0.0
+            route.batch = min(BATCH_RECORDS, 2 * route.batch)
+            return True
+        route.cursor = replace(route.cursor, next=wanted[receipt.taken].sequence)
+        if receipt.blames_event and len(wanted) > 1:
+            route.batch = 1  # the event that it objects to is found by sending it alone
+        else:
+            self._fail(route, receipt.failure)
+        return True
+
+    async def _next_records(self, route: _Route) -> Sequence[Record]:
+        head, first = await self._reader.head(), route.cursor.next
+        if first > head.last + 1:
+            head = await self._reader.head(fresh=True)
+        if not head.first <= first <= head.last + 1:
+            # The trail was trimmed while the sink was being added, or it has lost its end in a recovery.
+            _log.warning("a sink begins anew at the oldest record", sink=route.kept.name, was=first, now=head.first)
+            route.cursor, first = replace(route.cursor, next=head.first), head.first
+        records = await self._reader.read(first, route.batch) if first <= head.last else ()
+        fitting = sum(size <= BATCH_BYTES for size in accumulate(len(one.body) for one in records))
+        return records[: max(1, fitting)]
+
+    def _fail(self, route: _Route, failure: str) -> None:
+        if not route.cursor.failure:
+            _log.warning("a sink takes no events", sink=route.kept.name, reason=failure)
+        since_ms = route.cursor.failing_since_ms or self._clock.unix_ms()
+        route.cursor = replace(route.cursor, failure=failure, failing_since_ms=since_ms)
+        route.waiting_since_ms = route.waiting_since_ms or since_ms
+        route.back_off_seconds = min(BACK_OFF_SECONDS_MAX, 2 * route.back_off_seconds or 1.0)
+        route.due = self._clock.monotonic() + route.back_off_seconds
+
+
+def _is_same(one: Sink, other: Sink) -> bool:
+    return replace(one, cursor=other.cursor) == other

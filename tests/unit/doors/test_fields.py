@@ -1,0 +1,71 @@
+"""No secret and no content of any message of the admin API reaches the trail."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+
+from google.protobuf import descriptor_pool, message_factory
+
+import dwd.node.servicers  # noqa: F401 - it loads every service
+from dwd.admin.access import METHODS, PREFIX
+from dwd.admin.rpc.door.calls import describe, effect_of
+from dwd.admin.rpc.door.fields import TOLD, told_fields
+from dwd.audit.witness.acts import act_of
+from dwd.base.audit.acts import Outcome, encode_act
+from dwd.base.redaction import SECRET_NAME
+from dwd.doors.request import Door, Effect, Request
+from dwd.pb.admin.v1 import alert_channels_pb2, jobs_pb2
+
+NAMES = sorted(name.removeprefix(PREFIX) for name in METHODS if name.startswith(PREFIX))
+SECRET = re.compile(
+    rf"(?!credential$){SECRET_NAME}|identity|^source$|^text$|^metadata$|^environment$|^data$|^chunk$", re.IGNORECASE
+)
+"""A field named credential holds the id of a key."""
+
+
+def fill(message: Any, *, hidden: bool = False, depth: int = 0) -> None:
+    """Writes "hush" wherever a secret or a content could stand, and "plain" into all other texts."""
+    for field in message.DESCRIPTOR.fields:
+        secret = hidden or field.GetOptions().debug_redact or bool(SECRET.search(field.name))
+        target, word = getattr(message, field.name), "hush" if secret else "plain"
+        if field.message_type is not None and field.message_type.GetOptions().map_entry:
+            if field.message_type.fields_by_name["value"].type == field.TYPE_STRING:
+                target.update({word: word, "password": "hush"})
+        elif field.message_type is not None:
+            if depth < 4:
+                fill(target.add() if field.is_repeated else target, hidden=secret, depth=depth + 1)
+        elif field.type in {field.TYPE_STRING, field.TYPE_BYTES}:
+            value = word if field.type == field.TYPE_STRING else b"hush"
+            target.append(value) if field.is_repeated else setattr(message, field.name, value)
+
+
+def test_no_record_of_any_method_holds_a_secret() -> None:
+    told = 0
+    for name in NAMES:
+        service, _, method = name.partition("/")
+        described = descriptor_pool.Default().FindServiceByName(PREFIX[1:] + service).methods_by_name[method]
+        message = message_factory.GetMessageClass(described.input_type)()
+        fill(message)
+        request = Request(door=Door.GRPC, action=name, effect=Effect.ADMIN, headers={"authorization": "hush"})
+        describe(request, message)
+        body = encode_act(act_of(request, Outcome.OK, 0))
+        assert b"hush" not in body, name
+        assert b"aHVzaA" not in body, name
+        told += b"plain" in body
+    assert told > len(NAMES) / 2
+    assert not any(map(SECRET.search, TOLD))
+
+
+def test_secret_in_a_harmless_field_is_taken_out() -> None:
+    channel = alert_channels_pb2.AddAlertChannelRequest(endpoint="https://ann:hush@host:1/hush?hush", name="token=hush")
+    assert json.loads(told_fields(channel)) == {"name": "token=[redacted]", "endpoint": "https://host:1"}
+    job = jobs_pb2.StartJobRequest(kind="bucket.empty", arguments={"bucket": "b"}, force=True)
+    assert json.loads(told_fields(job)) == {"kind": "bucket.empty", "arguments": {"bucket": "b"}, "force": True}
+
+
+def test_method_that_sounds_like_a_change_is_recorded() -> None:
+    verbs = r"/(Add|Apply|Change|Create|Delete|Disable|Enable|Export|Put|Remove|Revoke|Set|Start)[A-Z]"
+    unrecorded = {name for name in NAMES if re.search(verbs, name) and effect_of(name) is Effect.LOOK}
+    assert unrecorded == {"Bulk/PutObjects"}  # each of its objects is a request of its own

@@ -1,0 +1,100 @@
+"""Floods of refusals, uses of keys, and plug-ins that fail."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from dwd.audit.witness.refusals import SINGLES_MAX, SINGLES_PER_SOURCE, SOURCES_MAX
+from dwd.audit.witness.witness import IN_VAIN_MAX, KEY_USE_SECONDS, REFUSALS_SECONDS
+from dwd.base.errors import Busy, PermissionDenied, Unauthenticated
+from dwd.doors.request import Door, Effect, Request
+from dwd.node.gateway_workers.requests import Finished, decode_finished, is_suspect
+from tests.unit.doors.conftest import Watched
+
+WRONG = Unauthenticated("s3.invalid_access_key", "wrong")
+
+
+def counts(watched: Watched) -> list[int]:
+    return [int(found[1]) if (found := re.match(r"count=(\d+)", one.detail)) else 1 for one in watched.trail.acts]
+
+
+async def test_flood_from_one_address_is_counted(watched: Watched) -> None:
+    for number in range(2_000):
+        watched.seam.refuse(Request(door=Door.S3, address="10.0.0.1", credential=f"K{number}", bucket="b"), WRONG)
+    watched.clock.advance(REFUSALS_SECONDS)
+    await watched.witness.work()
+    assert counts(watched) == [1] * SINGLES_PER_SOURCE + [2_000 - SINGLES_PER_SOURCE]
+    last = watched.trail.acts[-1]
+    assert (last.address, last.bucket, last.credential) == ("10.0.0.1", "b", "")
+
+
+def test_flood_from_many_addresses_is_bounded_and_hides_no_known_caller(watched: Watched) -> None:
+    for number in range(3 * SOURCES_MAX):
+        watched.seam.refuse(Request(door=Door.S3, address=f"2001:db8::{number:x}"), WRONG)
+    watched.seam.refuse(Request(door=Door.CONSOLE, who="operator/eve", key="k"), PermissionDenied("access.role", "no"))
+    assert watched.trail.acts[-1].user == "operator/eve"
+    watched.witness.close_period()
+    assert sum(counts(watched)) == 3 * SOURCES_MAX + 1
+    assert len(watched.trail.records) <= SINGLES_MAX + SOURCES_MAX + 2
+
+
+async def test_strangers_cannot_fill_the_trail_by_announcing_changes(watched: Watched) -> None:
+    async def write(who: str) -> None:
+        async with watched.seam.passing(Request(door=Door.S3, who=who, effect=Effect.WRITE, bucket="strict")):
+            raise PermissionDenied("objects.access_denied", "no")
+
+    for _ in range(IN_VAIN_MAX):
+        with pytest.raises(PermissionDenied):
+            await write("")
+    with pytest.raises(Busy):
+        await write("")
+    with pytest.raises(PermissionDenied):
+        await write("user/ann")
+
+
+async def test_key_is_recorded_once_for_each_address_and_period(watched: Watched) -> None:
+    def use(*addresses: str) -> None:
+        for address in addresses:
+            watched.seam.finish(Request(door=Door.S3, who="user/ann", credential="K", address=address))
+
+    use("a", "a", "b", "a")
+    watched.clock.advance(KEY_USE_SECONDS)
+    await watched.witness.work()
+    use("a", "a")
+    assert [one.address for one in watched.trail.acts] == ["a", "b", "a"]
+
+
+async def test_administrative_act_goes_on_without_the_trail_and_is_recorded_later(watched: Watched) -> None:
+    watched.trail.quorum = False
+    async with watched.seam.passing(
+        Request(door=Door.GRPC, action="A/Mend", who="x", effect=Effect.ADMIN, bucket="strict")
+    ):
+        pass
+    watched.trail.quorum = True
+    watched.seam.refuse(Request(door=Door.S3, action="Get"), WRONG)
+    assert watched.news()[0] == "admin:Mend strict ok"
+
+
+async def test_broken_check_refuses_and_broken_observer_harms_nobody(watched: Watched) -> None:
+    def broken(_: Request) -> None:
+        raise ValueError
+
+    watched.seam.observers.insert(0, broken)
+    watched.seam.checks.append(broken)
+    with pytest.raises(ValueError):
+        async with watched.seam.passing(Request(door=Door.S3)):
+            pytest.fail("the work began")
+    assert [one.code for one in watched.seen] == ["doors.broken_off"]
+
+
+def test_daemon_is_told_what_a_worker_finished() -> None:
+    finished = Finished()
+    request = Request(door=Door.S3, who="user/ann", address="10.1.2.3", key="\udcff", size=3, headers={"a": "hush"})
+    finished.add(request.part(Effect.DELETE, "b", "\udcff"))
+    encoded = finished.take()
+    (told,) = decode_finished(encoded)
+    assert (told.who, told.effect, told.key, told.whole is None) == ("user/ann", Effect.DELETE, "\udcff", False)
+    assert (b"hush" in encoded, bool(finished)) == (False, False)
+    assert [is_suspect(request, frozenset({one})) for one in ("10.1.2.0/24", "user/ann", "10.1.3.0/24")] == [1, 1, 0]
