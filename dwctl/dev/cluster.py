@@ -299,13 +299,11 @@ def node_id(folder: DevFolder, name: str) -> str:
 def write_cluster(folder: DevFolder, plan: Plan) -> dict[str, Any]:
     """cluster.json as it is now: endpoints, keys, processes. Readable by its owner only: it holds a secret."""
     key = read_key(folder)
+    trust = {"ca_bundle": str(folder.s3_certificate.resolve())} if folder.s3_certificate.exists() else {}
+    endpoints = [f"{'https' if trust else 'http'}://{node.s3}" for node in plan.nodes]
     document: dict[str, Any] = {
         "cluster": plan.cluster,
-        "s3": {
-            "endpoint": f"http://{plan.nodes[0].s3}",
-            "endpoints": [f"http://{n.s3}" for n in plan.nodes],
-            **key,
-        },
+        "s3": {"endpoint": endpoints[0], "endpoints": endpoints, **key, **trust},
         "operator": {
             "authority": "operator/authority.pem",
             "certificate": "operator/operator.pem",

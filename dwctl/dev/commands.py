@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import FrameType
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -21,6 +21,7 @@ from dwctl.dev.federation_plan import RELAY, Wish, clusters_of, region_names
 from dwctl.dev.layout import NODES_MAX, DevFolder, daemon_names, load_plan
 from dwctl.dev.live import watch
 from dwctl.dev.restoring import founding_options, restored_lines, wait_restored
+from dwctl.dev.tls import offer_tls
 from dwctl.session import ContextOption, JsonFlag, output
 from dwctl.tables import Column, table
 from dwd.base.errors import Busy, DwError, InvalidArgument
@@ -69,6 +70,7 @@ def up(
     devices: Annotated[int, typer.Option(min=1, max=16, help="Devices of each node.")] = 1,
     zones: Annotated[int, typer.Option(min=0, help="Zones of a new cluster; default: one for each node.")] = 0,
     directory: Annotated[Path, typer.Option("--dir", help="Where the cluster lives.")] = DEFAULT_DIR,
+    tls: Annotated[bool, typer.Option("--tls", help="Serve S3 over TLS too, on the same ports, from now on.")] = False,
     from_backup: Annotated[str, typer.Option(help="Restore this repository, and return once that is proven.")] = "",
     identity: Annotated[str, typer.Option(help="The identity file that opens the repository.")] = "",
     at: AtOption = "",
@@ -84,11 +86,15 @@ def up(
     founding = founding_options(folder, said, nodes=nodes or 6, federation=bool(names))
     with alone(folder), sink.steps() as report:
         if names or folder.federation.exists():
+            if tls:
+                raise InvalidArgument("dev.bad_tls", "a federation serves plain S3 only", hint="leave --tls out")
             wish = Wish(
                 regions=names, witness=witness, nodes=nodes or 3, profile=profile, shards=shards, devices=devices
             )
             document = federation.up(folder, wish, report)
         else:
+            if tls:
+                offer_tls(folder)
             document = cluster.up(
                 folder,
                 nodes=nodes or 6,
@@ -101,19 +107,23 @@ def up(
             )
         if founding:
             document["restore"] = wait_restored(folder, report)
+    sink.value(document, _serving(folder, document))
+
+
+def _serving(folder: DevFolder, document: dict[str, Any]) -> str:
     s3 = document["s3"]
+    trust = f"  trust       {s3['ca_bundle']}\n" if "ca_bundle" in s3 else ""
     members = "".join(
         f"  {name:<11} {'witness' if said['witness'] else said['s3']['endpoint']:<23} --context {folder.root / name}\n"
         for name, said in document.get("regions", {}).items()
     )
-    sink.value(
-        document,
+    return (
         f"{len(document['nodes'])} nodes serve\n"
         f"  endpoint    {s3['endpoint']}\n  access key  {s3['access_key']}\n  secret key  {s3['secret_key']}\n"
         f"  region      {s3['region']}\n  directory   {folder.root}\n"
-        f"{restored_lines(document)}"
+        f"{trust}{restored_lines(document)}"
         f"{members}next: dwctl {'region list' if members else 'cluster status'}; for S3 clients: dwctl dev env; "
-        f"stop it with: dwctl dev down --dir {folder.root}",
+        f"stop it with: dwctl dev down --dir {folder.root}"
     )
 
 

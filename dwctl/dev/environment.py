@@ -54,7 +54,8 @@ def _s3(outermost: Path, chosen: Path) -> dict[str, str]:
     try:
         document = json.loads(outermost.read_text())
         s3 = (document["regions"][chosen.parent.name] if "regions" in document else document)["s3"]
-        return {name: s3[name] for name in ("endpoint", "region", "access_key", "secret_key")}
+        trust = ("ca_bundle",) if "ca_bundle" in s3 else ()
+        return {name: s3[name] for name in ("endpoint", "region", "access_key", "secret_key", *trust)}
     except (OSError, ValueError, LookupError, TypeError) as error:
         raise InvalidArgument(
             "dev.no_key",
@@ -68,6 +69,8 @@ def _lines(reader: Reader, facts: dict[str, str]) -> list[str]:
     credentials = {"aws_access_key_id": key, "aws_secret_access_key": secret}
     variables = {name.upper(): value for name, value in credentials.items()}
     variables |= {"AWS_ENDPOINT_URL": endpoint, "AWS_REGION": region, "AWS_DEFAULT_REGION": region}
+    bundle = facts.get("ca_bundle", "")
+    variables |= {"AWS_CA_BUNDLE": bundle} if bundle else {}
     quoted = [(name, shlex.quote(value)) for name, value in {**variables, ENVIRONMENT: facts["context"]}.items()]
     match reader:
         case Reader.SHELL:
@@ -75,17 +78,18 @@ def _lines(reader: Reader, facts: dict[str, str]) -> list[str]:
         case Reader.FISH:
             return [*(f"set -e {name}" for name in STALE), *(f"set -gx {name} {value}" for name, value in quoted)]
         case Reader.AWSCLI:
-            return _section(f"profile {PROFILE}", endpoint_url=endpoint, region=region, **credentials)
+            return _section(f"profile {PROFILE}", endpoint_url=endpoint, region=region, **credentials, ca_bundle=bundle)
         case Reader.RCLONE:
             secrets = {"access_key_id": key, "secret_access_key": secret}
             return _section(PROFILE, type="s3", provider="Other", endpoint=endpoint, region=region, **secrets)
         case Reader.S3CMD:
             scheme, _, host = endpoint.partition("://")
             place = {"host_base": host, "host_bucket": host, "use_https": str(scheme == "https")}
+            place["ca_certs_file"] = bundle
             return _section("default", **place, bucket_location=region, access_key=key, secret_key=secret)
         case _:
             assert_never(reader)
 
 
 def _section(title: str, **settings: str) -> list[str]:
-    return [f"[{title}]", *(f"{name} = {value}" for name, value in settings.items())]
+    return [f"[{title}]", *(f"{name} = {value}" for name, value in settings.items() if value)]

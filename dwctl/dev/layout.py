@@ -3,6 +3,7 @@
 DIR/dev.json          the plan: nodes, ports, profile; written first, so every later step can be repeated
 DIR/cluster.json      what clients and dwctl read; written anew whenever processes come and go
 DIR/operator/         authority.pem, operator.pem, operator.key, s3.json (first access key)
+DIR/tls/              s3.pem, s3.key: only after `up --tls`
 DIR/n1/ ... nK/       dwd.toml, identity/, data/, dwd.log, dwd.pid
 """
 
@@ -89,6 +90,14 @@ class DevFolder:
     @property
     def operator(self) -> Path:
         return self.root / "operator"
+
+    @property
+    def s3_certificate(self) -> Path:
+        return self.root / "tls" / "s3.pem"
+
+    @property
+    def s3_key(self) -> Path:
+        return self.root / "tls" / "s3.key"
 
     def node(self, name: str) -> Path:
         return self.root / name
@@ -246,6 +255,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "customer_keys_over_http = true",
         "signature_v2 = true",
         "",
+        *_tls_lines(folder),
         "[blocks]",
         "layout_settle_seconds = 0.5",
         "layout_retire_seconds = 5.0",
@@ -256,6 +266,14 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         *_device_lines(folder.data(node.name).resolve(), plan.devices),
     ]
     write_whole(folder.config(node.name), "\n".join(lines))
+
+
+def _tls_lines(folder: DevFolder) -> list[str]:
+    """Plain HTTP stays open beside TLS, so that one can see a bucket refuse it."""
+    if not folder.s3_certificate.exists():
+        return []
+    certificate, key = (json.dumps(str(path.resolve())) for path in (folder.s3_certificate, folder.s3_key))
+    return ["[tls]", f"s3_certificate = {certificate}", f"s3_key = {key}", "s3_plain_too = true", ""]
 
 
 def _device_lines(data: Path, devices: int) -> list[str]:

@@ -123,6 +123,11 @@ class Tls(Section):
 
     s3_certificate: Path | None = Field(default=None, description="Certificate chain for the S3 listener.")
     s3_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
+    s3_plain_too: bool = Field(
+        default=False,
+        description="The S3 listener takes plain HTTP as well, on the same port: for the time in which clients move to "
+        "TLS. Buckets under a framework of compliance refuse it all the same.",
+    )
     admin_certificate: Path | None = Field(default=None, description="Certificate chain for the admin listener.")
     admin_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
 

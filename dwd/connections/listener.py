@@ -29,6 +29,8 @@ from dwd.runtime.system_errors import Meaning, meaning
 from dwd.runtime.tasks import Tasks
 
 HANDSHAKE_SECONDS = 10.0
+TLS_HANDSHAKE = b"\x16"
+"""The first byte that a client of TLS sends (RFC 8446, 5.1). No request of HTTP begins with it."""
 SHUTDOWN_SECONDS = 5.0
 SWEEP_SECONDS = 1.0
 PAUSE_SECONDS = 0.2
@@ -59,7 +61,10 @@ MakeProtocol = Callable[[Place], GuardedProtocol]
 
 
 class Listener:
-    """`start` and `close` are called once each, on the same event loop. `refusal` is written to who is turned away."""
+    """`start` and `close` are called once each, on the same event loop. `refusal` is written to who is turned away.
+
+    With `plain_too`, the first byte of each connection decides whether `tls` is used for it.
+    """
 
     def __init__(
         self,
@@ -70,12 +75,13 @@ class Listener:
         port: int,
         clock: Clock,
         tls: ssl.SSLContext | None = None,
+        plain_too: bool = False,
         backlog: int = 1_024,
         refusal: bytes = b"",
     ) -> None:
         self._gate, self._make, self._clock = gate, make, clock
         self._host, self._port, self._backlog = host, port, backlog
-        self._tls, self._refusal = tls, refusal
+        self._tls, self._plain_too, self._refusal = tls, plain_too, refusal
         self._sockets: list[socket.socket] = []
         self._tasks = Tasks(f"{gate.name} connections", self._failed)
         self._sweep: asyncio.TimerHandle | None = None
@@ -156,14 +162,16 @@ class Listener:
         connecting.task = self._tasks.spawn(self._connect(accepted, place), name="connect")
 
     async def _connect(self, accepted: socket.socket, place: Place) -> None:
-        seconds = HANDSHAKE_SECONDS if self._tls is not None else None
+        tls = self._tls
         try:
+            if tls is not None and self._plain_too and await _first_byte(accepted) != TLS_HANDSHAKE:
+                tls = None
             _ = await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: self._make(place),
                 accepted,
-                ssl=self._tls,
-                ssl_handshake_timeout=seconds,
-                ssl_shutdown_timeout=SHUTDOWN_SECONDS if self._tls is not None else None,
+                ssl=tls,
+                ssl_handshake_timeout=HANDSHAKE_SECONDS if tls is not None else None,
+                ssl_shutdown_timeout=SHUTDOWN_SECONDS if tls is not None else None,
             )
         except (OSError, asyncio.CancelledError):  # the handshake failed, or its time was over: nobody is there
             place.leave()
@@ -215,6 +223,18 @@ class Listener:
 
     def _failed(self, name: str, error: BaseException) -> None:
         _log.error("a connection could not be begun", task=name, error=repr(error))
+
+
+async def _first_byte(accepted: socket.socket) -> bytes:
+    """Returns it without taking it. Raises OSError, also when none comes in time."""
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(accepted, readable.set)
+    try:
+        async with asyncio.timeout(HANDSHAKE_SECONDS):
+            await readable.wait()
+    finally:
+        loop.remove_reader(accepted)
+    return accepted.recv(1, socket.MSG_PEEK)
 
 
 class _Connecting:

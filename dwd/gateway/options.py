@@ -21,6 +21,8 @@ class GatewayOptions:
     domains: tuple[str, ...] = ()
     """Lower-case domains under which bucket names are host names; none means path-style only."""
     tls: ssl.SSLContext | None = None
+    plain_too: bool = False
+    """With `tls`, plain HTTP is taken on the same port."""
     gate: GateLimits = field(default_factory=GateLimits)
     """Connections, and what their unfinished heads may take."""
     requests_max: int = 512

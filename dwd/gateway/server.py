@@ -143,6 +143,7 @@ class S3Server:
             port=options.port,
             clock=self._clock,
             tls=options.tls,
+            plain_too=options.plain_too,
             backlog=options.backlog,
             refusal=self._turned_away(),
         )

@@ -26,6 +26,7 @@ def gateway_options(
         region=settings.s3.region,
         domains=(settings.s3.domain,) if settings.s3.domain else (),
         tls=tls.context if tls else None,
+        plain_too=settings.tls.s3_plain_too,
         gate=_gate(settings, connections, among),
         requests_max=ceil(settings.s3.requests_max / among),
         bucket_log_seconds=settings.s3.bucket_log_seconds,

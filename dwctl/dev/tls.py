@@ -1,0 +1,49 @@
+"""The certificate with which a development cluster serves S3 over TLS. It signs itself, and holds for loopback only."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
+from time import time
+
+from dwctl.dev import processes
+from dwctl.dev.layout import DevFolder, daemon_names
+from dwctl.files import write_whole
+from dwd.base.errors import Conflict
+
+LIFE = timedelta(days=825)
+"""Some clients accept no longer one."""
+
+
+def offer_tls(folder: DevFolder) -> None:
+    """Makes the certificate unless it is there. Raises Conflict while daemons run without it."""
+    if folder.s3_certificate.exists():
+        return
+    if any(processes.live_pid(folder, name) for name in daemon_names(folder)):
+        hint = f"stop it first: `dwctl dev down --dir {folder.root}`"
+        raise Conflict("dev.running", "this cluster is running without TLS", hint=hint)
+    key, certificate = _self_signed()
+    folder.s3_certificate.parent.mkdir(parents=True, exist_ok=True)
+    write_whole(folder.s3_key, key, mode=0o600)
+    write_whole(folder.s3_certificate, certificate)
+
+
+def _self_signed() -> tuple[str, str]:
+    from cryptography import x509
+    from cryptography.hazmat.primitives import hashes
+    from cryptography.hazmat.primitives.asymmetric import ec
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.fromtimestamp(time(), UTC)
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "dwd development cluster")])
+    hosts = [x509.DNSName("localhost"), x509.IPAddress(ip_address("127.0.0.1"))]
+    certificate = (
+        x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
+        .not_valid_before(now - timedelta(hours=1))
+        .not_valid_after(now + LIFE)
+        .add_extension(x509.SubjectAlternativeName(hosts), critical=False)
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .sign(key, hashes.SHA256())
+    )
+    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    return private.decode(), certificate.public_bytes(Encoding.PEM).decode()
