@@ -22,6 +22,7 @@ if TYPE_CHECKING:
         bucket_regions_pb2_grpc,
         bulk_pb2_grpc,
         classes_pb2_grpc,
+        compliance_pb2_grpc,
         conflicts_pb2_grpc,
         consensus_pb2_grpc,
         console_pb2_grpc,
@@ -98,6 +99,8 @@ class Services:
     browsing: cached_property[browsing_pb2_grpc.BrowsingStub] = _stub("browsing", "BrowsingStub")
     bulk_pb = _messages("bulk")
     bulk: cached_property[bulk_pb2_grpc.BulkStub] = _stub("bulk", "BulkStub")
+    compliance_pb = _messages("compliance")
+    compliance: cached_property[compliance_pb2_grpc.ComplianceStub] = _stub("compliance", "ComplianceStub")
     conflicts_pb = _messages("conflicts")
     conflicts: cached_property[conflicts_pb2_grpc.ConflictsStub] = _stub("conflicts", "ConflictsStub")
     heal_pb = _messages("heal")

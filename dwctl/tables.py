@@ -38,6 +38,7 @@ COLOURS = {
     "down": "red",
     "drained": "yellow",
     "draining": "yellow",
+    "enforced": "green",
     "equal": "green",
     "exhausted": "red",
     "failed": "red",
@@ -58,6 +59,7 @@ COLOURS = {
     "no data": "dim",
     "none": "red",
     "ok": "green",
+    "not assessed": "yellow",
     "not kept": "red",
     "paused": "yellow",
     "probe": "yellow",
@@ -76,8 +78,11 @@ COLOURS = {
     "unreadable": "red",
     "unhealthy": "red",
     "unjudged": "yellow",
+    "unjustified": "red",
+    "unreviewed": "yellow",
     "up": "green",
     "vulnerable": "red",
+    "violated": "red",
     "warning": "yellow",
 }
 """What a state looks like; the word itself always stands there too."""

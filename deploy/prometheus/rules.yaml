@@ -619,6 +619,26 @@ groups:
       description: A node's database of advisories is stale, damaged or unsigned, or its online sources fail. New vulnerabilities raise no alert.
       command: dwctl security advisories status
       runbook: docs/how-to/scan-without-the-internet.md
+- name: 'dwd: compliance'
+  rules:
+  - alert: ComplianceViolated
+    expr: max by (cluster, framework) (dwd_compliance_violated) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: A check of {{ $labels.framework }} is violated
+      description: Something that an enabled framework demands does not hold, or a self-test was not refused. Every report over this time shows the violation, from when it was found until it is mended.
+      command: dwctl compliance status
+      runbook: docs/how-to/enforce-a-framework.md
+  - alert: BreakGlassUsed
+    expr: max by (cluster) (dwd_compliance_break_glass_unreviewed) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: Emergency access to health information was opened
+      description: Somebody got access without a grant, and nobody else has reviewed it yet. Three days after its end, a use without a review violates HIPAA's check of emergency access.
+      command: dwctl compliance break-glass list
+      runbook: docs/how-to/break-the-glass.md
 - name: 'dwd: regions and webhooks'
   rules:
   - alert: RegionDown

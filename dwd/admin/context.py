@@ -17,6 +17,7 @@ from dwd.audit.core.standing import Standing as TrailStanding
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
 from dwd.blocks.latency import Latencies
+from dwd.compliance.parts import ComplianceParts
 from dwd.conflicts.hook import Webhooks
 from dwd.custody.parts import Custody
 from dwd.devices.scrub_worker import ScrubWorker
@@ -210,6 +211,7 @@ class AdminContext:
     history: ClusterHistory
     """The metrics that all nodes have recorded."""
     monitor: Monitor
+    compliance: ComplianceParts
     channels: Channels
     workers: WorkerRunner
     gateway_workers: Callable[[], Iterable[GatewayWorker]]

@@ -11,6 +11,9 @@ from typing import Protocol
 
 from dwd.base.errors import DwError
 
+REFUSAL = "compliance.refused."
+"""The code of an enforcer's refusal is this, followed by the id of its check."""
+
 
 class Framework(StrEnum):
     HIPAA = "hipaa"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
@@ -24,3 +25,5 @@ class Means:
     role_of: RoleOf
     ensure_fresh: Callable[[], Awaitable[None]]
     seam: Seam = field(default_factory=Seam)
+    logoff_seconds: Callable[[], float] = lambda: math.inf
+    """Tells after how much idleness a framework of compliance ends sessions, if that is sooner than the options."""

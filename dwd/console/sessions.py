@@ -51,7 +51,7 @@ class Session:
 class Sessions:
     """The sessions of one node."""
 
-    def __init__(self, clock: Clock, role_of: RoleOf, idle_seconds: float) -> None:
+    def __init__(self, clock: Clock, role_of: RoleOf, idle_seconds: Callable[[], float]) -> None:
         self._clock = clock
         self._role_of = role_of
         self._idle_seconds = idle_seconds
@@ -103,7 +103,7 @@ class Sessions:
         now = self._clock.monotonic()
         if session.ended:
             return None
-        if now - session.used >= self._idle_seconds:
+        if now - session.used >= self._idle_seconds():
             self.end(session, "it was not used for a while")
         elif now - session.began >= LIFE_SECONDS:
             self.end(session, "it was a day old")

@@ -58,7 +58,9 @@ class Site:
         self._api = Api(means.servicers, means.ensure_fresh, means.clock, means.seam)
         self._sign_in = SignIn(means.links, means.tokens, means.clock)
         self._refusals = Refusals("console", means.clock)
-        self.sessions = Sessions(means.clock, means.role_of, means.options.idle_seconds)
+        self.sessions = Sessions(
+            means.clock, means.role_of, lambda: min(means.options.idle_seconds, means.logoff_seconds())
+        )
         self.live = Live(self._frame.part, self.sessions, means.clock)
         targets: list[tuple[str, Page | Door]] = [(door.method, door) for page in pages for door in page.doors]
         targets += [(method, page) for page in pages for method in ("GET", "POST")]

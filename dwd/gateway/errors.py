@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from dwd.base import errors
 from dwd.base.card_numbers import mask_card_numbers
+from dwd.base.compliance import REFUSAL
 from dwd.base.errors import DwError
 from dwd.gateway.core.versions import deletion_headers
 from dwd.s3protocol.xml_write import document, element
@@ -179,6 +180,8 @@ def s3_error(error: DwError) -> S3Error:
     found = BY_CODE.get(error.code)
     if found is not None:
         return found
+    if error.code.startswith(REFUSAL):  # clients show only the message, and it has to name the control and the way out
+        return S3Error("AccessDenied", 403, f"{error.message}; {error.hint}")
     for kind, answer in BY_KIND:
         if isinstance(error, kind):
             return answer

@@ -82,12 +82,12 @@ class Records(Generic[V]):
                 after = row.path
                 yield self._kept(row)
 
-    def known(self, copy: RecordCopy) -> tuple[Kept[V], ...]:
+    def known(self, copy: RecordCopy, prefix: str = "") -> tuple[Kept[V], ...]:
         """Returns what this node's copy holds, which may be behind. It needs no quorum, and wakes nobody.
 
         It serves kinds that fit one page: 1,000 records and 512 KiB.
         """
-        return tuple(map(self._kept, copy.records(self._folder)))
+        return tuple(map(self._kept, copy.records(self._folder + prefix)))
 
     async def put(
         self,

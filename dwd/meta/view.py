@@ -24,7 +24,9 @@ from dwd.meta.core.control.quota_commands import Holder, Quota
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.remote_rows import RemoteRow
-from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, ShardRange, UserRow, shard_key
+from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, SettingRow, ShardRange, UserRow, shard_key
+from dwd.meta.core.control.settings.commands import GetSettingsHistory, SettingsHistory
+from dwd.meta.core.control.settings.table import history
 from dwd.meta.core.control.shared import accounts, charter
 from dwd.meta.core.control.shared.commands import AccountKind
 from dwd.meta.core.control.state import Part
@@ -85,6 +87,10 @@ class ControlView:
             return self.topology()
         except DwError:
             return None
+
+    def stored_settings(self) -> tuple[tuple[SettingRow, ...], SettingsHistory]:
+        """Reads the settings and their history anew, both at one moment."""
+        return self._read(lambda reader: (read.topology(reader).settings, history(reader, GetSettingsHistory())))
 
     def bucket(self, name: str) -> BucketRow | None:
         return self._buckets.get(

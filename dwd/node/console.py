@@ -52,5 +52,6 @@ def mount_console(
             role_of=context.role_of,
             ensure_fresh=meta.freshness.ensure,
             seam=seam,
+            logoff_seconds=context.compliance.sessions.logoff_seconds,
         )
     )

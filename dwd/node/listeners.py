@@ -21,11 +21,13 @@ from dwd.config.fields import declare_settings
 from dwd.config.listing import listing
 from dwd.config.values import Address
 from dwd.failover.local.door import Door
+from dwd.gateway.options import GatewayOptions
 from dwd.gateway.server import S3Server, s3_sockets
 from dwd.meta.core.control.rows import NodeAddresses, Role
 from dwd.node.advisories import cluster_scans
 from dwd.node.alerting import alerting
 from dwd.node.background import Background
+from dwd.node.compliance import assessing, enforcing
 from dwd.node.console import mount_console
 from dwd.node.custody import keeping
 from dwd.node.doors import witnessing
@@ -76,7 +78,6 @@ class Listeners:
         """Bind all listeners. Raises Unavailable when a port is taken."""
         settings = essentials.settings
         async with AsyncExitStack() as stack:
-            objects = background.objects
             health = health_of(essentials.identity.node_id, network, metadata, background)
             background.healing.pacing.lag = lag.seconds
             crew = Crew(essentials, metadata)
@@ -91,13 +92,11 @@ class Listeners:
                 network.server.add(servicer.register)
             _follow_keyring(essentials, metadata, stack)
             admin_tls, s3_tls = _certificates(background)
-            rest = rest_server(essentials, metadata, objects, services, health, admin_tls)
+            rest = rest_server(essentials, metadata, background.objects, services, health, admin_tls)
             mount_console(rest, settings, admin_context, services, seam)
-            credentials = ControlCredentials(metadata.client.view, metadata.client.freshness, essentials.keyring)
             options = gateway_options(settings, essentials.descriptors.s3, s3_tls)
-            s3 = S3Server(objects, credentials, essentials.clock, options, seam=seam)
-            background.workers.add(s3.logs)
             background.workers.add(await stack.enter_async_context(siem_courier(essentials, metadata)))
+            s3 = _s3_server(background, admin_context, options)
             rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
             _heed(background.survival.door, rest, s3, crew)
             grpc_port = await network.server.start()
@@ -116,11 +115,13 @@ class Listeners:
                 await stack.enter_async_context(crew.serving(s3, sockets, desk))
             else:
                 _ = s3.start_on(sockets)
+            s3_port = sockets[0].getsockname()[1]
+            await stack.enter_async_context(assessing(admin_context.compliance, background, services, s3_port))
             yield cls(
                 node=essentials.identity.node_id,
                 addresses=NodeAddresses(
                     grpc=_at(settings.advertise, grpc_port if settings.listen.advertise is None else 0),
-                    s3=_at(settings.listen.s3, sockets[0].getsockname()[1]),
+                    s3=_at(settings.listen.s3, s3_port),
                     admin=_at(settings.listen.admin, admin_port),
                 ),
                 health=health,
@@ -136,6 +137,14 @@ def _open_seam(
     door = GrpcDoor(seam, context.role_of)
     network.server.guard_with(door)
     return door
+
+
+def _s3_server(background: Background, context: AdminContext, options: GatewayOptions) -> S3Server:
+    essentials, meta = background.essentials, context.meta
+    credentials = ControlCredentials(meta.view, meta.freshness, essentials.keyring, context.compliance.canary.keys)
+    server = S3Server(background.objects, credentials, essentials.clock, options, seam=essentials.seam)
+    background.workers.add(server.logs)
+    return server
 
 
 def _follow_keyring(essentials: Essentials, metadata: Metadata, stack: AsyncExitStack) -> None:
@@ -167,6 +176,7 @@ async def _admin_context(
 ) -> AdminContext:
     """Also starts the parts that nothing else needs before. They end with `stack`."""
     essentials, network, metadata = background.essentials, background.network, background.metadata
+    monitor = stack.enter_context(monitoring(background))
     return AdminContext(
         node=essentials.identity.node_id,
         cluster=essentials.identity.cluster_id,
@@ -192,7 +202,8 @@ async def _admin_context(
         history=history.cluster,
         alerts=alerts,
         trail_standing=metadata.trail_parts.recorder.standing,
-        monitor=stack.enter_context(monitoring(background)),
+        monitor=monitor,
+        compliance=enforcing(background, monitor),
         channels=network.channels,
         workers=background.workers,
         gateway_workers=crew.status,

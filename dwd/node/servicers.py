@@ -16,6 +16,7 @@ from dwd.admin.rpc.bucket_regions import BucketRegionsServicer
 from dwd.admin.rpc.bulk import BulkServicer
 from dwd.admin.rpc.classes.servicer import DataClassesServicer
 from dwd.admin.rpc.cluster_settings.servicer import ClusterSettingsServicer
+from dwd.admin.rpc.compliance.servicer import ComplianceServicer
 from dwd.admin.rpc.conflicts import ConflictsServicer
 from dwd.admin.rpc.consensus import ConsensusServicer
 from dwd.admin.rpc.devices import DevicesServicer
@@ -68,6 +69,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         BucketAccessServicer(context),
         BulkServicer(context),
         ClusterSettingsServicer(context),
+        ComplianceServicer(context),
         ConflictsServicer(context),
         ConsensusServicer(context),
         ConsoleServicer(context),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from dwd.meta.core.control.queries import AccessKeyAnswer
@@ -23,9 +24,15 @@ class _Opened:
 
 
 class ControlCredentials:
-    """Implements `dwd.objects.authentication.Credentials`. Opened secrets are kept while their rows stay the same."""
+    """Implements `dwd.objects.authentication.Credentials`. Opened secrets are kept while their rows stay the same.
 
-    def __init__(self, view: ControlView, freshness: Freshness, keyring: Keyring) -> None:
+    `guests` are keys that control does not know: those of this node's running self-test.
+    """
+
+    def __init__(
+        self, view: ControlView, freshness: Freshness, keyring: Keyring, guests: Mapping[str, Credential] | None = None
+    ) -> None:
+        self._guests = {} if guests is None else guests
         self._view = view
         self._freshness = freshness
         self._keyring = keyring.for_purpose(PURPOSE)
@@ -45,7 +52,7 @@ class ControlCredentials:
         key, user = answer.key, answer.user
         if key is None or user is None or Standing.DISABLED in {key.standing, user.standing}:
             self._opened.pop(access_key, None)
-            return None
+            return self._guests.get(access_key)
         caller = Caller(user=user.name, access_key=access_key, admin=user.admin)
         credential = Credential(caller=caller, secret=open_secret(self._keyring, access_key, key.sealed_secret))
         if len(self._opened) >= OPENED_MAX:

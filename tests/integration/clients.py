@@ -40,6 +40,7 @@ def client_at(s3: dict[str, Any], endpoint: str, *, read_seconds: float = 15.0) 
             aws_access_key_id=s3["access_key"],
             aws_secret_access_key=s3["secret_key"],
             region_name=s3["region"],
+            verify=s3.get("ca_bundle"),
             config=Config(
                 retries={"total_max_attempts": 1},
                 connect_timeout=2,

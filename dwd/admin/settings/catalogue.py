@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dwd.audit.witness.levels import OBJECTS as AUDIT_OBJECTS
 from dwd.classification.core.class_settings import ALLOWED_NUMBERS, DETECT_PERCENT
+from dwd.compliance.settings import LOGOFF
 from dwd.custody.settings import SETTINGS as CUSTODY_SETTINGS
 from dwd.devices.core.scrubbing import PERIOD_DAYS
 from dwd.geo.schedule import BANDWIDTH
@@ -15,6 +16,7 @@ from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_E
 from dwd.placement.goals import GOAL
 from dwd.placement.settings import AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
 from dwd.settings.declaration import TIER, AnySetting
+from dwd.settings.frameworks import ENABLED
 from dwd.sharding.core.rules import SETTINGS as SHARD_SETTINGS
 from dwd.slo.core.slo_settings import HOLD_RISKY_WORK, TIME_ZONE
 from dwd.survival.core.dead import AUTOPILOT, GRACE
@@ -33,10 +35,12 @@ _DECLARED: tuple[AnySetting, ...] = (
     DEFAULT_ENCRYPTION,
     DEFAULT_PROFILE,
     DETECT_PERCENT,
+    *ENABLED.values(),
     EXPOSURE_MINUTES,
     GOAL,
     GRACE,
     HOLD_RISKY_WORK,
+    LOGOFF,
     *MONITOR_SETTINGS,
     PACE,
     PERIOD_DAYS,

@@ -18,6 +18,7 @@ from dwd.admin.versioned import reach
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
 from dwd.base.units import format_time
+from dwd.compliance.floors import require_compliant
 from dwd.doors.current import changed
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.settings import table
@@ -79,9 +80,12 @@ def plan_wishes(context: AdminContext, wishes: Collection[SettingEdit], snapshot
 
 
 def judged(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot) -> Proposal:
-    """Raises InvalidArgument settings.contradiction, and what the check of a value against the cluster raises."""
+    """Raises InvalidArgument settings.contradiction, what `require_compliant` raises, and what the check of a value
+    against the cluster raises.
+    """
     proposal = Proposal(CATALOGUE, snapshot.texts(), edits)
     proposal.require_consistent()
+    require_compliant(proposal)
     for key, text in proposal.edits.items():
         name, scope = split_key(key)
         if (text or name in CHECKED_WHEN_UNSET) and name in CATALOGUE and (check := CHECKS.get(CATALOGUE[name])):

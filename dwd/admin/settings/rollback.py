@@ -7,6 +7,7 @@ from dwd.admin.settings.changing import Plan, judged
 from dwd.admin.settings.naming import key_words
 from dwd.admin.settings.snapshot import Snapshot
 from dwd.base.errors import NotFound
+from dwd.compliance.core.switches import is_switch
 from dwd.meta.core.control.settings.commands import SettingChangeRow
 from dwd.settings.keys import split_key
 
@@ -27,6 +28,8 @@ def plan_rollback(context: AdminContext, to: int | None, name: str, snapshot: Sn
         message = f"the history has versions {snapshot.oldest} to {snapshot.version}, not {to}"
         raise NotFound("settings.no_such_version", message, hint=_SEE)
     undone = [row for row in changes if row.version > to]
+    switches = sorted({row.key for row in undone if is_switch(row.key)})
+    undone = [row for row in undone if row.key not in switches]
     edits = {row.key: row.before for row in undone if _has_its_owner(context, row)}
     gone = sorted({row.key for row in undone} - edits.keys())
     return Plan(
@@ -34,7 +37,10 @@ def plan_rollback(context: AdminContext, to: int | None, name: str, snapshot: Sn
         proposal=judged(context, edits, snapshot),
         pinned=True,
         reason=f"rollback to version {to}",
-        notes=tuple(f"{key_words(context, key)} is left out: its owner was removed since." for key in gone),
+        notes=(
+            *(f"{key_words(context, key)} is left out: its owner was removed since." for key in gone),
+            *(f"{key_words(context, key)} is left out: only `dwctl compliance` changes it." for key in switches),
+        ),
     )
 
 

@@ -105,7 +105,8 @@ class TrailWitness:
             if self._trail.available():
                 return await self._trail.record(act_of(request, outcome, self._clock.unix_ms()))
         request.refused = True
-        _FAILED_CLOSED.add(1, door=request.door.value)
+        if not request.canary:
+            _FAILED_CLOSED.add(1, door=request.door.value)
         raise Unavailable(
             "audit.unavailable",
             "this bucket is used only while the audit trail can record it, and the trail cannot now",

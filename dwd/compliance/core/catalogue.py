@@ -34,7 +34,7 @@ CHECKS = {
     CheckId.EGRESS: Entry(
         _HIPAA | _PCI, "Copies, mirrors, share links, public policies and backups that leave the guard are refused."
     ),
-    CheckId.VALIDATION: Entry(_HIPAA | _SOC2, "Uploads that do not match their checksum are refused."),
+    CheckId.VALIDATION: Entry(_HIPAA | _SOC2, "Uploads without a checksum, or with a wrong one, are refused."),
     CheckId.CLASSIFICATION: Entry(_SOC2, "Writes of data that has no class are refused."),
     CheckId.RETENTION: Entry(_SOC2, "Deleting what a class retains, or what is on hold, is refused."),
     CheckId.DISPOSAL: Entry(_SOC2, "Disposal is proven by a certificate, and refused for what must be kept."),

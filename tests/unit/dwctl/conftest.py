@@ -27,6 +27,7 @@ from dwd.pb.admin.v1 import (
     bucket_regions_pb2,
     bulk_pb2,
     classes_pb2,
+    compliance_pb2,
     conflicts_pb2,
     consensus_pb2,
     console_pb2,
@@ -76,6 +77,7 @@ class Node:
     audit_pb = audit_pb2
     raft_pb = consensus_pb2
     classes_pb = classes_pb2
+    compliance_pb = compliance_pb2
     conflicts_pb = conflicts_pb2
     console_pb = console_pb2
     browsing_pb = browsing_pb2
@@ -127,6 +129,10 @@ class Node:
 
     @property
     def audit(self) -> Node:
+        return self
+
+    @property
+    def compliance(self) -> Node:
         return self
 
     @property

@@ -14,6 +14,7 @@ from dwd.pb.admin.v1 import (
     admin_pb2,
     bucket_regions_pb2,
     classes_pb2,
+    compliance_pb2,
     conflicts_pb2,
     consensus_pb2,
     jobs_pb2,
@@ -30,6 +31,7 @@ READ = """
     audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
     compliance certificate list; compliance certificate show; compliance classes; compliance crypto;
     compliance proposal list;
+    compliance break-glass list; compliance grant list; compliance key list; compliance status;
     debug bundle; debug perf; doctor; top;
     security advisories status; security scan;
     security allow list; security events; security lockouts; security status; security siem list;
@@ -66,6 +68,8 @@ ADD_OR_TUNE = """
     context use; dev down; dev kill; dev pause; dev resume; dev run; dev start; dev stop; dev up; heal pace;
     backup policy set; backup run;
     compliance proposal dismiss;
+    compliance break-glass close; compliance break-glass open; compliance break-glass review; compliance grant add;
+    compliance grant revoke; compliance key assign; compliance sign-in; compliance test;
     drill canary; drill stop;
     security advisories build; security advisories keygen;
     security allow add; security allow remove; security unlock; security siem add; security siem test;
@@ -87,6 +91,8 @@ ADD_OR_TUNE = """
 
 
 SAMPLES = {
+    ("compliance disable", "framework"): "hipaa",
+    ("compliance enable", "framework"): "hipaa",
     ("bucket import", "source"): "s3://there",
     ("compliance retain", "period"): "6y",
     ("bucket mirror", "source"): "s3://there",
@@ -157,6 +163,7 @@ def test_nothing_is_changed_without_yes_when_nobody_can_be_asked(
         "ListConflictDecisions": conflicts_pb2.ListConflictDecisionsReply(decisions=[decided]),
         "GetBucketRegions": bucket_regions_pb2.BucketRegionsInfo(regions=["eu", "us"]),
         "PlanLayout": plan,
+        "PlanFramework": compliance_pb2.FrameworkPlan(),
         "PlanClassChange": classes_pb2.ClassChanges(gain_lock=["thing"]),
         "ListClassProposals": classes_pb2.ListClassProposalsReply(proposals=[{"name": "thing"}]),
         "PlanSettings": settings_pb2.SettingsChange(changes=True, dangers=["Objects expire."]),

@@ -18,6 +18,7 @@ import pytest
 from dwd.admin.signals import control, node
 from dwd.advisories.own import Own
 from dwd.alerting.rules.signals import DAY, HOUR, MINUTE, WEEK
+from dwd.base.compliance import CheckId
 from dwd.base.errors import StorageFailed
 from dwd.base.ids import NodeId
 from dwd.base.units import GIB
@@ -60,6 +61,8 @@ from tests.twins.proofs import proves
 from tests.twins.raft_cluster import GROUP, TestCluster
 from tests.twins.waiting import until
 from tests.unit.advisories.rig import Rig
+from tests.unit.compliance.conftest import Clinic, clinic, wish  # noqa: F401 - a fixture
+from tests.unit.compliance.test_assessor import BROKEN, Told
 from tests.unit.devices.test_device_faults import rig
 from tests.unit.dr.drills.test_job import Stage, stage  # noqa: F401 - a fixture
 from tests.unit.dr.upkeep.conftest import Keep, keep  # noqa: F401 - a fixture
@@ -359,3 +362,22 @@ async def test_scan_alerts_of_a_finding_and_of_a_stale_database(alerts: Bench, t
     await scans.watch.work()
     await alerts.resolves("DependencyScanUnknown")
     await alerts.resolves("DependencyVulnerable")
+
+
+@proves("ComplianceViolated", "BreakGlassUsed")
+async def test_violation_and_emergency_access_alarm_until_mended_and_reviewed(alerts: Bench, clinic: Clinic) -> None:  # noqa: F811
+    check = Told()
+    _, rounds = clinic.assessing({CheckId.TLS: check})
+    await clinic.enable()
+    with rounds.exported():
+        await rounds.work()
+        await alerts.is_quiet("ComplianceViolated", "BreakGlassUsed")
+        check.finding, opened = BROKEN, await clinic.register.break_glass(wish(reason="the patient is in surgery"), 60)
+        await rounds.work()
+        await alerts.fires("ComplianceViolated")
+        await alerts.fires("BreakGlassUsed")
+        check.finding = None
+        await rounds.work()
+        await alerts.resolves("ComplianceViolated")
+        await clinic.register.review(opened.id, justified=True, note="", by="auditor")
+        await alerts.resolves("BreakGlassUsed")

@@ -1,0 +1,1 @@
+"""The probes and self-tests of the checks."""

@@ -1,0 +1,116 @@
+"""The checks of how data travels and lies."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from dwd.access.keeping import stored_block
+from dwd.access.public import ALL_BLOCKED
+from dwd.base.compliance import CheckId, Finding, NotRefused, Scope, State
+from dwd.base.ids import job_name
+from dwd.base.units import first_few
+from dwd.compliance.canary import NAME, Canary, Persona, canary_key
+from dwd.compliance.checks.access import read
+from dwd.compliance.checks.buckets import buckets_of, sample_of
+from dwd.compliance.safeguards import OUTLETS, how_to_encrypt
+from dwd.meta.core.control.rows import Encryption
+from dwd.meta.view import ControlView
+from dwd.objects.context import Context
+from dwd.objects.encryption import EncryptionMode
+from dwd.objects.listing import list_objects
+from dwd.objects.values import ListRequest
+from dwd.s3client.core.requests import Request
+from dwd.transfer.mirrors import mirrors
+from dwd.transfer.own_bucket import CALL_SECONDS, TRANSFER
+
+OBJECTS_SAMPLED = 1_000
+_AFTER_THE_BODY = frozenset({"s3.bad_digest", "objects.precondition_failed", "objects.no_such_key", ""})
+_NOT_ITS_MD5 = "AAAAAAAAAAAAAAAAAAAAAA=="
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataChecks:
+    view: ControlView
+    objects: Context
+    canary: Canary
+
+    async def tls(self, scope: Scope) -> str:
+        answer = await self.canary.s3(Persona.GRANTED, await sample_of(self.view, scope), read(), plain=True)
+        return answer.require(CheckId.TLS, "a signed read over plain HTTP")
+
+    async def unencrypted(self, scope: Scope) -> Finding | None:
+        async for row in buckets_of(self.view, scope):
+            if row.at_rest.encryption is Encryption.OFF:
+                return _violated(f"the bucket {row.name} does not encrypt", how_to_encrypt(row.name))
+        return None
+
+    async def encryption(self, scope: Scope) -> str:
+        """Turning encryption on leaves older objects as they are, so some are looked at too."""
+        bucket = await sample_of(self.view, scope)
+        answer = await self.canary.call("Keys/SetBucketAtRest", {"name": bucket, "encryption": "off"})
+        proof = answer.require(CheckId.ENCRYPTION, "turning encryption off")
+        wanted, deadline = (
+            ListRequest(bucket=bucket, limit=OBJECTS_SAMPLED),
+            self.objects.clock.monotonic() + CALL_SECONDS,
+        )
+        sample = (await list_objects(self.objects, TRANSFER, wanted, deadline=deadline)).objects
+        if any(one.encryption.mode is EncryptionMode.NONE for one in sample):
+            message = f"{bucket} holds objects from before it was encrypted"
+            raise NotRefused("compliance.unencrypted", message, hint="store them again, and delete their old versions")
+        return f"{proof}, and the first {len(sample):,} objects of {bucket} are encrypted" if sample else proof
+
+    async def outlets(self, scope: Scope) -> Finding | None:
+        outward = {one.wish.between.here: job_name(one.job.job) for one in mirrors(self.view) if one.wish.outward}
+        unknown = None
+        async for row in buckets_of(self.view, scope):
+            if job := outward.get(row.name):
+                return _violated(f"job {job} mirrors {row.name} to another server", f"run `dwctl job cancel {job}`")
+            for finding in self._open_doors(row.name):
+                return finding
+            unknown = unknown or self._other_regions(row.name)
+        return unknown
+
+    async def egress(self, scope: Scope) -> str:
+        bucket, canary = await sample_of(self.view, scope), self.canary
+        mirror = {"kind": "bucket.mirror", "arguments": {"here": bucket, "remote": NAME, "outward": "yes"}}
+        share = {"bucket": bucket, "key": canary_key()}
+        unblock = Request(method="DELETE", query=(("publicAccessBlock", ""),))
+        _ = (await canary.call("Jobs/StartJob", mirror)).require(CheckId.EGRESS, "a mirror")
+        _ = (await canary.call("Browsing/ShareObject", share)).require(CheckId.EGRESS, "making a link")
+        with canary.issued(Persona.GRANTED, bucket) as keys:
+            _ = (await canary.send(keys, bucket, read(), presigned=True)).require(CheckId.EGRESS, "a presigned link")
+            answer = await canary.send(keys, bucket, unblock)
+        return answer.require(CheckId.EGRESS, "a mirror, a link, or unblocking public access")
+
+    async def validation(self, scope: Scope) -> str:
+        bucket, never = await sample_of(self.view, scope), {"if-match": '"canary"'}
+        bare = Request(method="PUT", key=canary_key(), headers=never, document=b"canary", streams=True)
+        wrong = Request(method="PUT", key=bare.key, headers={**never, "content-md5": _NOT_ITS_MD5}, document=b"canary")
+        answer = await self.canary.s3(Persona.GRANTED, bucket, bare)
+        proof = answer.require(CheckId.VALIDATION, "an upload without a checksum")
+        answer = await self.canary.s3(Persona.OWNER, bucket, wrong)
+        if answer.code not in _AFTER_THE_BODY:  # the bucket's rules or classes refused it unread
+            return proof
+        return answer.require("s3.bad_digest", "an upload without a checksum, or with a wrong one,")
+
+    def _open_doors(self, bucket: str) -> Iterator[Finding]:
+        documents = self.view.documents(bucket)
+        if stored_block(documents) != ALL_BLOCKED:
+            yield _violated(f"{bucket} does not block all public access", "turn on all four with PutPublicAccessBlock")
+        for kind, operation in OUTLETS.items():
+            if documents.get(kind):
+                yield _violated(f"the {kind} of {bucket} tells the names of objects", f"empty it with {operation}")
+
+    def _other_regions(self, bucket: str) -> Finding | None:
+        """Encryption travels with a bucket, and the links have TLS. The switches of frameworks do not travel."""
+        federation = self.view.federation()
+        others = [one.name for one in federation.others() if not one.witness] if federation else []
+        if not others or not self.view.shared_bucket(bucket):
+            return None
+        why = f"{bucket} is also served in {first_few(others)}, and this region cannot see what is enforced there"
+        return Finding(state=State.NOT_ASSESSED, why=why, hint="enable the framework in every region")
+
+
+def _violated(why: str, hint: str) -> Finding:
+    return Finding(state=State.VIOLATED, why=why, hint=hint)

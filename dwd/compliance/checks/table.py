@@ -1,0 +1,51 @@
+"""Pairs each self-test of this package with its probe."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from dwd.base.compliance import Check, CheckId, Finding, Scope
+from dwd.compliance.checks.access import AccessChecks
+from dwd.compliance.checks.continuity import ContinuityChecks
+from dwd.compliance.checks.data import DataChecks
+from dwd.compliance.checks.trail import TrailChecks
+
+
+@dataclass(frozen=True, slots=True)
+class Pair:
+    """Implements `Check`. One without a probe rests on its enforcer alone."""
+
+    attempt: Callable[[Scope], Awaitable[str]]
+    look: Callable[[Scope], Awaitable[Finding | None]] | None = None
+
+    async def probe(self, scope: Scope) -> Finding | None:
+        return await self.look(scope) if self.look else None
+
+    async def self_test(self, scope: Scope) -> str:
+        return await self.attempt(scope)
+
+
+def own_checks(
+    access: AccessChecks, data: DataChecks, trail: TrailChecks, continuity: ContinuityChecks
+) -> dict[CheckId, Check]:
+    return {
+        CheckId.ANONYMOUS: Pair(access.anonymous),
+        CheckId.UNIQUE_USER: Pair(access.unique_user),
+        CheckId.LEAST_PRIVILEGE: Pair(access.least_privilege),
+        CheckId.PURPOSE: Pair(access.purpose),
+        CheckId.MINIMUM_NECESSARY: Pair(access.minimum_necessary),
+        CheckId.BREAK_GLASS: Pair(access.break_glass, access.reviews),
+        CheckId.LOGOFF: Pair(access.logoff),
+        CheckId.LOCKOUT: Pair(access.lockout),
+        CheckId.TLS: Pair(data.tls),
+        CheckId.ENCRYPTION: Pair(data.encryption, data.unencrypted),
+        CheckId.EGRESS: Pair(data.egress, data.outlets),
+        CheckId.VALIDATION: Pair(data.validation),
+        CheckId.AUDIT_ACCESS: Pair(trail.access, trail.recording),
+        CheckId.AUDIT_RETENTION: Pair(trail.retention),
+        CheckId.CHANGES: Pair(trail.changes, trail.drift),
+        CheckId.BACKUPS: Pair(continuity.backups, continuity.backed_up),
+        CheckId.DRILLS: Pair(continuity.drills, continuity.drilled),
+        CheckId.AVAILABILITY: Pair(continuity.availability, continuity.available),
+    }

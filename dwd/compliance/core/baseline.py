@@ -1,0 +1,49 @@
+"""Finds settings that were changed by hand: what is stored must be a sealed baseline plus the history since."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+
+from dwd.base.ids import Stamp
+from dwd.meta.core.control.rows import SettingRow
+from dwd.meta.core.control.settings.commands import SettingsHistory
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Value:
+    text: str
+    changed: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Baseline:
+    """The settings as they should be at one version, by key."""
+
+    version: int
+    values: Mapping[str, Value]
+
+    def texts(self) -> dict[str, str]:
+        return {key: value.text for key, value in self.values.items()}
+
+
+def taken(rows: Iterable[SettingRow], version: int) -> Baseline:
+    return Baseline(version=version, values={row.name: Value(text=row.value, changed=row.changed) for row in rows})
+
+
+def advanced(baseline: Baseline, history: SettingsHistory, is_orphan: Callable[[str, Stamp], bool]) -> Baseline | None:
+    """Returns the baseline at the history's newest version, or None where the history does not lead there.
+
+    The own values of a node or bucket go with it, and the history does not tell. `is_orphan` does.
+    """
+    later = [row for row in reversed(history.changes) if row.version > baseline.version]
+    if len({row.version for row in later}) != history.version - baseline.version:
+        return None
+    values = {**baseline.values, **{row.key: Value(text=row.after, changed=row.changed) for row in later}}
+    kept = {key: value for key, value in values.items() if value.text and not is_orphan(key, value.changed)}
+    return Baseline(version=history.version, values=kept)
+
+
+def differing(expected: Mapping[str, str], stored: Mapping[str, str]) -> list[str]:
+    """Returns the keys that were added, changed or removed."""
+    return sorted(key for key in expected.keys() | stored.keys() if expected.get(key) != stored.get(key))

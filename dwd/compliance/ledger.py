@@ -1,0 +1,117 @@
+"""Keeps the state of each check, and its history, in records of control.
+
+    compliance.sheet/FRAMEWORK/BUCKET/           how the checks stand; BUCKET is * for the cluster
+    compliance.history/FRAMEWORK/BUCKET/TIME     how they stood from then on
+
+Invariants: a sheet and the entries that lead to it change together, and only on top of the sheet that was read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+from dwd.base.clock import Clock
+from dwd.base.compliance import CheckId, Scope
+from dwd.base.json_form import to_json
+from dwd.compliance.core.catalogue import checks_of
+from dwd.compliance.core.history import (
+    NOT_ENABLED,
+    Entry,
+    Sheet,
+    Span,
+    Standing,
+    entries_between,
+    spans_of,
+    unassessed,
+    worst,
+)
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
+from dwd.meta.records import CALL_SECONDS, Kept, Records, numbered
+
+SHEETS, HISTORY = "compliance.sheet", "compliance.history"
+ENTRIES_KEPT = 2_000
+"""Of one scope. Only a change makes an entry, and the audit trail keeps every change for its whole retention."""
+CLUSTER = "*"
+
+
+class Ledger:
+    """Implements `CheckHistory`. Every call raises what asking control raises, except `known`."""
+
+    def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._sheets = Records(SHEETS, Sheet, meta=meta, clock=clock)
+        self._entries = Records(HISTORY, Entry, meta=meta, clock=clock)
+
+    def known(self, scope: Scope) -> Kept[Sheet] | None:
+        """Returns the sheet as this node's copy has it."""
+        return next(iter(self._sheets.known(self._meta.view, _folder(scope))), None)
+
+    async def find(self, scope: Scope) -> Kept[Sheet] | None:
+        return await self._sheets.find(_folder(scope))
+
+    async def sheets(self, prefix: str = "") -> list[Sheet]:
+        return [kept.value async for kept in self._sheets.each(prefix)]
+
+    async def write(self, scope: Scope, old: Kept[Sheet] | None, new: Sheet | None, *events: RecordEvent) -> None:
+        """Replaces a sheet; None closes the scope. Raises Conflict meta.record_changed where another was faster."""
+        folder, now = _folder(scope), new.looked_ms if new else self._clock.unix_ms()
+        entries = entries_between(old.value if old else None, new, now)
+        records = (
+            SetRecord(
+                path=f"{SHEETS}/{folder}", body=to_json(new) if new else b"", expected=old.revision if old else ABSENT
+            ),
+            *(SetRecord(path=f"{HISTORY}/{folder}{numbered(one.at_ms)}", body=to_json(one)) for one in entries),
+        )
+        command = SetRecords(records=records, events=events)
+        await self._meta.control(command, deadline=self._clock.monotonic() + CALL_SECONDS)
+        await self.find(scope)
+
+    async def trim(self, scope: Scope) -> None:
+        await self._entries.trim(ENTRIES_KEPT, prefix=_folder(scope))
+
+    async def standings(self, scope: Scope) -> tuple[Standing, ...]:
+        now = self._clock.unix_ms()
+        found = [one for sheet in await self._bearing_on(scope) for one in sheet.current(now)]
+        return tuple(
+            worst([one for one in found if one.check is check] or [unassessed(check, scope, NOT_ENABLED)])
+            for check in checks_of(scope.framework)
+        )
+
+    async def spans(self, scope: Scope, *, from_ms: int, to_ms: int) -> Mapping[CheckId, tuple[Span, ...]]:
+        timelines = await self._timelines(scope, from_ms, to_ms)
+        found = {}
+        for check in checks_of(scope.framework):
+            found[check] = spans_of(check, timelines, from_ms, to_ms)
+            await asyncio.sleep(0)
+        return found
+
+    async def _bearing_on(self, scope: Scope) -> list[Sheet]:
+        return [sheet for prefix in _prefixes(scope) for sheet in await self.sheets(prefix)]
+
+    async def _timelines(self, scope: Scope, from_ms: int, to_ms: int) -> list[Sequence[Entry]]:
+        timelines: dict[str, list[Entry]] = defaultdict(list)
+        for prefix in _prefixes(scope):
+            async for kept in self._entries.each(prefix):
+                line = timelines[kept.name.rpartition("/")[0] + "/"]
+                if kept.value.at_ms <= from_ms:
+                    line.clear()
+                if kept.value.at_ms < to_ms:
+                    line.append(kept.value)
+                await asyncio.sleep(0)
+        for sheet in await self._bearing_on(scope):
+            if sheet.is_stale(self._clock.unix_ms()):
+                timelines[_folder(sheet.scope)].append(Entry(at_ms=sheet.looked_ms + 1, gap=True))
+        return list(timelines.values())
+
+
+def _folder(scope: Scope) -> str:
+    return f"{scope.framework}/{scope.bucket or CLUSTER}/"
+
+
+def _prefixes(scope: Scope) -> tuple[str, ...]:
+    """A bucket is also under what the cluster enables, and the cluster stands for all its buckets."""
+    return (_folder(scope), _folder(Scope(framework=scope.framework))) if scope.bucket else (f"{scope.framework}/",)

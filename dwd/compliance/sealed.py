@@ -1,0 +1,69 @@
+"""Records that nobody can forge by editing the database: the secret of each is the digest of its body."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from typing import Generic, TypeVar
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.json_form import from_json, to_json
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.records.commands import ListRecords, RecordRow
+from dwd.meta.records import CALL_SECONDS, Records
+from dwd.security.keyring import Keyring
+from dwd.security.rewrapping import RECORD_PURPOSE
+
+V = TypeVar("V")
+
+OPENED_MAX = 4_096
+
+
+class SealedRecords(Generic[V]):
+    """The records of one kind. One whose seal does not hold counts as absent."""
+
+    def __init__(self, kind: str, shape: type[V], *, meta: MetaClient, clock: Clock, ring: Keyring) -> None:
+        self._folder, self._shape, self._meta, self._clock = f"{kind}/", shape, meta, clock
+        self._records = Records(kind, shape, meta=meta, clock=clock, ring=ring)
+        self._ring = ring.for_purpose(RECORD_PURPOSE)
+        self._opened: dict[str, tuple[tuple[RecordRow, ...], dict[str, V]]] = {}
+
+    def known(self, prefix: str = "") -> dict[str, V]:
+        """Returns by name the first page of this node's copy. Nothing is opened again until a record changes."""
+        rows = self._meta.view.records(self._folder + prefix)
+        seen, values = self._opened.get(prefix, (None, {}))
+        if seen is not rows:
+            values = values if seen == rows else dict(filter(None, map(self._open, rows)))
+            if len(self._opened) >= OPENED_MAX:
+                self._opened.clear()
+            self._opened[prefix] = rows, values
+        return values
+
+    async def each(self, prefix: str = "") -> AsyncIterator[tuple[str, V]]:
+        """Yields names and values as control has them now. Afterwards this node's copy is as new."""
+        after, more = "", True
+        while more:
+            query = ListRecords(prefix=self._folder + prefix, after=after, limit=100)
+            answer = await self._meta.read(query, deadline=self._clock.monotonic() + CALL_SECONDS)
+            more = answer.more
+            for row in answer.records:
+                after = row.path
+                if opened := self._open(row):
+                    yield opened
+
+    async def put(self, name: str, value: V) -> None:
+        """Keeps a value. This node's copy has it on return."""
+        await self._records.put(name, value, secret=hashlib.sha256(to_json(value)).digest())
+        await self._records.find(name)
+
+    async def remove(self, name: str) -> None:
+        await self._records.remove(name)
+        await self._records.find(name)
+
+    def _open(self, row: RecordRow) -> tuple[str, V] | None:
+        with suppress(Corrupt, VersionRefused):
+            if self._ring.open(row.sealed, context=row.path.encode()) == hashlib.sha256(row.body).digest():
+                return row.path.removeprefix(self._folder), from_json(self._shape, row.body)
+        return None

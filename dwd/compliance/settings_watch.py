@@ -1,0 +1,101 @@
+"""Compares the settings in this node's database with a sealed baseline and the history that follows it.
+
+Every node does so, because a hand may have changed one replica only. A node that finds something says so in a record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP, NodeId, Stamp, hex_id, parse_hex_id
+from dwd.base.units import first_few
+from dwd.compliance.core.baseline import Baseline, advanced, differing, taken
+from dwd.compliance.sealed import SealedRecords
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.naming import node_name
+from dwd.meta.core.control.rows import BucketState, SettingRow
+from dwd.meta.records import Records
+from dwd.runtime.worker import Progress
+from dwd.security.keyring import Keyring
+from dwd.settings.keys import split_key
+
+KIND = "compliance.baseline"
+BROKEN = "the sealed baseline of the settings, or their history, was removed or changed by hand"
+_ONE = "settings"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Drift:
+    what: str
+
+
+class SettingsWatch:
+    """The worker "compliance.settings". `names` are those of the settings; control keeps other texts beside them."""
+
+    name = "compliance.settings"
+    idle_seconds = 30.0
+
+    def __init__(self, *, node: NodeId, meta: MetaClient, clock: Clock, ring: Keyring, names: Collection[str]) -> None:
+        self._node, self._meta, self._names = node, meta, names
+        self._baselines = SealedRecords(KIND, Baseline, meta=meta, clock=clock, ring=ring)
+        self._drifts = Records("compliance.drift", Drift, meta=meta, clock=clock)
+
+    async def work(self) -> Progress:
+        view = self._meta.view
+        if view.topology_or_none() is None or not view.has_records(KIND):
+            return Progress.IDLE
+        expected, _ = self.look()
+        if expected and self._meta.leads(CONTROL_GROUP) and expected != self._baselines.known().get(_ONE):
+            await self._baselines.put(_ONE, expected)
+        own = hex_id(self._node)
+        told = next((kept.value.what for kept in self._drifts.known(view, own)), "")
+        if (found := self._own_drift()) != told:
+            await (self._drifts.put(own, Drift(what=found)) if found else self._drifts.remove(own))
+        return Progress.IDLE
+
+    async def seal(self) -> None:
+        """Takes the settings as they are for the baseline, unless there is one that holds."""
+        _ = [name async for name, _ in self._baselines.each()]
+        if self.look()[0] is None:
+            rows, history = self._meta.view.stored_settings()
+            await self._baselines.put(_ONE, taken(filter(self._is_setting, rows), history.version))
+
+    def look(self) -> tuple[Baseline | None, dict[str, str]]:
+        """Returns what the settings should be, or None where that cannot be told; and what they are."""
+        baseline = self._baselines.known().get(_ONE)
+        rows, history = self._meta.view.stored_settings()
+        stored = {row.name: row.value for row in rows if self._is_setting(row) and not self._is_orphan(row.name)}
+        return baseline and advanced(baseline, history, self._is_orphan), stored
+
+    def drift(self) -> str:
+        """Says what was changed by hand on any node. It is empty while all is well."""
+        view = self._meta.view
+        topology = view.topology()
+        told = {NodeId(parse_hex_id(kept.name)): kept.value.what for kept in self._drifts.known(view)}
+        told[self._node] = self._own_drift()
+        found = (
+            f"on {node_name(topology, node)}, {what}" for node, what in told.items() if what and topology.node(node)
+        )
+        return min(found, default="")
+
+    def _own_drift(self) -> str:
+        expected, stored = self.look()
+        if expected is None:
+            return BROKEN
+        keys = differing(
+            {key: text for key, text in expected.texts().items() if split_key(key)[0] in self._names}, stored
+        )
+        return f"{first_few(keys, 3)} was changed by hand in the database" if keys else ""
+
+    def _is_setting(self, row: SettingRow) -> bool:
+        return split_key(row.name)[0] in self._names
+
+    def _is_orphan(self, key: str, changed: Stamp | None = None) -> bool:
+        """Returns whether the owner of a value is gone. A bucket that was made after the change is another one."""
+        view, (_, scope) = self._meta.view, split_key(key)
+        if scope.bucket:
+            row = view.bucket(scope.bucket)
+            return row is None or row.state is not BucketState.ACTIVE or row.created > (changed or row.created)
+        return scope.node is not None and view.topology().node(scope.node) is None

@@ -1,0 +1,88 @@
+"""Compliance on one node: the enforcer at its doors, the checks, and the workers behind them."""
+
+from __future__ import annotations
+
+import hashlib
+import ssl
+from collections.abc import AsyncIterator, Iterable
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+from pathlib import Path
+
+from dwd.admin.rpc.compliance.door import CanaryDoor
+from dwd.admin.settings.catalogue import CATALOGUE
+from dwd.base.compliance import Check, CheckId
+from dwd.compliance.assessor import Assessor
+from dwd.compliance.canary import Canary, S3Door
+from dwd.compliance.checks.access import AccessChecks
+from dwd.compliance.checks.continuity import ContinuityChecks
+from dwd.compliance.checks.data import DataChecks
+from dwd.compliance.checks.table import own_checks
+from dwd.compliance.checks.trail import TrailChecks
+from dwd.compliance.enforcer import Enforcer
+from dwd.compliance.parts import ComplianceParts
+from dwd.compliance.register import Register
+from dwd.compliance.rounds import Rounds
+from dwd.compliance.safeguards import Safeguards
+from dwd.compliance.sessions import Sessions
+from dwd.compliance.settings_watch import SettingsWatch
+from dwd.config.values import Address
+from dwd.monitor.worker import Monitor
+from dwd.node.background import Background
+
+
+def enforcing(background: Background, monitor: Monitor) -> ComplianceParts:
+    """Plugs the enforcer in. Call it before the listeners start."""
+    essentials, metadata = background.essentials, background.metadata
+    meta, clock, ring, seam = metadata.client, essentials.clock, essentials.keyring, essentials.seam
+    register, sessions = Register(meta=meta, clock=clock, ring=ring), Sessions(meta=meta, clock=clock)
+    safeguards = Safeguards(background.dr, register)
+    watch = SettingsWatch(node=essentials.identity.node_id, meta=meta, clock=clock, ring=ring, names=CATALOGUE)
+    canary = Canary(seam=seam, register=register, sessions=sessions, clock=clock)
+    seam.checks.append(
+        Enforcer(meta=meta, clock=clock, register=register, sessions=sessions, safeguards=safeguards).check
+    )
+    view, trail, reader = meta.view, metadata.trail, metadata.trail_reader
+    checks: dict[CheckId, Check] = own_checks(
+        AccessChecks(
+            view=view, clock=clock, canary=canary, register=register, sessions=sessions, rehearsal=monitor.rehearsal
+        ),
+        DataChecks(view=view, objects=background.dr.objects, canary=canary),
+        TrailChecks(view=view, clock=clock, canary=canary, seam=seam, trail=trail, reader=reader, watch=watch),
+        ContinuityChecks(dr=background.dr, canary=canary, safeguards=safeguards),
+    )
+    assessor = Assessor(checks, meta=meta, clock=clock, trail=trail)
+    return ComplianceParts(assessor=assessor, canary=canary, register=register, sessions=sessions, watch=watch)
+
+
+@asynccontextmanager
+async def assessing(
+    parts: ComplianceParts, background: Background, servicers: Iterable[object], s3_port: int
+) -> AsyncIterator[None]:
+    """Runs the workers. Self-tests need the doors, so this is entered after those open, and left before they close."""
+    essentials, workers = background.essentials, background.workers
+    settings, certificate = essentials.settings, essentials.settings.tls.s3_certificate
+    host = settings.listen.s3.host
+    if settings.listen.s3.is_wildcard:
+        host = "::1" if ":" in host else "127.0.0.1"
+    parts.canary.admin_door = CanaryDoor(essentials.seam, servicers)
+    parts.canary.s3_door = S3Door(
+        address=str(Address(host=host, port=s3_port)),
+        region=settings.s3.region,
+        pin=partial(_fingerprint, certificate) if certificate else None,
+    )
+    rounds = Rounds(parts, meta=background.metadata.client, clock=essentials.clock)
+    async with AsyncExitStack() as stack:
+        stack.enter_context(rounds.exported())
+        for worker in (parts.sessions, parts.watch, rounds):
+            workers.add(worker)
+            stack.push_async_callback(workers.remove, worker.name)
+        yield
+
+
+def _fingerprint(chain: Path) -> bytes:
+    """Returns the SHA-256 of the first certificate. The canary trusts that one, whatever names it has."""
+    text = chain.read_text(errors="replace")
+    begin = text.index(ssl.PEM_HEADER)
+    first = text[begin : text.index(ssl.PEM_FOOTER, begin)] + ssl.PEM_FOOTER
+    return hashlib.sha256(ssl.PEM_cert_to_DER_cert(first)).digest()

@@ -1,0 +1,76 @@
+"""Holders of keys, grants, and emergency access."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from dwd.base.compliance import CheckId
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
+from dwd.compliance.core.grants import EMERGENCY_SECONDS_MAX, Grant, GrantRole, Purpose
+from dwd.doors.request import Effect
+from dwd.meta.core.control.commands import CreateAccessKey
+from dwd.meta.records import Records
+from dwd.security.access_keys import new_access_key, seal_secret
+from tests.twins.meta_nodes import soon
+from tests.unit.compliance.conftest import OWNER, Clinic, by_jane, wish
+
+REASON = "the patient is in surgery"
+
+
+async def test_key_has_one_holder_and_bad_input_changes_nothing(clinic: Clinic) -> None:
+    key, register = new_access_key(), clinic.register
+    command = CreateAccessKey(access_key=key.id, user=OWNER.user, sealed_secret=seal_secret(clinic.dr.ring, key))
+    await clinic.meta.control(command, deadline=soon())
+    await register.assign(key.id, "joe", None, by="op")
+    with pytest.raises(Conflict, match="belongs to joe"):
+        await register.assign(key.id, "jane", None, by="op")
+    with pytest.raises(NotFound):
+        await register.assign("DWNOBODY", "jane", None, by="op")
+    for wrong in ({"person": "a/b"}, {"purpose": Purpose.EMERGENCY}, {"reason": "two\nlines"}):
+        with pytest.raises(InvalidArgument):
+            await clinic.grant(0, **wrong)
+    with pytest.raises(NotFound):
+        await clinic.grant(bucket="missing")
+    assert not register.grants.known()
+    assert (await clinic.grant()).id == (await clinic.grant(60)).id
+    clinic.clock.advance(60)
+    await register.sweep()
+    assert (list(register.holders.known()), register.grants.known()) == ([key.id], {})
+
+
+async def test_grant_counts_for_nothing_when_forged_or_of_an_earlier_bucket(clinic: Clinic) -> None:
+    await clinic.enable()
+    narrow = await clinic.grant(role=GrantRole.WRITER)
+    by_hand = Records("compliance.grant", Grant, meta=clinic.meta, clock=clinic.clock)
+    await by_hand.put(narrow.name, replace(narrow, role=GrantRole.CUSTODIAN))
+    assert await clinic.refused(by_jane()) == CheckId.PURPOSE
+    await clinic.grant()
+    await clinic.objects.delete_bucket(OWNER, "phi", deadline=soon())
+    await clinic.bucket("phi")
+    await clinic.enable()
+    assert await clinic.refused(by_jane()) == CheckId.PURPOSE
+
+
+async def test_emergency_access_is_short_has_a_reason_and_is_reviewed_by_another(clinic: Clinic) -> None:
+    await clinic.enable()
+    register, urgent = clinic.register, wish(reason=REASON, by="op")
+    wrongs = [(urgent, 0), (urgent, EMERGENCY_SECONDS_MAX + 1), (wish(reason="because"), 60)]
+    for wrong, seconds in (*wrongs, (replace(urgent, role=GrantRole.CUSTODIAN), 60)):
+        with pytest.raises(PermissionDenied, match=CheckId.BREAK_GLASS):
+            await register.break_glass(wrong, seconds)
+    opened = await register.break_glass(urgent, EMERGENCY_SECONDS_MAX)
+    assert not await clinic.refused(request := by_jane())
+    assert (request.purpose, request.notes) == ("emergency", f"person=jane break-glass={opened.id}")
+    assert await clinic.refused(by_jane(Effect.DELETE)) == CheckId.MINIMUM_NECESSARY
+    clinic.clock.advance(EMERGENCY_SECONDS_MAX)
+    assert await clinic.refused(by_jane()) == CheckId.PURPOSE
+    for party in ("jane", "op"):
+        with pytest.raises(PermissionDenied, match="their own"):
+            await register.review(opened.id, justified=True, note="", by=party)
+    await register.review(opened.id, justified=False, note="", by="auditor")
+    with pytest.raises(Conflict):
+        await register.review(opened.id, justified=True, note="", by="friend")
+    await register.close((await register.break_glass(urgent, 60)).id)
+    assert await clinic.refused(by_jane()) == CheckId.PURPOSE

@@ -1,0 +1,58 @@
+"""The side doors of a guarded bucket, and the protections that cannot be taken away."""
+
+from __future__ import annotations
+
+from dwd.base.compliance import CheckId, Framework, Scope
+from dwd.doors.request import Effect, Request
+from dwd.dr.catalogue.entries import Policy, policies
+from dwd.dr.core.timetable import Timetable
+from dwd.dr.schedules import set_schedule
+from dwd.pb.admin.v1 import backups_pb2, drills_pb2, jobs_pb2, keys_pb2
+from tests.unit.compliance.conftest import Clinic, by_jane, by_operator
+
+
+def job(kind: str, arguments: dict[str, str]) -> Request:
+    return by_operator("Jobs/StartJob", jobs_pb2.StartJobRequest(kind=kind, arguments=arguments))
+
+
+async def test_objects_leave_only_for_a_bucket_that_is_guarded_too(clinic: Clinic) -> None:
+    await clinic.enable()
+    await clinic.grant()
+    copy, restore = job("bucket.copy", {"from": "phi/a", "to": "lobby"}), {"bucket": "phi", "to_bucket": "lobby"}
+    assert await clinic.refused(copy) == CheckId.PURPOSE
+    await clinic.grant(person="op")
+    source = by_jane(Effect.WRITE, action="CopyObject", bucket="lobby").part(Effect.READ, "phi", "a")
+    for request in (
+        source,
+        copy,
+        job("backup.restore", restore),
+        job("bucket.mirror", {"here": "phi", "outward": "yes"}),
+        by_operator("Browsing/ShareObject", object(), effect=Effect.READ, bucket="phi"),
+        by_jane(Effect.POLICY, action="DeletePublicAccessBlock"),
+        by_jane(Effect.POLICY, action="PutPublicAccessBlock"),
+        by_jane(Effect.POLICY, action="PutBucketNotificationConfiguration"),
+    ):
+        assert await clinic.refused(request) == CheckId.EGRESS, request
+    assert not await clinic.refused(job("bucket.mirror", {"here": "phi"}))
+    assert not await clinic.refused(job("backup.restore", {"bucket": "phi"}))
+    await clinic.enable(Scope(framework=Framework.HIPAA, bucket="lobby"))
+    assert not await clinic.refused(source)
+    for request in (copy, job("bucket.import", {"here": "lobby"})):
+        assert await clinic.refused(request) == CheckId.ENCRYPTION
+
+
+async def test_encryption_the_last_policy_and_the_last_drill_stay(clinic: Clinic) -> None:
+    await clinic.enable()
+    await clinic.enable(Scope(framework=Framework.ISO27001, bucket="phi"))
+    assert await clinic.refused(by_jane(Effect.POLICY, action="DeleteBucketEncryption")) == CheckId.ENCRYPTION
+    for word, check in {"off": CheckId.ENCRYPTION, "default": CheckId.ENCRYPTION, "on": "", "": ""}.items():
+        message = keys_pb2.SetBucketAtRestRequest(name="phi", encryption=word)
+        assert await clinic.refused(by_operator("Keys/SetBucketAtRest", message, bucket="phi")) == check
+    remove = by_operator("Backups/RemoveBackupPolicy", backups_pb2.RemoveBackupPolicyRequest(name="one"))
+    unschedule = by_operator("Drills/ScheduleDrill", drills_pb2.ScheduleDrillRequest(scenario="one"))
+    for name, checks in {"one": [CheckId.BACKUPS, CheckId.DRILLS], "two": ["", ""]}.items():
+        await policies(clinic.dr).put(name, Policy(repo="vault"))
+        await set_schedule(
+            clinic.dr, f"drill/{name}", kind="", arguments={}, timetable=Timetable(cron="daily"), asked_by=""
+        )
+        assert [await clinic.refused(remove), await clinic.refused(unschedule)] == checks

@@ -1,0 +1,123 @@
+"""Self-tests go through a real S3 listener: they pass while it refuses, and say so when it does not."""
+
+from __future__ import annotations
+
+import hashlib
+import ssl
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, nullcontext
+from pathlib import Path
+
+import pytest
+
+from dwctl.dev.layout import DevFolder
+from dwctl.dev.tls import offer_tls
+from dwd.base.compliance import NotRefused, Scope, State
+from dwd.base.errors import Unavailable
+from dwd.compliance.canary import S3Door
+from dwd.compliance.checks.access import AccessChecks
+from dwd.compliance.checks.continuity import ContinuityChecks
+from dwd.compliance.checks.data import DataChecks
+from dwd.compliance.checks.trail import TrailChecks
+from dwd.compliance.core.grants import REVIEW_MS
+from dwd.gateway.options import GatewayOptions
+from dwd.gateway.server import S3Server
+from dwd.node.doors import witnessing
+from dwd.node.tls import ReloadingTls
+from dwd.objects.credentials import ControlCredentials
+from dwd.objects.values import ListRequest
+from tests.twins.meta_nodes import CLOCK, soon
+from tests.unit.compliance.conftest import OWNER, PHI, Clinic, wish
+
+SelfTest = Callable[[Scope], Awaitable[str]]
+
+
+@asynccontextmanager
+async def serving(clinic: Clinic, root: Path, *, tls: bool = True, plain_too: bool = True) -> AsyncIterator[None]:
+    offer_tls(folder := DevFolder(root=root))
+    context = ReloadingTls("s3", folder.s3_certificate, folder.s3_key).context if tls else None
+    pin = hashlib.sha256(ssl.PEM_cert_to_DER_cert(folder.s3_certificate.read_text())).digest
+    credentials = ControlCredentials(clinic.meta.view, clinic.meta.freshness, clinic.dr.ring, clinic.canary.keys)
+    options = GatewayOptions(port=0, tls=context, plain_too=plain_too)
+    server = S3Server(clinic.objects, credentials, CLOCK, options, seam=clinic.seam)
+    port = await server.start()
+    clinic.canary.s3_door = S3Door(address=f"127.0.0.1:{port}", region=options.region, pin=pin if tls else None)
+    try:
+        with witnessing(clinic.seam, clinic.trail, clinic.meta.view, clinic.clock):
+            yield
+    finally:
+        await server.stop()
+
+
+def checks_of(clinic: Clinic) -> tuple[AccessChecks, DataChecks, TrailChecks]:
+    view, clock, canary, trail = clinic.meta.view, clinic.clock, clinic.canary, clinic.trail
+    return (
+        AccessChecks(
+            view=view,
+            clock=clock,
+            canary=canary,
+            register=clinic.register,
+            sessions=clinic.sessions,
+            rehearsal=nullcontext,
+        ),
+        DataChecks(view=view, objects=clinic.dr.objects, canary=canary),
+        TrailChecks(
+            view=view, clock=clock, canary=canary, seam=clinic.seam, trail=trail, reader=trail, watch=clinic.watch
+        ),
+    )
+
+
+async def test_self_tests_pass_and_fail_with_the_enforcer_and_leave_nothing(clinic: Clinic, tmp_path: Path) -> None:
+    await clinic.enable()
+    access, data, trail = checks_of(clinic)
+    enforced: list[SelfTest] = [access.anonymous, access.unique_user, access.purpose, access.minimum_necessary]
+    enforced += [data.tls, data.validation]
+    async with serving(clinic, tmp_path):
+        for attempt in (*enforced, access.least_privilege, trail.access):
+            assert "was refused" in await attempt(PHI)
+        clinic.seam.checks, clinic.seam.demands = [], []
+        for attempt in (*enforced, trail.access):
+            with pytest.raises(NotRefused):
+                await attempt(PHI)
+    assert not (await clinic.objects.list(OWNER, ListRequest(bucket="phi"), deadline=soon())).objects
+    assert not any((clinic.canary.keys, clinic.register.canary_holders, clinic.register.canary_grant))
+    assert clinic.seam.screens + clinic.seam.checks == []
+    assert all("self-test" in act.detail for act in clinic.trail.acts)
+
+
+@pytest.mark.parametrize("tls", [True, False])
+async def test_listener_that_speaks_one_protocol_is_tested_as_far_as_it_can_be(
+    clinic: Clinic, tmp_path: Path, *, tls: bool
+) -> None:
+    await clinic.enable()
+    access, data, _ = checks_of(clinic)
+    async with serving(clinic, tmp_path, tls=tls, plain_too=False):
+        assert await data.tls(PHI)
+        assert await access.anonymous(PHI)
+        with nullcontext() if tls else pytest.raises(Unavailable, match="no TLS"):
+            await access.purpose(PHI)
+    with pytest.raises(Unavailable, match="cannot reach"):
+        await data.tls(PHI)
+
+
+async def test_probes_find_what_does_not_hold(clinic: Clinic) -> None:
+    access, data, trail = checks_of(clinic)
+    assert [await probe(PHI) for probe in (data.unencrypted, data.outlets, access.reviews, trail.recording)] == [
+        None
+    ] * 4
+    await clinic.objects.access.set_public_access_block(OWNER, "phi", None, deadline=soon())
+    await clinic.register.break_glass(wish(reason="the patient is in surgery"), 1)
+    clinic.clock.advance(1 + REVIEW_MS / 1000)
+    clinic.trail.quorum = False
+    continuity = ContinuityChecks(dr=clinic.dr, canary=clinic.canary, safeguards=clinic.safeguards)
+    for probe, state, why in (
+        (data.unencrypted, State.VIOLATED, "lobby does not encrypt"),
+        (data.outlets, State.VIOLATED, "phi does not block"),
+        (access.reviews, State.VIOLATED, "of jane was not reviewed"),
+        (trail.recording, State.NOT_ASSESSED, "records nothing"),
+        (continuity.backed_up, State.VIOLATED, "no policy"),
+        (continuity.drilled, State.VIOLATED, "no drill"),
+    ):
+        found = await probe(Scope(framework=PHI.framework))
+        assert found is not None
+        assert (found.state, why in found.why) == (state, True), found

@@ -1,0 +1,39 @@
+"""Settings that were changed by hand are found."""
+
+from __future__ import annotations
+
+from dwd.compliance.core.baseline import Baseline
+from dwd.compliance.settings_watch import BROKEN, KIND
+from dwd.meta.records import Records
+from tests.twins.meta_nodes import soon
+from tests.unit.compliance.conftest import OWNER, Clinic
+
+
+async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -> None:
+    watch = clinic.watch
+    await clinic.set("compliance.logoff", "5m")
+    await clinic.enable()
+    await clinic.set("audit.objects@bucket/lobby", "all")
+    await watch.work()
+    await clinic.objects.delete_bucket(OWNER, "lobby", deadline=soon())
+    await clinic.bucket("lobby")
+    await clinic.set_by_hand("something.else", "is no setting")
+    assert not watch.drift()
+    for key, forged, true in (
+        ("compliance.logoff", "15m", "5m"),
+        ("compliance.logoff", "", "5m"),
+        ("heal.pace", "1", ""),
+    ):
+        await clinic.set_by_hand(key, forged)
+        await watch.work()
+        await watch.seal()
+        assert f"{key} was changed by hand" in watch.drift()
+        assert clinic.meta.view.has_records("compliance.drift")
+        await clinic.set(key, true)
+        await watch.work()
+        assert not watch.drift()
+        assert not clinic.meta.view.has_records("compliance.drift")
+    await Records(KIND, Baseline, meta=clinic.meta, clock=clinic.clock).put("settings", Baseline(version=0, values={}))
+    assert BROKEN in watch.drift()
+    await watch.seal()
+    assert not watch.drift()
