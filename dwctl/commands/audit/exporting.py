@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Generator
+from contextlib import closing
 from enum import StrEnum
 from importlib.resources import files
 from pathlib import Path
@@ -62,11 +63,12 @@ def export(
     wanted |= {"kind": kind, "address": address, "credential": credential}
     records = size = 0
     with admin(context) as client:
+        pieces = exported(client, wanted, form, output(as_json or file == "-"))  # a bar would mingle with the records
         if file == "-":
-            sys.stdout.buffer.writelines(piece.data for piece in exported(client, wanted, form, Output(as_json=True)))
+            sys.stdout.buffer.writelines(piece.data for piece in pieces)
             return
-        with blaming(path), replacing(path, mode=0o600) as stream:
-            for piece in exported(client, wanted, form, sink):
+        with blaming(path), replacing(path, mode=0o600) as stream, closing(pieces):
+            for piece in pieces:
                 records, size = records + piece.records, size + stream.write(piece.data)
     told = {"file": file, "format": form.value, "records": records, "size": size}
     _tell(sink, told, f"{counted(records, 'record')}, {format_bytes(size)}", with_verifier=with_verifier)
@@ -89,8 +91,10 @@ def prove(
     _tell(output(as_json), told, f"the proof of record {record}", with_verifier=with_verifier)
 
 
-def exported(client: AdminClient, wanted: dict[str, Any], form: Format, sink: Output) -> Iterator[audit_pb2.AuditPiece]:
-    """Yields the pieces of an export, and shows how far it is."""
+def exported(
+    client: AdminClient, wanted: dict[str, Any], form: Format, sink: Output
+) -> Generator[audit_pb2.AuditPiece, None, None]:
+    """Yields the pieces of an export, and shows how far it is until it is closed."""
     request = client.audit_pb.ExportAuditRequest(filter=wanted, format=form)
     with sink.progress(unit="records") as progress:
         task = progress.add_task("reading the trail", total=None)

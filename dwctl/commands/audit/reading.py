@@ -23,7 +23,15 @@ if TYPE_CHECKING:
 LIMIT_MAX = 100_000
 """More than this is for `export`, which holds nothing in memory."""
 STALE = "the trail has no quorum: newer records may exist"
-_COLUMNS = ("record", "time", "who", Column(name="from", rank=1), Column(name="outcome", is_state=True), "what")
+_WHAT = Column(name="what", folded_chars=40)
+_COLUMNS = (
+    "record",
+    Column(name="time", rank=1),
+    "who",
+    Column(name="from", rank=2),
+    Column(name="outcome", is_state=True),
+    _WHAT,
+)
 
 
 def query(

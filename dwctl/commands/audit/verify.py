@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable
+from contextlib import closing
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -48,7 +49,8 @@ def verify(
         return
     if since or until or skip_anchors:
         raise InvalidArgument("dwctl.usage", "a file is verified as a whole", hint="give it only --key and --anchor")
-    summary = _checked(_read(file, sink), pinned_key(key), anchors, partial=False)
+    with closing(_read(file, sink)) as chunks:
+        summary = _checked(chunks, pinned_key(key), anchors, partial=False)
     sink.value(asdict(summary), "\n".join(map(printable, summary.lines())))
 
 
@@ -79,9 +81,9 @@ def _verify_cluster(
     for held in client.stream(client.audit.ReadAnchors, client.audit_pb.ReadAnchorsRequest()) if ask_anchors else ():
         anchors += _anchors(held.roots)
         unread += [f"{held.anchor}: {held.error}"] if held.error else []
-    chunks = (piece.data for piece in exported(client, period, Format.JSONL, sink))
-    partial = any(period.values())
-    summary = _checked(chunks, key or bytes.fromhex(status.public_key), anchors, partial=partial)
+    with closing(exported(client, period, Format.JSONL, sink)) as pieces:
+        chunks = (piece.data for piece in pieces)
+        summary = _checked(chunks, key or bytes.fromhex(status.public_key), anchors, partial=any(period.values()))
     if unread:
         message = "\n".join(["the chain is intact, but these anchors did not vouch for it:", *map(printable, unread)])
         raise Unavailable("audit.anchors_unread", message, hint="mend them, or say --skip-anchors")
@@ -114,7 +116,7 @@ def _anchors(names: Iterable[str]) -> Anchored:
         raise InvalidArgument("audit.anchor", str(error), hint="give the name of the anchor's object") from None
 
 
-def _read(file: Path, sink: Output) -> Iterator[bytes]:
+def _read(file: Path, sink: Output) -> Generator[bytes, None, None]:
     from dwd.base.audit.verifier import read_chunks
 
     with blaming(file), sink.progress() as progress:
