@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from functools import partial
 
 from dwd.custody.anchors.book import BEHIND
 from dwd.custody.parts import Custody
 from dwd.node.background import Background
+from dwd.objects.service import ObjectService
 from dwd.siem.store import oldest_needed
 
 
@@ -20,7 +22,7 @@ async def keeping(background: Background) -> AsyncIterator[Custody]:
         cluster=background.essentials.identity.cluster_id,
         reader=metadata.trail_reader,
         meta=metadata.client,
-        objects=background.objects,
+        objects=ObjectService(replace(background.dr.objects, screen=None)),  # no rule on data may stop the sealing
         remotes=background.dr.remotes,
         links=background.regions.parts.links,
         clock=background.essentials.clock,

@@ -78,6 +78,12 @@ def test_pages_about_objectives_work_as_they_are_written(three: Machines) -> Non
     three.run("head -c 4 slo.pdf | grep %PDF")
 
 
+def test_page_about_verifying_the_trail_works_as_it_is_written(three: Machines) -> None:
+    page = how_to(three, "verify-the-audit-trail")
+    page.values = {"1042": "1", " --follow": "", "2026-01-01": "1d"}
+    page.through()
+
+
 def test_page_about_scripts_works_as_it_is_written(three: Machines) -> None:
     how_to(three, "script-dwctl").through()
 

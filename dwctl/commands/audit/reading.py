@@ -23,15 +23,7 @@ if TYPE_CHECKING:
 LIMIT_MAX = 100_000
 """More than this is for `export`, which holds nothing in memory."""
 STALE = "the trail has no quorum: newer records may exist"
-_WHAT = Column(name="what", folded_chars=40)
-_COLUMNS = (
-    "record",
-    Column(name="time", rank=1),
-    "who",
-    Column(name="from", rank=2),
-    Column(name="outcome", is_state=True),
-    _WHAT,
-)
+_COLUMNS = ("record", "time", "who", Column(name="from", rank=1), Column(name="what", is_state=True, folded_chars=40))
 
 
 def query(
@@ -145,12 +137,7 @@ def _table(records: Iterable[audit_pb2.AuditRecord]) -> Table:
 
 
 def _row(one: audit_pb2.AuditRecord) -> tuple[str, ...]:
-    what = f"{one.action} {'/'.join(filter(None, (one.bucket, one.target)))}".rstrip()
-    return (
-        str(one.sequence),
-        when(one.unix_ms),
-        one.user or one.credential or "-",
-        one.address or "-",
-        one.outcome,
-        what,
-    )
+    """The outcome has no column, so that the rest fits 80. It stands first where it is not the usual one."""
+    place = "/".join(filter(None, (one.bucket, one.target)))
+    what = " ".join(filter(None, ("" if one.outcome == "ok" else f"{one.outcome}:", one.action, place)))
+    return str(one.sequence), when(one.unix_ms), one.user or one.credential or "-", one.address or "-", what

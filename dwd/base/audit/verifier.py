@@ -43,6 +43,9 @@ LINE_BYTES_MAX = 4 << 20
 READ_BYTES = 1 << 20
 
 _GENESIS = bytes(32)
+_BACKSLASH = ord("\\")
+_MASK = b"\n"
+"""No line holds this byte."""
 _ROOT_PREFIX = b"dwd audit root 1\n"
 _RECORD_HEAD = struct.Struct(f">xBQ48sBQ{len(TEXTS)}H")
 
@@ -187,8 +190,10 @@ class Verifier:
         plain, pack, peaks, kept = _PLAIN_RECORD.fullmatch, _RECORD_HEAD.pack, self._peaks, self._kept
         for at in range(start, len(lines)):
             line = lines[at]
-            escaped = b"\\" in line
-            found = _ESCAPED_RECORD.fullmatch(line) if escaped else plain(line)
+            # Most texts have no escapes but those of quotes. Masking these is twice as fast as parsing them.
+            masked = line.replace(b'\\"', _MASK) if _BACKSLASH in line else line
+            escaped = _BACKSLASH in masked
+            found = _ESCAPED_RECORD.fullmatch(line) if escaped else plain(masked)
             if found is None:
                 return at
             self._line += 1
@@ -196,7 +201,8 @@ class Verifier:
             sequence, chain = int(number), a2b_hex(stamp + node + previous)
             try:
                 texts = [_unescaped(text) for text in texts] if escaped else texts
-                encoded = pack(1, sequence, chain, 1, int(unix_ms), *map(len, texts)) + b"".join(texts)
+                joined = b"".join(texts) if escaped or masked is line else b"".join(texts).replace(_MASK, b'"')
+                encoded = pack(1, sequence, chain, 1, int(unix_ms), *map(len, texts)) + joined
             except (ValueError, struct.error):
                 raise self._broken(Fault.MALFORMED, f"record {sequence} has a text that cannot be read") from None
             leaf = sha256(encoded).digest()

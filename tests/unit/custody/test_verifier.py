@@ -10,6 +10,7 @@ import sys
 import tracemalloc
 from dataclasses import replace
 from hashlib import sha256
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -149,6 +150,13 @@ async def test_trail_that_the_keys_holder_rewrote_or_shortened_is_found_by_an_an
             verify([rewritten.data], sample.key, anchors)
     with pytest.raises(Broken, match="Truncated"):
         verify([sample.data], sample.key, [(3, bytes(32))])
+
+
+async def test_texts_with_every_mixture_of_escapes_are_verified() -> None:
+    trail = MemoryTrail()
+    for characters in product(('"', "\\", "\n", "\u00e4", ""), repeat=3):
+        trail.note(act(user="".join(characters), detail=characters[0]))
+    assert verify([await exported(hot_history(trail))], await trail.public_key()).records == 125
 
 
 async def test_every_record_has_a_proof_in_trees_of_every_shape() -> None:
