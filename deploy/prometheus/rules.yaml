@@ -518,7 +518,7 @@ groups:
     annotations:
       summary: Many callers fail to authenticate at the {{ $labels.door }} door
       description: Somebody guesses keys or tokens, or an application goes on with one that was revoked. They were all refused. If it is an application of yours, it does not work.
-      command: dwctl metrics query dwd.authentication.refused --by node
+      command: dwctl security status
       runbook: docs/how-to/rotate-keys.md
   - alert: AttackSeen
     expr: sum by (cluster, detector) (((dwd_security_findings_total{detector=~"brute_force|spraying|enumeration|distributed|rate|new_network|listing_sweep"} unless dwd_security_findings_total{detector=~"brute_force|spraying|enumeration|distributed|rate|new_network|listing_sweep"} offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_security_findings_total{detector=~"brute_force|spraying|enumeration|distributed|rate|new_network|listing_sweep"}[15m])) >= 1

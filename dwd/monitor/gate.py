@@ -52,9 +52,8 @@ class Gate:
         for lockout in self._holding(credential, address):
             if lockout.answer is Answer.LOCK:
                 raise self._blocked(credential, address) or _locked_out("the key", lockout)
-            if proved is not bool(lockout.subject.place) and self._rates.take(
-                lockout.subject.name, self._clock.monotonic()
-            ):
+            of_guesses = bool(lockout.subject.place)
+            if proved != of_guesses and self._rates.take(lockout.subject.name, self._clock.monotonic()):
                 hint = "an operator can end this with `dwctl security unlock`"
                 raise Busy(SLOWED, "the key is slowed down", hint=hint, retry_after_seconds=1)
 
@@ -63,9 +62,8 @@ class Gate:
 
         Without it a blocked address would learn which keys exist, and a locked guesser which guess was right.
         """
-        locks = (one for one in self._holding(credential, address) if one.answer is Answer.LOCK)
-        locked = next((_locked_out("the key", one) for one in locks), None)
-        return self._blocked(credential, address) or locked
+        lock = next((one for one in self._holding(credential, address) if one.answer is Answer.LOCK), None)
+        return self._blocked(credential, address) or (_locked_out("the key", lock) if lock else None)
 
     def _holding(self, credential: str, address: str) -> Iterator[Lockout]:
         """Yields the lockouts of the credential that hold at the address."""

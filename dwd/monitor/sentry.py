@@ -68,7 +68,7 @@ class Sentry:
             _STOPPED.add(1, code=request.code)
         elif request.unproven and not request.who:
             self._failed(request)
-        else:
+        elif request.who or request.bucket:  # else it is a probe, which must not keep an idle cluster talking
             self._used(request)
 
     def _used(self, request: Request) -> None:
@@ -79,7 +79,7 @@ class Sentry:
             use.listed = True
         elif request.code:
             return
-        elif effect is _READ:
+        elif effect is _READ and request.size:
             self._overwrites.read(who, request.bucket, request.key)
         elif effect is _WRITE:
             use.scrambled += self._overwrites.written(who, request.bucket, request.key, request.sample)

@@ -75,17 +75,14 @@ class Monitor:
         self._sent_at = -math.inf
         self._rehearsals: dict[str, Rehearsal] = {}
 
-    def is_supported(self) -> bool:
-        """Returns whether all nodes have a monitor, without which a lockout would hold only at some of them."""
-        return self._meta.version(CONTROL_GROUP) >= VERSION
-
     def follow(self) -> None:
         """Brings the doors up to date with this node's copy of control. Without a copy, they stay as they are."""
         with suppress(Unavailable):
             now_ms, self.policy = self._clock.unix_ms(), policy_of(self._meta.view.topology())
             rehearsed = [one for stage in self._rehearsals.values() for one in stage.lockouts.in_force(now_ms)]
             self._gate.follow(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
-            self.sentry.watching = self.policy.watching and self.is_supported()
+            # Below that version some node has no monitor, and a lockout would not hold there.
+            self.sentry.watching = self.policy.watching and self._meta.version(CONTROL_GROUP) >= VERSION
 
     async def work(self) -> Progress:
         if self._gate.has_lapsed():

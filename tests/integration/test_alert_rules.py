@@ -326,6 +326,7 @@ def test_guessed_keys_floods_and_a_starved_daemon_raise_alerts(alerts: AlertWatc
     host, _, port = cluster.node("n1")["s3"].rpartition(":")
     alerts.do("bucket", "create", "busy")
 
+    cluster.client("n1").list_buckets()  # the owner works from this address, so the guesses bring no lockout
     stranger = client_at({**s3, "secret_key": "guessed"}, s3["endpoint"])
 
     def guess() -> None:

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import itertools
+import os
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 
-from perf.attack import GUESSER, HOME, PROBER, SPRAYED, THIEF, Attack, require_loopback
+from perf.attack import GUESSER, HOME, PROBER, SPRAYED, THIEF, Attack, Key, require_loopback
+from tests.console.visitor import Visitor
 from tests.integration.harness import Cluster, until
+from tests.integration.owasp import send
 
 OBJECTS = 20
+FLOOD = 3_000
 
 
 def attack_on(cluster: Cluster) -> Attack:
@@ -59,3 +65,48 @@ def test_every_step_is_stopped_and_alerted_and_lockouts_outlast_a_restart(make_c
     assert attack.send(PROBER, key).is_lockout
     cluster.dwctl("security", "unlock", PROBER).good()
     attack.works(PROBER, key)
+
+
+@pytest.mark.campaign
+def test_ransomware_sweeps_and_guessed_tokens_are_stopped_beside_a_gateway_worker(
+    make_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    cluster = make_cluster(1)
+    attack, numbers = attack_on(cluster), itertools.count()
+    for name, value in (("learning_time", "0s"), ("ransomware.limit", "5"), ("listing_sweep.limit", "5")):
+        cluster.dwctl("settings", "set", f"security.{name}", value).good()
+    (_, key), (_, curious) = attack.employ("ann"), attack.employ("bob")
+    bucket = attack.fill(key, 0)
+
+    def encrypt() -> bool:
+        path = f"/{bucket}/{next(numbers)}.txt"
+        replies = [attack.send(HOME, key, "PUT", path, b"plain"), attack.send(THIEF, key, "GET", path)]
+        return all(one.is_lockout for one in (*replies, attack.send(THIEF, key, "PUT", path, os.urandom(4096))))
+
+    until("the thief is locked out", encrypt)
+    until("the sweep is slowed", lambda: attack.send(THIEF, curious, path=f"/b-{next(numbers)}").status == 503)
+    for door in (at_rest_api, at_console):
+        token = cluster.dwctl("token", "create", door.__name__.replace("_", "-"), "--role", "auditor").good().json
+        guess = partial(door, cluster, token["name"], f"{token['id']}_{'x' * 43}")
+        assert "locked out" not in guess()
+        until("the guesser is locked out", lambda: "locked out" in guess())  # noqa: B023
+        assert "locked out" in door(cluster, token["name"], token["secret"])
+    found = {one["detector"]: one["answer"] for one in cluster.dwctl("security", "lockouts").good().json["lockouts"]}
+    assert found == {"ransomware": "lock", "listing_sweep": "slow", "brute_force": "lock"}
+    for number in range(FLOOD):
+        attack.send(PROBER, Key(f"DWAK{number:016}", "x"))
+    assert (
+        0
+        < len(cluster.dwctl("audit", "query", "--address", PROBER, "--limit", "1000").good().json["records"])
+        < FLOOD / 10
+    )
+
+
+def at_rest_api(cluster: Cluster, _name: str, word: str) -> str:
+    headers = {"Authorization": f"Bearer {word}"}
+    return send(cluster.node("n1")["admin"], "GET", "/api/v1/security", headers=headers).body.decode()
+
+
+def at_console(cluster: Cluster, name: str, word: str) -> str:
+    return Visitor(f"http://{cluster.node('n1')['admin']}").post("/ui/sign-in", user=name, key=word).body.decode()

@@ -23,7 +23,8 @@ class Misuse:
     """The windows of these detectors. A finding empties the window that it came from."""
 
     def __init__(self) -> None:
-        self._counts = {one: Counts(TABLE[one].seconds) for one in _COUNTED if one is not Detector.LISTING_SWEEP}
+        summed = (Detector.RATE, Detector.MASS_DELETE, Detector.RANSOMWARE)
+        self._counts: dict[Detector, Counts] = {one: Counts(TABLE[one].seconds) for one in summed}
         self._listed = Members(TABLE[Detector.LISTING_SWEEP].seconds)
         self._regranted = Counts(PRIVILEGE_SECONDS)
 

@@ -29,7 +29,7 @@ def delete(watched: Watched, key: str, address: str, count: int) -> None:
 
 def rewrite(watched: Watched, key: str, address: str, names: range | list[int], sample: bytes) -> None:
     for name in names:
-        watched.send(key, address, Effect.READ, bucket="ann-1", key=f"{name}.txt")
+        watched.send(key, address, Effect.READ, bucket="ann-1", key=f"{name}.txt", size=1)
         watched.send(key, address, Effect.WRITE, bucket="ann-1", key=f"{name}.txt", sample=sample)
     watched.passes(1)
 
@@ -127,8 +127,9 @@ def test_honest_heavy_clients_raise_nothing_even_from_a_new_network() -> None:
         names = range(300 * minute, 300 * minute + 300)
         for name in names:  # encrypted chunks are written, checked, and never changed
             watched.send(backup, AWAY, Effect.WRITE, bucket="bak-1", key=str(name), sample=draw.randbytes(SAMPLE_BYTES))
-            watched.send(backup, AWAY, Effect.READ, bucket="bak-1", key=str(name))
+            watched.send(backup, AWAY, Effect.READ, bucket="bak-1", key=str(name), size=1)
             watched.send(backup, AWAY, Effect.LIST, bucket=f"bak-{name}")
+            watched.send(store, AWAY, Effect.READ, bucket="db-1", key=str(name % 300))  # a HEAD reads nothing
             watched.send(store, AWAY, Effect.WRITE, bucket="db-1", key=str(name % 300), sample=NOISE)
         rewrite(watched, editor, AWAY, names, TEXT if minute % 2 else b"\xff\xd8\xff" + NOISE[3:])
         rewrite(watched, store, AWAY, [name % 20 for name in names], NOISE)

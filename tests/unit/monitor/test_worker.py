@@ -1,4 +1,4 @@
-"""The monitors of several nodes over real metadata. Tests run each worker by hand."""
+"""Several monitors over the real metadata of one node. Tests run each worker by hand."""
 
 from __future__ import annotations
 
@@ -25,29 +25,28 @@ from dwd.monitor.rpc.reports import decode_report, encode_report
 from dwd.monitor.worker import Monitor
 from tests.twins.memory_trail import MemoryTrail
 from tests.twins.meta_nodes import CLOCK, Node, running, soon
-from tests.twins.waiting import until
 from tests.twins.watched import WRONG, knock
 
 AWAY = "203.0.113.7"
 
 
 class Nodes:
-    """It is also the `Leaders` of its monitors. Only the first node votes, so that one leads throughout."""
+    """It is also the `Leaders` of its monitors."""
 
     def __init__(self, nodes: dict[NodeId, Node]) -> None:
         self.meta, self.trail = nodes[NodeId(1)].client, MemoryTrail()
         self.findings, self.told = Findings(self.trail, self.trail), 0
         self.trouble: DwError | None = None
         self.monitors: list[Monitor] = []
-        self._seams: list[Seam] = []
+        self.seams: list[Seam] = []
 
     def start(self, *, leading: bool) -> Monitor:
         """All monitors share one copy of control. Those that are not `leading` are told that another node leads."""
         meta = self.meta if leading else _Following(self.meta)
         monitor = Monitor(meta=meta, leader=lambda: NodeId(1), leaders=self, findings=self.findings, clock=CLOCK)  # type: ignore[arg-type]
         self.monitors.append(monitor)
-        self._seams.append(Seam())
-        monitor.sentry.plug(self._seams[-1])
+        self.seams.append(Seam())
+        monitor.sentry.plug(self.seams[-1])
         monitor.follow()
         return monitor
 
@@ -77,7 +76,7 @@ class Nodes:
 
     def send(self, at: int, key: str = "KEYU", failure: str = "", *, canary: bool = False) -> str:
         request = Request(door=Door.S3, address=AWAY, credential=key, canary=canary)
-        return knock(self._seams[at], request, "user/u", failure)
+        return knock(self.seams[at], request, "user/u", failure)
 
     async def guess(self, times: int, key: str = "KEYU") -> None:
         for number in range(times):
@@ -120,6 +119,7 @@ async def test_failures_at_all_nodes_add_up_to_a_lockout_that_outlasts_a_restart
 
 
 async def test_idle_nodes_send_nothing_and_steady_traffic_writes_nothing(nodes: Nodes) -> None:
+    knock(nodes.seams[1], Request(door=Door.S3, address=AWAY), "")  # a load balancer's probe
     await nodes.work()
     assert not nodes.told
     positions = []
@@ -194,7 +194,7 @@ async def test_accounts_that_are_not_used_any_more_are_forgotten(nodes: Nodes) -
     assert (store.familiar("user/ux").since_ms, store.familiar("user/u").since_ms) == (1, 0)
     nodes.send(1)
     await nodes.work()
-    await until(lambda: store.familiar("user/ux") == Familiar())
+    assert store.familiar("user/ux") == Familiar()
 
 
 async def test_rehearsal_locks_the_canary_at_once_and_leaves_no_trace(nodes: Nodes) -> None:
