@@ -1,4 +1,4 @@
-"""Check the pages people read: every module, function, file, link and command exists, and their lines fit.
+"""Check the pages people read: every module, function, test, file, link and command exists, and their lines fit.
 
 Looked at are the pages directly below `docs/`, in `docs/design/` and in `docs/how-to/`. Decisions
 (`docs/adr`) and history (`docs/history`) tell what was, and are left alone; generated pages are checked where they are
@@ -23,6 +23,7 @@ TOP = ("dwd", "dwctl", "tests", "tools", "perf", "proto", "deploy", "docs", "exa
 _PATH = re.compile(rf"(?<![\w/.-])(?:{'|'.join(TOP)})/[\w./{{}},*-]+")
 _DOTTED = re.compile(r"(?<![\w/.-])(?:dwd|dwctl)(?:\.\w+)+")
 _FILE = re.compile(r"`((?:\w+/)*\w+\.py)`")
+_TEST = re.compile(r"`(test_\w+)`")
 _LINK = re.compile(r"\]\(([^)#:]+)(?:#[^)]*)?\)")
 _METRIC = re.compile(r"\"(dwd(?:\.[a-z_0-9]+)+)\"")
 _FILES = {"toml", "service", "log", "md", "json"}
@@ -68,6 +69,7 @@ def breaches_in(root: Path, page: Path, line: str, metrics: set[str]) -> Iterato
         name = match[0]
         if name.split(".")[1] not in _FILES and name not in metrics and not exists(root, name):
             yield f"no such module or name in one: {name}"
+    yield from (f"no such test: {name}" for name in _TEST.findall(line) if name not in tests_in(root))
     for match in _LINK.finditer(line):
         if not (page.parent / match[1]).exists():
             yield f"no such page: {match[1]}"
@@ -116,6 +118,12 @@ def defined(body: list[ast.stmt], within: str = "") -> Iterator[str]:
                 yield within + name
             case _:
                 pass
+
+
+@cache
+def tests_in(root: Path) -> frozenset[str]:
+    files = root.glob("tests/**/*.py")
+    return frozenset(name for path in files for name in re.findall(r"def (test_\w+)", path.read_text()))
 
 
 def metric_names(root: Path) -> set[str]:

@@ -70,6 +70,7 @@ def test_nothing_is_found_when_all_that_is_named_exists(tree: Path, text: str) -
         ("`dwd/gateway/gone.py`", "dwd/gateway/gone.py"),
         ("`dwd/{gateway,gone}/server.py`", "dwd/gone/server.py"),
         ("`gone/server.py`", "gone/server.py"),
+        ("`test_that_is_gone`", "test_that_is_gone"),
         ("[there](gone.md)", "gone.md"),
         ("x" * 121, "121 columns"),
     ],
