@@ -16,7 +16,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from tests.console.visitor import ANSWER_SECONDS, Seen, Visitor
-from tests.integration.harness import Cluster, running
+from tests.integration.harness import Cluster, Ran, running
 
 SECRET = b"what only the victim may read"
 PRIVATE = "/victim/private"
@@ -78,6 +78,12 @@ class Target:
         """Returns method, path and description of all that the REST API says it has."""
         paths = send(self.rest_address, "GET", "/api/v1/openapi.json").json["paths"]
         return [(method.upper(), path, one) for path, methods in paths.items() for method, one in methods.items()]
+
+    def import_from(self, endpoint: str) -> Ran:
+        """Has the node plan an import of the bucket `latest` from a remote at this address."""
+        remote = {"endpoint": endpoint, "access_key": "a", "secret_key": "b", "source": "stored"}
+        assert self.rest("admin", "PUT", "/remotes/other", remote).status == 200
+        return self.cluster.dwctl("bucket", "import", "s3://latest", "mallory", "--remote=other", "--dry-run")
 
     def is_unharmed(self) -> bool:
         return self.s3("victim", "GET", PRIVATE).body == SECRET

@@ -12,17 +12,26 @@ import json
 import re
 import socket
 from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from itertools import count
+from pathlib import Path
+from threading import Thread
+from typing import Any
 from urllib.parse import quote
 
 import pytest
 
+from dwd.runtime.clock import SystemClock
 from tests.console.visitor import Seen
 from tests.integration.clients import client_at
 from tests.integration.harness import until
 from tests.integration.owasp import PRIVATE, SECRET, Target, attacked, send
+from tests.twins.advisory_sources import CRITICAL, PUBLIC_KEY, osv, write_database
 
 pytestmark = pytest.mark.integration
 PUBLIC = {"/api/v1/openapi.json", "/metrics", "/health/live", "/health/started", "/health/ready", "/health/region"}
+FAR = "127.66.0.1"
+"""An address of loopback in a network that the victim has never used."""
 MARKUP = "<script>alert(1)</script>\"'><img src=x onerror=alert(1)>{{7*7}}"
 
 
@@ -52,7 +61,7 @@ def filled(path: str) -> str:
     return re.sub(r"\{\w+\}", "victim", path.removeprefix("/api/v1"))
 
 
-# -- A01 Broken access control, API1 objects, API3 properties, API5 functions, API7 forgery by the server -----
+# -- A01 Broken access control, API1 objects, API3 properties, API5 functions, API7 forgery by the server -------------
 
 
 @pytest.mark.parametrize(
@@ -147,10 +156,7 @@ def test_api5_auditor_reads_no_contents(target: Target) -> None:
 @pytest.mark.parametrize("host", ["0.0.0.0", "[::ffff:0.0.0.0]"])
 def test_a01_api7_remote_at_a_forbidden_address_is_never_called(target: Target, host: str) -> None:
     """These are forbidden as the metadata services of clouds are, and stay on this machine if the guard breaks."""
-    endpoint = f"http://{host}:{target.s3_address.rpartition(':')[2]}"
-    remote = {"endpoint": endpoint, "access_key": "a", "secret_key": "b", "source": "stored"}
-    assert target.rest("admin", "PUT", "/remotes/cloud", remote).status == 200
-    planned = target.cluster.dwctl("bucket", "import", "s3://latest", "mallory", "--remote=cloud", "--dry-run")
+    planned = target.import_from(f"http://{host}:{target.s3_address.rpartition(':')[2]}")
     assert "outgoing.address_refused" in planned.out + planned.err
 
 
@@ -187,6 +193,18 @@ def test_api9_only_probes_and_descriptions_are_open_and_no_other_version_answers
     for path in ("/api/v0/users", "/api/v2/users", "/api/users", "/debug/pprof", "/.env", "/admin"):
         headers = {"Authorization": f"Bearer {target.tokens['admin']}"}
         assert send(target.rest_address, "GET", path, headers=headers).status == 404
+
+
+# -- A03 Failures of the supply chain ---------------------------------------------------------------------------------
+
+
+def test_a03_flaw_in_a_library_that_the_node_runs_is_found(target: Target, tmp_path: Path) -> None:
+    flaw = osv("GHSA-1", "aiohttp", vector=CRITICAL)
+    database = write_database(tmp_path / "db", flaw, as_of_unix_ms=SystemClock().unix_ms())
+    target.cluster.env["XDG_STATE_HOME"] = str(tmp_path)
+    words = ("security", "scan", "--nodes", "--db", str(database), "--public-key", PUBLIC_KEY)
+    ran = until("the node tells what it runs", lambda: not (ran := target.cluster.dwctl(*words)).json["doubts"] and ran)
+    assert (ran.code, [one["id"] for one in ran.json["findings"]]) == (1, ["GHSA-1"])
 
 
 # -- A04 Cryptographic failures ---------------------------------------------------------------------------------------
@@ -312,6 +330,13 @@ def test_a07_api2_signature_holds_only_for_its_own_request(target: Target) -> No
         assert told(answer) == (403, "SignatureDoesNotMatch")
 
 
+def test_a07_api2_guesser_is_locked_out_and_the_owner_is_not(target: Target) -> None:
+    key, _ = target.keys["victim"]
+    guesses = ((key, f"guess {number}") for number in count())
+    until("it is locked out", lambda: b"locked" in target.s3(next(guesses), "GET", PRIVATE, source=FAR).body)
+    assert told(target.s3("victim", "GET", PRIVATE, source=FAR)) == (403, "InvalidAccessKeyId")
+
+
 def test_a07_api2_revoked_token_ends_its_session_in_the_console(target: Target) -> None:
     token = target.rest("admin", "POST", "/tokens", {"name": "stolen", "role": "operator"}).json
     visitor = target.in_console("stolen", token["secret"])
@@ -327,6 +352,41 @@ def test_a07_api2_revoked_token_ends_its_session_in_the_console(target: Target) 
 def test_a08_body_that_was_changed_on_its_way_is_not_stored(target: Target) -> None:
     headers = target.signed("victim", "PUT", PRIVATE, b"pay 10")
     assert told(send(target.s3_address, "PUT", PRIVATE, b"pay 99", headers)) == (400, "XAmzContentSHA256Mismatch")
+
+
+# -- A09 Failures of logging and alerting -----------------------------------------------------------------------------
+
+
+def test_a09_refusal_and_change_of_rights_are_in_the_trail_with_who_and_from_where(target: Target) -> None:
+    def recorded(request_id: str) -> Any:
+        return target.cluster.dwctl("audit", "query", "--request-id", request_id, "--kind=admin").good().json["records"]
+
+    refusal = target.s3("mallory", "DELETE", "/victim?cors", source="127.0.0.9").headers["x-amz-request-id"]
+    change = target.rest("admin", "POST", "/users", {"name": "second", "admin": True}).headers["X-Request-Id"]
+    (refused,) = until("the refusal is recorded", lambda: recorded(refusal))
+    assert (refused["user"], refused["address"], refused["outcome"]) == ("user/mallory", "127.0.0.9", "refused")
+    assert "second" in str(until("the change is recorded", lambda: recorded(change)))
+
+
+# -- API10 Unsafe use of the APIs of others ---------------------------------------------------------------------------
+
+
+def test_api10_redirect_of_a_remote_is_not_followed(target: Target) -> None:
+    asked: list[str] = []
+
+    class Redirecting(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            asked.append(self.path)
+            self.send_response_only(307)
+            self.send_header("Location", "/elsewhere")
+            self.end_headers()
+
+    with HTTPServer(("127.0.0.1", 0), Redirecting) as server:
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        planned = target.import_from(f"http://127.0.0.1:{server.server_port}")
+        server.shutdown()
+    assert planned.code != 0
+    assert {path.partition("?")[0] for path in asked} == {"/latest/"}
 
 
 # -- A10 Mishandling of exceptional conditions ------------------------------------------------------------------------
