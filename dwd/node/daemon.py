@@ -27,6 +27,7 @@ from dwd.node.listeners import Listeners
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.ports import Ports
+from dwd.node.recoveries import audit as audit_recovery
 from dwd.node.storage import Storage
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.notify import Notifier
@@ -69,6 +70,7 @@ class Daemon:
         await network.require_alone()
         storage = await stack.enter_async_context(Storage.open(essentials))
         metadata = await stack.enter_async_context(Metadata.open(essentials, network, storage.log))
+        audit_recovery(essentials.files, essentials.paths, essentials.identity.credential, metadata.trail)
         history = await stack.enter_async_context(NodeHistory.open(essentials, network, metadata))
         collector = await stack.enter_async_context(tracing_to_collector(self._settings, metadata.client.view))
         background = await stack.enter_async_context(Background.open(essentials, network, storage, metadata))

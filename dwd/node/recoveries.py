@@ -11,6 +11,8 @@ from datetime import datetime
 
 import structlog
 
+from dwd.audit.ports import Trail
+from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.base.errors import DwError
 from dwd.node.paths import Paths
 from dwd.runtime.files import Files
@@ -19,6 +21,7 @@ from dwd.security.credentials import Credential
 from dwd.security.peers import load_certificate
 
 KEPT_MAX = 50
+ACTION = "node:RecoverIdentity"
 _log = structlog.get_logger("dwd.node")
 
 
@@ -61,10 +64,29 @@ def tell(files: Files, paths: Paths) -> None:
         _log.warning("this node's certificate was recovered", **asdict(one))
 
 
+def audit(files: Files, paths: Paths, credential: Credential, trail: Trail) -> None:
+    """Tell the audit trail when the daemon starts with a recovered certificate. It does so at each such start."""
+    if (recovery := _recovery_of(files, paths, credential)) is not None:
+        trail.note(
+            Act(
+                at_ms=recovery.unix_ms,
+                kind=Kind.ADMIN,
+                outcome=Outcome.OK,
+                action=ACTION,
+                user=f"host/{recovery.user}",
+                certificate=recovery.serial,
+                detail=json.dumps(asdict(recovery)),
+            )
+        )
+
+
 def recovered_since(files: Files, paths: Paths, credential: Credential) -> datetime | None:
     """Return when the node's certificate begins, if it is one that a recovery made; None of any other."""
-    certificate = load_certificate(credential.certificate)
-    serial = f"{certificate.serial_number:x}"
-    if any(one.serial == serial for one in recoveries(files, paths)):
-        return certificate.not_valid_before_utc
-    return None
+    if _recovery_of(files, paths, credential) is None:
+        return None
+    return load_certificate(credential.certificate).not_valid_before_utc
+
+
+def _recovery_of(files: Files, paths: Paths, credential: Credential) -> Recovery | None:
+    serial = f"{load_certificate(credential.certificate).serial_number:x}"
+    return next((one for one in recoveries(files, paths) if one.serial == serial), None)

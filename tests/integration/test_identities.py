@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import re
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -40,6 +41,12 @@ def is_ready(three: Faulty, name: str) -> bool:
         return bool(answer.status == 200)
 
 
+def recoveries_in_trail(three: Faulty) -> int:
+    """Reads the replica of n1 from its disk: the operator's certificate has run out too, so dwctl cannot ask."""
+    stored = b"".join(file.read_bytes() for file in three.data("n1").glob("groups/*/*/state.db*"))
+    return len(set(re.findall(rb'(?s)node:RecoverIdentity.{1,400}?"serial": "(\w+)"', stored)))
+
+
 def days_left(three: Faulty, name: str, skewed: SkewedClock) -> float:
     found = identities.load(three.root / name / "identity", clock=skewed)
     return identities.certificate_life(found).seconds_left(skewed.unix_ms()) / 86_400
@@ -75,6 +82,7 @@ def test_a_cluster_whose_certificates_all_ran_out_serves_again(three: Faulty, mo
         until(f"{name} has renewed its certificate", lambda name=name: days_left(three, name, skewed) > 89)
         assert "this node's certificate was recovered" in three.log(name)
         assert "PRIVATE KEY" not in three.log(name)
+    until("the trail has the three recoveries", lambda: recoveries_in_trail(three) >= 3)
 
     now = botocore.auth.get_current_datetime
     monkeypatch.setattr(

@@ -19,7 +19,7 @@ from dwd.meta.core.control.rows import Domain, NodeAddresses, NodeStanding
 from dwd.node import recover_identity as module
 from dwd.node.paths import Paths, claim_data
 from dwd.node.recover_identity import RecoveredIdentity, become_owner, recover_identity
-from dwd.node.recoveries import KEPT_MAX, Recovery, record, recovered_since, recoveries
+from dwd.node.recoveries import KEPT_MAX, Recovery, audit, record, recovered_since, recoveries
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
 from dwd.security import identity as identities
@@ -31,6 +31,7 @@ from dwd.security.peers import load_certificate
 from dwd.security.sealing import new_sealing_key
 from dwd.security.trust import authority_name
 from tests.twins.manual_clock import ManualClock
+from tests.twins.memory_trail import MemoryTrail
 from tests.twins.meta_group import CLUSTER, Group
 
 DAY = 86_400
@@ -131,6 +132,15 @@ def test_a_certificate_for_a_day_is_made_and_recorded_when_it_had_run_out(machin
     assert any("2030-03" in line for line in done.checked)
     assert recovered_since(FILES, machine.paths, loaded.credential) == before.not_valid_before_utc
     assert recovered_since(FILES, machine.paths, machine.identity.credential) is None
+
+
+def test_audit_trail_is_told_of_a_recovered_certificate_and_of_no_other(machine: Machine) -> None:
+    machine.clock.advance(200 * DAY)
+    done, trail = machine.recover(), MemoryTrail(machine.clock)
+    for identity in (machine.identity, done.identity):
+        audit(FILES, machine.paths, identity.credential, trail)
+    (act,) = trail.acts
+    assert (act.action, act.certificate) == ("node:RecoverIdentity", done.recovery.serial)
 
 
 def test_it_is_done_again_when_the_day_passed_before_the_quorum_was_there(machine: Machine) -> None:
