@@ -91,7 +91,7 @@ def test_confined_operator_works_on_their_buckets_and_on_nothing_else(make_clust
     ):
         cluster.dwctl(*line.split(), "--context", ann).good()
     assert [one["name"] for one in cluster.dwctl("bucket", "list", "--context", ann).good().json["buckets"]] == ["ours"]
-    for line in (f"object put theirs k {files}/k", "bucket empty theirs --yes", "audit query --bucket ours", "console"):
+    for line in (f"object put theirs k {files}/k", "bucket empty theirs --yes", "user list", "console"):
         assert refused(cluster, ann, *line.split()) == "access.scope"
     assert cluster.dwctl("operator", "show", "ann").good().json["buckets"] == ["ours"]
 
