@@ -38,6 +38,7 @@ QUICK = {
     "history": "--quick",
     "alerts": "",
     "seeing": "",
+    "trust": "--rounds 2 --seconds 1",
     "monitor": "--seconds 2",
     "audit": "--records 200_000",
     "hipaa": "--rounds 1",
