@@ -64,7 +64,9 @@ class Bench:
         with self._meter.timed() as used:
             done = self._load(bucket, verb, "stored" if verb == "get" else f"put-{self._puts}", seconds, WITHOUT_NUMBER)
             time.sleep(SETTLE_SECONDS)
-        return sum(used.without(self._idle).seconds.values()) / len(done.latencies) * 1e3, len(done.latencies) / done.seconds
+        return sum(used.without(self._idle).seconds.values()) / len(done.latencies) * 1e3, len(
+            done.latencies
+        ) / done.seconds
 
     def _load(self, bucket: str, verb: str, prefix: str, seconds: float, count: int) -> s3_load.Result:
         s3 = self._cluster.s3
