@@ -8,7 +8,6 @@ it is found only when somebody looks.
 from __future__ import annotations
 
 from collections import deque
-from itertools import islice
 
 from dwd.base.errors import Corrupt, NotFound, Unavailable
 from dwd.base.ids import GroupId
@@ -40,10 +39,13 @@ class ScanWorker:
         self._left: deque[GroupId] = deque()
 
     async def work(self) -> Progress:
-        self._left.extendleft(self._audit.scan_first.difference(islice(self._left, 2)))
-        self._audit.scan_first.clear()
         if not self._left:
             self._left.extend(self._host.groups())
+        while self._audit.scan_first:
+            group = self._audit.scan_first.pop()
+            if group in self._left:
+                self._left.remove(group)
+            self._left.appendleft(group)
         while self._left:
             group = self._left[0]
             step = await self._step(group)

@@ -225,3 +225,17 @@ async def test_full_disk_and_a_malformed_act_hold_nothing_up(world: World) -> No
         world.quorum = True
         await recorder.flush()
     assert [one.action for one in world.acts()] == ["s3:PutObject", LOST_ACTION, "s3:PutObject"]
+
+
+@virtually
+async def test_acts_are_spooled_when_they_come_during_a_write_and_the_node_stops(world: World) -> None:
+    loop: Any = asyncio.get_running_loop()
+    world.quorum, loop.work_seconds = False, lambda: 5.0
+    async with world.daemon() as recorder:
+        for one in acts(3):
+            recorder.note(one)
+            await asyncio.sleep(1)
+    world.quorum, loop.work_seconds = True, lambda: 0.0
+    async with world.daemon() as recorder:
+        await recorder.flush()
+    assert world.acts() == acts(3)

@@ -11,9 +11,10 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, OutcomeUnknown, Unavailable
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId, Stamp
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, ReplicaId, Stamp
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses, NodeRow
 from dwd.meta.core.pins import Pin, encode_pin, setting_of
+from dwd.meta.core.trail.commands import FOUNDED_KIND
 from dwd.meta.workers.membership import (
     REFUSED_SECONDS_MAX,
     REFUSED_SECONDS_MIN,
@@ -64,13 +65,15 @@ class Cluster:
         self.held: dict[GroupId, asyncio.Event] = {}
         """Groups whose changes take until the event."""
         self.clock = ManualClock()
+        self.kinds_of_records: set[str] = set()
         view: Any = SimpleNamespace(
+            has_records=self.kinds_of_records.__contains__,
             topology=lambda: SimpleNamespace(
                 nodes=tuple(self.nodes.values()),
                 node=self.nodes.get,
                 shard_map=ONE_SHARD,
                 setting=lambda name: self.settings.get(name, ""),
-            )
+            ),
         )
         self.worker = MembershipWorker(
             node=NodeId(1),
@@ -131,6 +134,15 @@ class Cluster:
     def _maybe_raise(self, name: str) -> None:
         if self.errors[name]:
             raise self.errors[name].pop(0)
+
+
+async def test_audit_trail_gets_no_members_until_control_knows_that_it_exists() -> None:
+    cluster = Cluster({AUDIT_GROUP: voters(1)}, [row(1), row(2), row(3)])
+    await cluster.worker.work()
+    assert cluster.done == []
+    cluster.kinds_of_records.add(FOUNDED_KIND)
+    await cluster.worker.work()
+    assert cluster.done[0] == ("create", AUDIT_GROUP, 2)
 
 
 async def test_witness_comes_back_as_one_when_its_replica_is_lost() -> None:
