@@ -127,7 +127,7 @@ async def measure(folder: Path, options: argparse.Namespace) -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--records", type=int, default=1_000_000)
+    parser.add_argument("--records", type=int, default=500_000)
     parser.add_argument("--days", type=int, default=30, help="the records are spread evenly over so many")
     parser.add_argument("--users", type=int, default=1_000)
     parser.add_argument("--dir", type=Path, help="where databases are made (removed afterwards); default: a new one")
