@@ -67,6 +67,16 @@ def duties_of(stored: Stored, bucket: str) -> Duties:
     return _NONE if found == _NONE else found
 
 
+def require_class(duties: Duties, bucket: str, classes: Classes) -> None:
+    """Raises PermissionDenied classification.required."""
+    if duties.needs_class and not classes:
+        raise PermissionDenied(
+            UNCLASSIFIED,
+            f"bucket {bucket} is under SOC 2, and no label gives this object a data class",
+            hint=f"an operator gives one with `dwctl compliance classify {bucket} CLASS`",
+        )
+
+
 class WriteScreen:
     """Implements `dwd.objects.screen_port.Screen`. Each process that stores objects has one."""
 
@@ -81,12 +91,7 @@ class WriteScreen:
         duties = self._duties(bucket)
         if duties is _NONE:
             return False
-        if duties.needs_class and not self._classes(bucket, key, headers):
-            raise PermissionDenied(
-                UNCLASSIFIED,
-                f"bucket {bucket} is under SOC 2, and no label gives this object a data class",
-                hint=f"an operator gives one with `dwctl compliance classify {bucket} CLASS`",
-            )
+        require_class(duties, bucket, self._classes(bucket, key, headers))
         return self._admit_texts(duties, bucket, key, headers, (key, *headers.system.values(), headers.content_type))
 
     def admit_tags(self, bucket: str, key: str, headers: ObjectHeaders) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from contextlib import suppress
 from functools import lru_cache
 
 from dwd.base.crypto_policy import TLS_SUITES, TLS_VERSION_MIN
@@ -27,6 +28,24 @@ def client_context(authority: bytes = b"", *, system_too: bool = False) -> ssl.S
     if system_too or not authority:
         context.load_default_certs()
     return context
+
+
+def shakes_hands(server: ssl.SSLContext, suites: str) -> bool:
+    """Returns whether the server takes a client of TLS 1.2 that offers these suites. All of it happens in memory."""
+    offering = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    offering.check_hostname, offering.verify_mode = False, ssl.CERT_NONE
+    offering.maximum_version = ssl.TLSVersion.TLSv1_2
+    offering.set_ciphers(suites)
+    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client, served = offering.wrap_bio(back, there), server.wrap_bio(there, back, server_side=True)
+    try:
+        for end in (client, served, client):
+            with suppress(ssl.SSLWantReadError):
+                end.do_handshake()
+        served.do_handshake()
+    except ssl.SSLError:
+        return False
+    return True
 
 
 def _restricted(context: ssl.SSLContext) -> ssl.SSLContext:

@@ -75,6 +75,14 @@ def configure(
     _adopt_standard_logging(target, shared, render, max(level.number, logging.WARNING))
 
 
+def rendered(event: str, **fields: object) -> str:
+    """Returns the line that this process would write for an event, and writes nothing."""
+    line: Any = {"event": event, **fields}
+    for processor in structlog.get_config()["processors"]:
+        line = processor(None, "info", line)
+    return str(line)
+
+
 def redact(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
     """Replace the values of secret-bearing keys."""
     for key, value in event.items():
