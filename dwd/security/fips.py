@@ -86,7 +86,7 @@ class OpenSsl:
 
     def _provider_of(self, kind: str, algorithm: bytes) -> bytes:
         fetched = c_void_p(self._call(f"EVP_{kind}_fetch", c_void_p, None, algorithm, None))
-        if not fetched:
+        if fetched.value is None:
             self._call("ERR_clear_error", None)
             return b""
         provider = c_void_p(self._call(f"EVP_{kind}_get0_provider", c_void_p, fetched))

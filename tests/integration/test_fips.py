@@ -1,4 +1,4 @@
-"""A node on a real FIPS provider, configured as the how-to page says. DWD_FIPS_MODULE is the path of its fips.so."""
+"""A node on a real FIPS provider, configured as the how-to page says. FIPS_MODULE is the path of its fips.so."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ import pytest
 from tests.integration.clients import client_at
 from tests.integration.harness import Cluster
 
-MODULE = os.environ.get("DWD_FIPS_MODULE", "")
+MODULE = os.environ.get("FIPS_MODULE", "")
 PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "run-in-fips-mode.md"
 
 
 @pytest.mark.campaign
-@pytest.mark.skipif(not MODULE, reason="DWD_FIPS_MODULE names no provider")
+@pytest.mark.skipif(not MODULE, reason="FIPS_MODULE names no provider")
 def test_node_serves_in_fips_mode_and_does_not_start_without_the_provider(
     make_cluster: Callable[..., Cluster], tmp_path: Path
 ) -> None:

@@ -98,16 +98,15 @@ class DisposalKind:
 
     async def _take_stock(self, job: RunningJob, stock: Stock) -> None:
         disposal, listing = self._read(job.arguments)
-        inventory = from_json(Inventory, job.cursor) if job.cursor else None
+        if job.cursor:
+            inventory = from_json(Inventory, job.cursor)
+        else:
+            await self._bucket(job, listing)  # brings this node's copy of the classes up to date
+            until = await time_of_shards(job, listing)
+            inventory = Inventory(until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classes())
         more = True
         while more:
-            bucket = await self._bucket(job, listing)
-            inventory = inventory or Inventory(
-                until=await time_of_shards(job, listing),
-                as_of_ms=listing.clock.unix_ms(),
-                classes=stock.classes(),
-            )
-            page = await listing.page(bucket, inventory.key, inventory.version)
+            page = await listing.page(await self._bucket(job, listing), inventory.key, inventory.version)
             inventory, more = await stock.add(inventory, page), page.more
             await job.report(done=inventory.versions, cursor=to_json(inventory) if more else None)
         if not inventory.versions:
@@ -131,7 +130,7 @@ class DisposalKind:
                 message = "versions of the inventory are still there, because they were locked meanwhile"
                 raise Conflict("disposal.incomplete", message, hint="start the job again for what can go")
 
-    async def _collect(self, job: RunningJob, _: Stock) -> None:
+    async def _collect(self, job: RunningJob, _stock: Stock) -> None:
         """Large objects give up their blocks bit by bit. Only after that does the collector's queue tell all."""
         _, listing = self._read(job.arguments)
         meta, bucket = listing.meta, listing.wish.bucket

@@ -44,7 +44,8 @@ def of_this_host() -> tuple[str, Place, ssl.SSLContext | None]:
     profile = "" if keys_in_environment(os.environ) else said("AWS_PROFILE") or DEFAULT_PROFILE
     try:
         keys = host_keys(profile)
-        authority = client_context(Path(bundle).read_bytes()) if (bundle := said("AWS_CA_BUNDLE")) else None
+        # With the newline, an empty file is an error and does not stand for the authorities of the system.
+        authority = client_context(Path(bundle).read_bytes() + b"\n") if (bundle := said("AWS_CA_BUNDLE")) else None
     except NotFound as error:
         hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
         raise Unauthenticated("remote.no_keys", f"no keys for S3 were found: {error.message}", hint=hint) from error
