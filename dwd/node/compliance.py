@@ -12,14 +12,18 @@ from pathlib import Path
 from dwd.admin.rpc.compliance.door import CanaryDoor
 from dwd.admin.settings.catalogue import CATALOGUE
 from dwd.base.compliance import Check, CheckId
+from dwd.classification.crypto import KeyAges
 from dwd.compliance.assessor import Assessor
 from dwd.compliance.canary import Canary, S3Door
 from dwd.compliance.checks.access import AccessChecks
+from dwd.compliance.checks.classes import ClassChecks
 from dwd.compliance.checks.continuity import ContinuityChecks
+from dwd.compliance.checks.crypto import CryptoChecks
 from dwd.compliance.checks.data import DataChecks
-from dwd.compliance.checks.table import own_checks
+from dwd.compliance.checks.table import class_checks, own_checks
 from dwd.compliance.checks.trail import TrailChecks
 from dwd.compliance.enforcer import Enforcer
+from dwd.compliance.guards import is_under_a_framework
 from dwd.compliance.parts import ComplianceParts
 from dwd.compliance.register import Register
 from dwd.compliance.rounds import Rounds
@@ -51,8 +55,24 @@ def enforcing(background: Background, monitor: Monitor) -> ComplianceParts:
         TrailChecks(view=view, clock=clock, canary=canary, seam=seam, trail=trail, reader=reader, watch=watch),
         ContinuityChecks(dr=background.dr, canary=canary, safeguards=safeguards),
     )
+    checks |= class_checks(ClassChecks(view=view, objects=background.dr.objects), _crypto(background))
     assessor = Assessor(checks, meta=meta, clock=clock, trail=trail)
     return ComplianceParts(assessor=assessor, canary=canary, register=register, sessions=sessions, watch=watch)
+
+
+def _crypto(background: Background) -> CryptoChecks:
+    """Plugs in the refusal of old access keys, and returns the checks."""
+    essentials, meta = background.essentials, background.metadata.client
+    ages = KeyAges(meta, essentials.clock, lambda: background.network.certificate.standing().life)
+    essentials.seam.checks.append(
+        lambda request: ages.check(request) if is_under_a_framework(meta.view, request.bucket) else None
+    )
+    return CryptoChecks(
+        ages=ages,
+        cluster=essentials.identity.cluster_id,
+        clock=essentials.clock,
+        signature_v2=essentials.settings.s3.signature_v2,
+    )
 
 
 @asynccontextmanager

@@ -74,6 +74,7 @@ INSTEAD = (
     Line("bucket rules test photos cats/tom.jpg file"),
     Line("cluster tier show", {"SettingValue.name": TIER_SETTING}),
     Line("cluster verify", {"JobInfo.result": json.dumps(COUNTS)}),
+    Line("compliance proposal accept p5f0c81d2e4", {"ClassProposal.name": "p5f0c81d2e4"}),
     Line("config show n2"),
     Line(
         "console",

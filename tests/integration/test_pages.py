@@ -81,6 +81,12 @@ def test_pages_about_objectives_work_as_they_are_written(three: Machines) -> Non
 def test_page_about_verifying_the_trail_works_as_it_is_written(three: Machines) -> None:
     page = how_to(three, "verify-the-audit-trail")
     page.values = {"1042": "1", " --follow": "", "2026-01-01": "1d"}
+def test_pages_about_data_classes_work_as_they_are_written(three: Machines) -> None:
+    how_to(three, "classify-data").through()
+    three.run("echo notes > notes.txt")
+    page = how_to(three, "keep-and-dispose-of-data")
+    page.through("certificate list")
+    page.values["j142"] = ask(three, "compliance certificate list")["disposals"][0]["job"]
     page.through()
 
 

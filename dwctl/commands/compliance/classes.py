@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from dwctl.commands.compliance.frameworks import TEST_SECONDS, agree_to
 from dwctl.output import confirm
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
+from dwd.base.compliance import Framework
+from dwd.base.errors import NotFound
 from dwd.base.units import first_few, format_period, format_time, parse_period
 
 if TYPE_CHECKING:
@@ -23,6 +27,10 @@ app.add_typer(hold_app, name="hold")
 app.add_typer(proposal_app, name="proposal")
 
 CLASSES = "public, internal, confidential, phi or pci"
+FRAMEWORKS = {"phi": Framework.HIPAA, "pci": Framework.PCI}
+EnforceFlag = Annotated[
+    bool, typer.Option("--enforce/--no-enforce", help="With phi or pci, also enable HIPAA or PCI-DSS for the bucket.")
+]
 ClassArgument = Annotated[str, typer.Argument(metavar="CLASS", help=f"One of {CLASSES}.")]
 InBucket = Annotated[str, typer.Option(help="Only in this bucket. Default: in all, also those classified later.")]
 Reason = Annotated[str, typer.Option(help="Why. The audit trail keeps it.")]
@@ -41,6 +49,7 @@ def classify(
         bool, typer.Option("--lower", help="Let objects lose a class. Admins only, with --reason.")
     ] = False,
     reason: Reason = "",
+    enforce: EnforceFlag = True,
     yes: YesFlag = False,
     context: ContextOption = None,
     as_json: JsonFlag = False,
@@ -49,8 +58,9 @@ def classify(
     with admin(context) as client:
         label = client.classes_pb.ClassLabel(data_class=data_class, prefix=prefix, tag=tag)
         request = client.classes_pb.ClassifyRequest(bucket=bucket, label=label, lower=lower, reason=reason)
-        _agree(client, yes=yes, classify=request)
-        _show_changes(client.change(client.classes.Classify, request), as_json=as_json)
+        with _classifying(client, request, enforce=enforce, yes=yes, as_json=as_json):
+            changes = client.change(client.classes.Classify, request)
+    _show_changes(changes, as_json=as_json)
 
 
 @app.command(epilog="Example: dwctl compliance classes charts")
@@ -157,17 +167,27 @@ def list_proposals(
 
 @proposal_app.command(epilog="Example: dwctl compliance proposal accept p5f0c81d2e4")
 def accept(
-    name: ProposalArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False
+    name: ProposalArgument,
+    enforce: EnforceFlag = True,
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
 ) -> None:
     """Give the proposed class to the proposed prefix."""
     with admin(context) as client:
         pb = client.classes_pb
         known = client.ask(client.classes.ListClassProposals, pb.ListClassProposalsRequest(dismissed=True)).proposals
-        for one in (one for one in known if one.name == name):
-            label = pb.ClassLabel(data_class=one.data_class, prefix=one.prefix)
-            _agree(client, yes=yes, classify=pb.ClassifyRequest(bucket=one.bucket, label=label))
-        request = pb.DecideClassProposalRequest(name=name, accept=True)
-        _show_changes(client.change(client.classes.DecideClassProposal, request), as_json=as_json)
+        if (found := next((one for one in known if one.name == name), None)) is None:
+            hint = "see `dwctl compliance proposal list`"
+            raise NotFound("classification.no_such_proposal", f"there is no proposal {name!r}", hint=hint)
+        label = pb.ClassLabel(data_class=found.data_class, prefix=found.prefix)
+        with _classifying(
+            client, pb.ClassifyRequest(bucket=found.bucket, label=label), enforce=enforce, yes=yes, as_json=as_json
+        ):
+            changes = client.change(
+                client.classes.DecideClassProposal, pb.DecideClassProposalRequest(name=name, accept=True)
+            )
+    _show_changes(changes, as_json=as_json)
 
 
 @proposal_app.command(epilog="Example: dwctl compliance proposal dismiss p5f0c81d2e4")
@@ -176,6 +196,26 @@ def dismiss(name: ProposalArgument, context: ContextOption = None, as_json: Json
     with admin(context) as client:
         client.change(client.classes.DecideClassProposal, client.classes_pb.DecideClassProposalRequest(name=name))
     output(as_json).value({"name": name, "dismissed": True}, f"dismissed {name}")
+
+
+@contextmanager
+def _classifying(
+    client: AdminClient, asked: classes_pb2.ClassifyRequest, *, enforce: bool, yes: bool, as_json: bool
+) -> Iterator[None]:
+    """Asks all questions before the block gives the class. After it, enables the framework that the class calls for."""
+    _agree(client, yes=yes, classify=asked)
+    framework = FRAMEWORKS.get(asked.label.data_class.lower())
+    if framework is None or not enforce:
+        yield
+        return
+    request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=asked.bucket, reason="classified")
+    plan, sink = client.ask(client.compliance.PlanFramework, request), output(as_json)
+    agree_to(plan, sink, yes=yes)
+    yield
+    if not plan.enabled:
+        sink.note(f"the class is given; enabling {plan.title}")
+        client.change(client.compliance.EnableFramework, request, seconds=TEST_SECONDS)
+        sink.note(f"{plan.title} is enabled; `dwctl compliance status` shows how its checks stand")
 
 
 def _agree(client: AdminClient, warning: str = "", *, yes: bool, **change: Any) -> None:

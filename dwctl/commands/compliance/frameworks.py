@@ -46,9 +46,7 @@ def enable(
         if dry_run:
             sink.value(as_document(plan), "\n".join((*_plan_lines(plan), "dry run: nothing was changed")))
             return
-        if not plan.enabled:
-            sink.note("\n".join(_plan_lines(plan)))
-            confirm(f"Enable {plan.title}?", yes=yes)
+        agree_to(plan, sink, yes=yes)
         found = client.change(client.compliance.EnableFramework, request, seconds=TEST_SECONDS)
     _show(sink, found, f"{plan.title} is enabled")
 
@@ -101,6 +99,13 @@ def sign_in(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         done = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest())
     text = f"{done.who} is signed in; the session ends after {format_duration(done.idle_seconds)} without use"
     output(as_json).value(as_document(done), text)
+
+
+def agree_to(plan: pb.FrameworkPlan, sink: Output, *, yes: bool) -> None:
+    """Shows what will be refused and asks, unless the framework is enabled already."""
+    if not plan.enabled:
+        sink.note("\n".join(_plan_lines(plan)))
+        confirm(f"Enable {plan.title}?", yes=yes)
 
 
 def _plan_lines(plan: pb.FrameworkPlan) -> Iterator[str]:

@@ -7,7 +7,9 @@ from dataclasses import dataclass
 
 from dwd.base.compliance import Check, CheckId, Finding, Scope
 from dwd.compliance.checks.access import AccessChecks
+from dwd.compliance.checks.classes import ClassChecks
 from dwd.compliance.checks.continuity import ContinuityChecks
+from dwd.compliance.checks.crypto import CryptoChecks
 from dwd.compliance.checks.data import DataChecks
 from dwd.compliance.checks.trail import TrailChecks
 
@@ -48,4 +50,16 @@ def own_checks(
         CheckId.BACKUPS: Pair(continuity.backups, continuity.backed_up),
         CheckId.DRILLS: Pair(continuity.drills, continuity.drilled),
         CheckId.AVAILABILITY: Pair(continuity.availability, continuity.available),
+    }
+
+
+def class_checks(classes: ClassChecks, crypto: CryptoChecks) -> dict[CheckId, Check]:
+    return {
+        CheckId.CLASSIFICATION: Pair(classes.classification),
+        CheckId.RETENTION: Pair(classes.retention, classes.keeping),
+        CheckId.DISPOSAL: Pair(classes.disposal),
+        CheckId.PAN_DETECTION: Pair(classes.card_numbers, classes.outside_pci),
+        CheckId.PAN_MASKING: Pair(classes.masking),
+        CheckId.ALGORITHMS: Pair(crypto.algorithms, crypto.weak_signatures),
+        CheckId.KEY_AGE: Pair(crypto.key_age, crypto.old_keys),
     }

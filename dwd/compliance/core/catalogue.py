@@ -38,10 +38,10 @@ CHECKS = {
     CheckId.CLASSIFICATION: Entry(_SOC2, "Writes of data that has no class are refused."),
     CheckId.RETENTION: Entry(_SOC2, "Deleting what a class retains, or what is on hold, is refused."),
     CheckId.DISPOSAL: Entry(_SOC2, "Disposal is proven by a certificate, and refused for what must be kept."),
-    CheckId.PAN_DETECTION: Entry(_PCI, "Card numbers are detected when they are written."),
-    CheckId.PAN_MASKING: Entry(_PCI, "Card numbers are masked in logs."),
+    CheckId.PAN_DETECTION: Entry(_PCI, "Writes of card numbers are refused outside the class pci."),
+    CheckId.PAN_MASKING: Entry(_PCI, "Card numbers are masked in logs, errors and the audit trail."),
     CheckId.ALGORITHMS: Entry(_ISO, "Algorithms that the policy does not allow are refused."),
-    CheckId.KEY_AGE: Entry(_ISO, "Keys are no older than the policy allows."),
+    CheckId.KEY_AGE: Entry(_ISO, "Keys are no older than the policy allows. Older access keys are refused."),
     CheckId.AUDIT_ACCESS: Entry(_HIPAA | _PCI, "Access that cannot be recorded in the audit trail is refused."),
     CheckId.AUDIT_RETENTION: Entry(
         _HIPAA | _PCI, "Keeping the trail for less than 6 years (HIPAA) or 1 year (PCI-DSS) is refused."

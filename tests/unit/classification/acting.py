@@ -12,7 +12,7 @@ from dwd.base.errors import DwError
 from dwd.base.ids import GroupId
 from dwd.classification.classifying import Classifier
 from dwd.classification.core.changes import Selector
-from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.commands import ControlCommand, SetSetting
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ShardCommand
 from dwd.objects.bodies import GivenBody
@@ -28,9 +28,12 @@ MASKED = "411111******1111"
 
 
 class Job(SoloJob):
-    """Its proposals to shards take effect."""
+    """Its proposals take effect."""
 
     node: ObjectNode
+
+    async def control(self, command: ControlCommand) -> Receipt:
+        return await self.node.meta.control(command, deadline=soon())
 
     async def shard(self, group: GroupId, command: ShardCommand) -> Receipt:
         return await self.node.meta.shard(group, command, deadline=soon())

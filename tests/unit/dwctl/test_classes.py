@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from dwd.pb.admin.v1 import classes_pb2 as pb
+from dwd.pb.admin.v1 import compliance_pb2
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
@@ -32,6 +33,17 @@ def test_classify_and_hold_ask_only_when_a_bucket_gains_object_lock(dwctl: Dwctl
     node.answers["PlanClassChange"] = pb.ClassChanges(gain_lock=["charts"])
     assert all("object lock for good" in dwctl("compliance", *line).err for line in lines)
     assert node.changed == ["Classify", "PlaceLegalHold"]
+
+
+def test_class_phi_enables_hipaa_for_the_bucket_after_its_plan_was_agreed_to(dwctl: Dwctl, node: Node) -> None:
+    node.answers |= dict.fromkeys(("PlanClassChange", "Classify"), pb.ClassChanges())
+    node.answers["PlanFramework"] = compliance_pb2.FrameworkPlan(title="HIPAA for charts")
+    node.answers["EnableFramework"] = compliance_pb2.ComplianceStatus()
+    assert "Enable HIPAA for charts?" in dwctl("compliance", "classify", "charts", "phi").err
+    assert dwctl("compliance", "classify", "charts", "phi", "--no-enforce").code == 0
+    assert dwctl("compliance", "classify", "charts", "phi", "--yes").code == 0
+    assert node.changed == ["Classify", "Classify", "EnableFramework"]
+    assert (node.asked[-1][1].framework, node.asked[-1][1].bucket) == ("hipaa", "charts")
 
 
 def test_retain_and_release_always_ask(dwctl: Dwctl, node: Node) -> None:
