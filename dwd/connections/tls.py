@@ -18,9 +18,14 @@ def server_context() -> ssl.SSLContext:
 
 @lru_cache(maxsize=CONTEXTS_KEPT_MAX)
 def client_context(authority: bytes = b"", *, system_too: bool = False) -> ssl.SSLContext:
-    """Returns a shared context that believes `authority` (PEM); without one, the system's authorities.
+    """Does as `new_client_context`, once. Others have the same context, so nobody may change it."""
+    return new_client_context(authority, system_too=system_too)
 
-    Reading the system's takes tens of milliseconds the first time. Raises ssl.SSLError, ValueError.
+
+def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> ssl.SSLContext:
+    """Returns a context that believes `authority` (PEM); without one, the system's authorities.
+
+    Reading the system's takes tens of milliseconds. Raises ssl.SSLError, ValueError.
     """
     context = _restricted(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     if authority:

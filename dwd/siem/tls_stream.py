@@ -16,13 +16,14 @@ import ssl
 from contextlib import suppress
 
 from dwd.connections.http import acknowledged_bytes
+from dwd.connections.tls import new_client_context
 
 READ_BYTES = 16_384
 
 
 def client_context(authority: bytes, identity: str) -> ssl.SSLContext:
     """`identity` is empty, or a certificate and its key in PEM. It blocks. Raises ssl.SSLError."""
-    context = ssl.create_default_context(cadata=authority.decode() or None)
+    context = new_client_context(authority)
     if identity:
         with open(os.memfd_create("dwd-siem"), "w") as memory:  # noqa: PTH123 - OpenSSL wants a path, but no disk
             memory.write(identity)

@@ -81,6 +81,9 @@ def test_pages_about_objectives_work_as_they_are_written(three: Machines) -> Non
 def test_page_about_verifying_the_trail_works_as_it_is_written(three: Machines) -> None:
     page = how_to(three, "verify-the-audit-trail")
     page.values = {"1042": "1", " --follow": "", "2026-01-01": "1d"}
+    page.through()
+
+
 def test_pages_about_data_classes_work_as_they_are_written(three: Machines) -> None:
     how_to(three, "classify-data").through()
     three.run("echo notes > notes.txt")
