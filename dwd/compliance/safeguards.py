@@ -34,6 +34,7 @@ class Safeguards:
             "Admin/CreateBucket": _keep_encryption,
             "Backups/RemoveBackupPolicy": self._keep_backups,
             "Browsing/ShareObject": _share_nothing,
+            "Conflicts/SetConflictStrategy": _merge_nowhere_else,
             "DeleteBucketEncryption": _keep_encryption,
             "DeletePublicAccessBlock": self._keep_private,
             "Drills/ScheduleDrill": self._keep_drills,
@@ -141,6 +142,13 @@ def _keep_encryption(request: Request, switches: Switches) -> None:
     framework = switches.guard(request.bucket).get(CheckId.ENCRYPTION)
     if framework and getattr(request.message, "encryption", "off") not in {"", "on"}:
         raise refusal(CheckId.ENCRYPTION, framework, "encryption stays on", hint="leave it on, or name another key")
+
+
+def _merge_nowhere_else(request: Request, switches: Switches) -> None:
+    framework = switches.guard(request.bucket).get(CheckId.EGRESS)
+    if framework and getattr(request.message, "hook", ""):
+        what, hint = "a webhook would get the objects that it merges", "choose the strategy manual or keep-all"
+        raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 
 
 def _share_nothing(request: Request, switches: Switches) -> None:

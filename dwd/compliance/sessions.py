@@ -39,7 +39,7 @@ class Sessions:
     """The worker "compliance.sessions". A subject is "operator/NAME" or "token/ID"; its first use signs it in."""
 
     name = "compliance.sessions"
-    idle_seconds = 2.0
+    idle_seconds = 10.0
 
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -58,14 +58,10 @@ class Sessions:
 
     def use(self, subject: str, framework: Framework) -> Awaitable[None] | None:
         """Counts a request as use. What it returns for a session that seems over raises PermissionDenied if it is."""
-        if self._is_over(subject):
-            return self._ask(subject, framework)
-        self._begin(subject)
-        return None
-
-    def _begin(self, subject: str) -> None:
-        if subject not in self.canaries:
-            self._unsaved[subject] = self._clock.unix_ms()
+        if self._is_in_force(subject):
+            self._begin(subject)
+            return None
+        return self._ask(subject, framework)
 
     async def sign_in(self, subject: str) -> None:
         """Begins a session on all nodes. Without a quorum it begins on this one, so that operators can mend that."""
@@ -91,10 +87,13 @@ class Sessions:
         with suppress(DwError, TimeoutError):
             async with asyncio.timeout(ASK_SECONDS):
                 await self._records.find(f"{subject}/")
-        if self._is_over(subject):
+        if self._is_in_force(subject):
+            self._begin(subject)
+        elif self._used_here(subject) or self._saved(subject):
             what = f"the session of {subject} ended after {format_duration(self.limit_ms / 1_000)} without use"
             raise refusal(CheckId.LOGOFF, framework, what, hint=_AGAIN)
-        self._begin(subject)
+        else:
+            await self.sign_in(subject)
 
     async def _save(self, subject: str) -> None:
         if used := self._unsaved.get(subject):
@@ -103,10 +102,16 @@ class Sessions:
             if self._unsaved.get(subject) == used:
                 del self._unsaved[subject]
 
-    def _is_over(self, subject: str) -> bool:
-        now, limit = self._clock.unix_ms(), self.limit_ms
-        here = self._unsaved.get(subject) or self.canaries.get(subject, 0)
-        return now - here >= limit and 0 < max(here, self._saved(subject)) <= now - limit
+    def _begin(self, subject: str) -> None:
+        if subject not in self.canaries:
+            self._unsaved[subject] = self._clock.unix_ms()
+
+    def _is_in_force(self, subject: str) -> bool:
+        ended_ms = self._clock.unix_ms() - self.limit_ms
+        return self._used_here(subject) > ended_ms or self._saved(subject) > ended_ms
+
+    def _used_here(self, subject: str) -> int:
+        return self._unsaved.get(subject) or self.canaries.get(subject, 0)
 
     def _saved(self, subject: str) -> int:
         return max((kept.value.at_ms for kept in self._records.known(self._meta.view, f"{subject}/")), default=0)

@@ -53,7 +53,7 @@ def enforcing(background: Background, monitor: Monitor) -> ComplianceParts:
         ),
         DataChecks(view=view, objects=background.dr.objects, canary=canary),
         TrailChecks(view=view, clock=clock, canary=canary, seam=seam, trail=trail, reader=reader, watch=watch),
-        ContinuityChecks(dr=background.dr, canary=canary, safeguards=safeguards),
+        ContinuityChecks(dr=background.dr, clock=clock, canary=canary, safeguards=safeguards),
     )
     checks |= class_checks(ClassChecks(view=view, objects=background.dr.objects), _crypto(background))
     assessor = Assessor(checks, meta=meta, clock=clock, trail=trail)

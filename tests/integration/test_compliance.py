@@ -18,10 +18,21 @@ from tests.integration.clients import bucket, client_at
 from tests.integration.harness import Cluster, clock, until
 
 MakeCluster = Callable[..., Cluster]
+OF_OTHER_PACKAGES = (
+    "access.review",
+    "crypto",
+    "data.class",
+    "data.disposal",
+    "data.retention",
+    "operations.inc",
+    "pan",
+)
 
 
 def states(cluster: Cluster, *words: str) -> dict[str, dict[str, Any]]:
-    return {one["check"]: one for one in cluster.dwctl("compliance", *words).json["checks"]}
+    """Returns the checks of `dwd.compliance` itself, by id."""
+    found = cluster.dwctl("compliance", *words).json["checks"]
+    return {one["check"]: one for one in found if not one["check"].startswith(OF_OTHER_PACKAGES)}
 
 
 def refusal(call: Callable[[], object]) -> str:
@@ -83,9 +94,9 @@ def test_bucket_under_hipaa_from_enabling_to_a_violation(make_cluster: MakeClust
     assert "minimum_necessary" in refusal(lambda: s3.delete_object(Bucket="phi", Key="chart"))
     assert "data.egress" in refusal(lambda: s3.copy_object(Bucket="lobby", Key="out", CopySource="phi/chart"))
 
-    assert dwctl("object", "stat", "phi/chart").json["code"] == "compliance.refused.access.purpose"
+    assert dwctl("object", "stat", "phi", "chart").json["error"]["code"] == "compliance.refused.access.purpose"
     dwctl("compliance", "break-glass", "open", "--bucket", "phi", "--reason", "the patient is in surgery").good()
-    dwctl("object", "stat", "phi/chart").good()
+    dwctl("object", "stat", "phi", "chart").good()
     until("it alerts", lambda: "BreakGlassUsed" in dwctl("alert", "list").out)
 
     dwctl("settings", "set", "compliance.logoff=1m").good()
@@ -109,7 +120,7 @@ def test_idle_operator_is_logged_off_also_after_a_restart(make_cluster: MakeClus
     cluster.act("start", "n1")
     idle_until = clock.monotonic() + 20
     until("the session was idle", lambda: clock.monotonic() > idle_until)
-    assert cluster.dwctl("user", "create", "late").json["code"] == "compliance.refused.access.logoff"
+    assert cluster.dwctl("user", "create", "late").json["error"]["code"] == "compliance.refused.access.logoff"
     cluster.dwctl("compliance", "sign-in").good()
     cluster.dwctl("user", "create", "late").good()
 

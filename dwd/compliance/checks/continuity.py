@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from dwd.base.clock import Clock
 from dwd.base.compliance import CheckId, Finding, Scope, State
 from dwd.base.errors import Unavailable
 from dwd.base.ids import stamp_ms
@@ -29,6 +30,7 @@ DRILL_DAYS_MAX = 366
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ContinuityChecks:
     dr: DrParts
+    clock: Clock
     canary: Canary
     safeguards: Safeguards
 
@@ -62,7 +64,7 @@ class ContinuityChecks:
         return answer.require(CheckId.DRILLS, "removing the last schedule of drills")
 
     async def available(self, scope: Scope) -> Finding | None:
-        for one in await Ledger(self.dr.meta, self.dr.clock).current():
+        for one in await Ledger(self.dr.meta, self.clock).current():
             objective = one.objective
             concerned = not scope.bucket or objective.bucket in {"", scope.bucket}
             if concerned and objective.indicator is Indicator.AVAILABILITY and (one.budget_left or 0) < 0:
@@ -89,7 +91,7 @@ class ContinuityChecks:
         return None
 
     def _is_older(self, unix_ms: int, days: int) -> bool:
-        return self.dr.clock.unix_ms() - unix_ms > days * DAY_MS
+        return self.clock.unix_ms() - unix_ms > days * DAY_MS
 
 
 def _first(names: list[str]) -> str:

@@ -31,9 +31,7 @@ CHECKS = {
     CheckId.ACCESS_REVIEW: Entry(_ALL, "Access is reviewed in time, and what nobody attests expires."),
     CheckId.TLS: Entry(_ALL, "Requests that do not come over TLS 1.2 or later are refused."),
     CheckId.ENCRYPTION: Entry(_HIPAA | _PCI, "Writes that would be stored unencrypted are refused."),
-    CheckId.EGRESS: Entry(
-        _HIPAA | _PCI, "Copies, mirrors, share links, public policies and backups that leave the guard are refused."
-    ),
+    CheckId.EGRESS: Entry(_HIPAA | _PCI, "Copies to unguarded buckets, mirrors, links and public access are refused."),
     CheckId.VALIDATION: Entry(_HIPAA | _SOC2, "Uploads without a checksum, or with a wrong one, are refused."),
     CheckId.CLASSIFICATION: Entry(_SOC2, "Writes of data that has no class are refused."),
     CheckId.RETENTION: Entry(_SOC2, "Deleting what a class retains, or what is on hold, is refused."),
@@ -44,7 +42,7 @@ CHECKS = {
     CheckId.KEY_AGE: Entry(_ISO, "Keys are no older than the policy allows. Older access keys are refused."),
     CheckId.AUDIT_ACCESS: Entry(_HIPAA | _PCI, "Access that cannot be recorded in the audit trail is refused."),
     CheckId.AUDIT_RETENTION: Entry(
-        _HIPAA | _PCI, "Keeping the trail for less than 6 years (HIPAA) or 1 year (PCI-DSS) is refused."
+        _HIPAA | _PCI, "Keeping the trail for under 6 years is refused; for PCI-DSS also under 90 days at hand."
     ),
     CheckId.CHANGES: Entry(_ALL, "Settings change only by audited verbs. A change by hand is found."),
     CheckId.BACKUPS: Entry(_ISO, "Backups are made and verified. Removing the last policy is refused."),

@@ -7,7 +7,7 @@ from dwd.doors.request import Effect, Request
 from dwd.dr.catalogue.entries import Policy, policies
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.schedules import set_schedule
-from dwd.pb.admin.v1 import backups_pb2, drills_pb2, jobs_pb2, keys_pb2
+from dwd.pb.admin.v1 import backups_pb2, conflicts_pb2, drills_pb2, jobs_pb2, keys_pb2
 from tests.unit.compliance.conftest import Clinic, by_jane, by_operator
 
 
@@ -28,6 +28,7 @@ async def test_objects_leave_only_for_a_bucket_that_is_guarded_too(clinic: Clini
         job("backup.restore", restore),
         job("bucket.mirror", {"here": "phi", "outward": "yes"}),
         by_operator("Browsing/ShareObject", object(), effect=Effect.READ, bucket="phi"),
+        by_operator("Conflicts/SetConflictStrategy", conflicts_pb2.SetConflictStrategyRequest(hook="h"), bucket="phi"),
         by_jane(Effect.POLICY, action="DeletePublicAccessBlock"),
         by_jane(Effect.POLICY, action="PutPublicAccessBlock"),
         by_jane(Effect.POLICY, action="PutBucketNotificationConfiguration"),

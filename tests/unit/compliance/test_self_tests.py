@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, nullcontext
@@ -12,14 +13,23 @@ import pytest
 
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.tls import offer_tls
-from dwd.base.compliance import NotRefused, Scope, State
+from dwd.admin.rpc.compliance.door import CanaryDoor
+from dwd.admin.rpc.dr.runbook_lint import known_verbs
+from dwd.base.compliance import Framework, NotRefused, Scope, State
 from dwd.base.errors import Unavailable
+from dwd.base.ids import JobId, stamp_of
+from dwd.base.units import DAY_SECONDS
 from dwd.compliance.canary import S3Door
 from dwd.compliance.checks.access import AccessChecks
 from dwd.compliance.checks.continuity import ContinuityChecks
 from dwd.compliance.checks.data import DataChecks
 from dwd.compliance.checks.trail import TrailChecks
 from dwd.compliance.core.grants import REVIEW_MS
+from dwd.dr.backup.tracks import Track, tracks
+from dwd.dr.catalogue.entries import Outcome, Policy, Run, Verdict, policies, verdicts
+from dwd.dr.core.timetable import Timetable
+from dwd.dr.drills.core.report import Point, Result
+from dwd.dr.schedules import set_schedule
 from dwd.gateway.options import GatewayOptions
 from dwd.gateway.server import S3Server
 from dwd.node.doors import witnessing
@@ -30,6 +40,7 @@ from tests.twins.meta_nodes import CLOCK, soon
 from tests.unit.compliance.conftest import OWNER, PHI, Clinic, wish
 
 SelfTest = Callable[[Scope], Awaitable[str]]
+known_verbs()  # loads the messages of all services, as a daemon does
 
 
 @asynccontextmanager
@@ -41,6 +52,7 @@ async def serving(clinic: Clinic, root: Path, *, tls: bool = True, plain_too: bo
     options = GatewayOptions(port=0, tls=context, plain_too=plain_too)
     server = S3Server(clinic.objects, credentials, CLOCK, options, seam=clinic.seam)
     port = await server.start()
+    clinic.canary.admin_door = CanaryDoor(clinic.seam, ())
     clinic.canary.s3_door = S3Door(address=f"127.0.0.1:{port}", region=options.region, pin=pin if tls else None)
     try:
         with witnessing(clinic.seam, clinic.trail, clinic.meta.view, clinic.clock):
@@ -71,7 +83,7 @@ async def test_self_tests_pass_and_fail_with_the_enforcer_and_leave_nothing(clin
     await clinic.enable()
     access, data, trail = checks_of(clinic)
     enforced: list[SelfTest] = [access.anonymous, access.unique_user, access.purpose, access.minimum_necessary]
-    enforced += [data.tls, data.validation]
+    enforced += [access.logoff, data.tls, data.validation, data.encryption, data.egress]
     async with serving(clinic, tmp_path):
         for attempt in (*enforced, access.least_privilege, trail.access):
             assert "was refused" in await attempt(PHI)
@@ -109,7 +121,7 @@ async def test_probes_find_what_does_not_hold(clinic: Clinic) -> None:
     await clinic.register.break_glass(wish(reason="the patient is in surgery"), 1)
     clinic.clock.advance(1 + REVIEW_MS / 1000)
     clinic.trail.quorum = False
-    continuity = ContinuityChecks(dr=clinic.dr, canary=clinic.canary, safeguards=clinic.safeguards)
+    continuity = ContinuityChecks(dr=clinic.dr, clock=clinic.clock, canary=clinic.canary, safeguards=clinic.safeguards)
     for probe, state, why in (
         (data.unencrypted, State.VIOLATED, "lobby does not encrypt"),
         (data.outlets, State.VIOLATED, "phi does not block"),
@@ -121,3 +133,33 @@ async def test_probes_find_what_does_not_hold(clinic: Clinic) -> None:
         found = await probe(Scope(framework=PHI.framework))
         assert found is not None
         assert (found.state, why in found.why) == (state, True), found
+
+
+async def test_backups_and_drills_hold_while_they_are_verified_passed_and_in_date(clinic: Clinic) -> None:
+    dr, scope, now = clinic.dr, Scope(framework=Framework.ISO27001, bucket="phi"), clinic.clock.unix_ms()
+    await clinic.enable(scope)
+    clinic.canary.admin_door = CanaryDoor(clinic.seam, ())
+    checks = ContinuityChecks(dr=dr, clock=clinic.clock, canary=clinic.canary, safeguards=clinic.safeguards)
+
+    async def lacking() -> str:
+        return " ".join(found.why for found in (await checks.backed_up(scope), await checks.drilled(scope)) if found)
+
+    async def conclude(outcome: Outcome, result: Result) -> None:
+        verdict = Verdict(outcome=outcome, job=JobId(1), started_unix_ms=now, ended_unix_ms=now, summary="")
+        await verdicts(dr, "vault").put("content", verdict)
+        point = Point(job="j2", began_unix_ms=now, result=result, rto_seconds=None, rpo_seconds=None)
+        await dr.records("drill.verdict", Point).put("node-loss", point)
+
+    for name in ("nightly", "spare"):
+        await policies(dr).put(name, Policy(repo="vault"))
+    await set_schedule(dr, "drill/node-loss", kind="", arguments={}, timetable=Timetable(cron="daily"), asked_by="")
+    assert re.search("no backup.*has not run", await lacking())
+    await tracks(dr).put("nightly", Track(last=Run(backup=1, digest=b"", policy="nightly", cut=stamp_of(now))))
+    assert "was not verified" in await lacking()
+    await conclude(Outcome.FAILED, Result.FAILED)
+    assert re.search("did not succeed.*did not pass", await lacking())
+    await conclude(Outcome.SUCCESSFUL, Result.PASSED)
+    assert not await lacking()
+    assert all([await checks.backups(scope), await checks.drills(scope)])
+    clinic.clock.advance(367 * DAY_SECONDS)
+    assert re.search("no backup.*has not run", await lacking())

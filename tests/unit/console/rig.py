@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -160,6 +161,7 @@ class Rig:
     admin: AdminServicer = field(default_factory=AdminServicer)
     roles: dict[str, Role] = field(default_factory=lambda: {"ann": Role.ADMIN, "bob": Role.ADMIN, "eve": Role.AUDITOR})
     quorum: bool = True
+    logoff_seconds: float = math.inf
     seam: Seam = field(default_factory=Seam)
 
     def __post_init__(self) -> None:
@@ -173,6 +175,7 @@ class Rig:
             role_of=self._role_of,
             ensure_fresh=self._ensure_fresh,
             seam=self.seam,
+            logoff_seconds=lambda: self.logoff_seconds,
         )
         self.api.server.mounts["/ui"] = self.site = Site(means, [PAGE])
         templates = self.site._renderer._templates

@@ -173,3 +173,9 @@ async def test_part_that_shows_nothing_is_sent_and_then_rests(rig: Rig) -> None:
     rig.clock.advance(60)
     assert await event(await (await rig.signed_in("bob")).stream(), "part-names") == ""
     assert rig.admin.listings == 2
+
+
+async def test_framework_of_compliance_ends_an_idle_session_sooner(rig: Rig) -> None:
+    ann, rig.logoff_seconds = await rig.signed_in(), 60
+    rig.clock.advance(60)
+    assert not await ann.is_signed_in()
