@@ -122,8 +122,8 @@ def _show(sink: Output, found: pb.ComplianceStatus, *first: str) -> None:
         "bucket",
         "check",
         Column(name="state", is_state=True),
-        "since",
-        Column(name="last self-test", rank=1),
+        Column(name="since", rank=1),
+        Column(name="last self-test", rank=2),
     )
     rows = (
         (one.framework, one.bucket or "(all)", one.check, one.state, when(one.since_unix_ms), one.proof or "-")

@@ -43,6 +43,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     async def EnableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.ComplianceStatus:
         scope = _scope(request)
         await frameworks.enable(self._context, scope, by=str(peer_of(context)), reason=request.reason)
+        await self._context.compliance.sessions.sign_in(str(peer_of(context)))  # one from an earlier time may be kept
         return _status((await self._context.compliance.assessor.assess(scope, test=True)).standings)
 
     async def DisableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.DisableFrameworkReply:
