@@ -81,7 +81,7 @@ class Store:
     def ask(self, *, spread: bool = False, **load: Any) -> s3_load.Result:
         """Load the first gateway, or with `spread` all of them. `load` holds the other fields of `s3_load.Load`."""
         endpoints = self.s3["endpoints"] if spread else [self.s3["endpoint"]]
-        keys = {name: self.s3[name] for name in ("access_key", "secret_key", "region", "ca_bundle") if name in self.s3}
+        keys = {name: self.s3[name] for name in ("access_key", "secret_key", "region")}
         return s3_load.run(s3_load.Load(endpoints=endpoints, **keys, **load))
 
     def cpu_seconds(self) -> float:

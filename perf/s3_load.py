@@ -17,7 +17,6 @@ import sys
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import obstore
@@ -58,8 +57,6 @@ class Load:
     """For "get" and "list": objects 0 … stored-1 exist. One operation of "list" reads all their keys."""
     first: int = 0
     """The number of the first object."""
-    ca_bundle: str = ""
-    """The file of the certificate to trust, for endpoints with TLS."""
     abandon: bool = False
     """Gives up what is under way after `seconds`, instead of waiting for it."""
 
@@ -164,7 +161,6 @@ def run(load: Load) -> Result:
 
 
 def _store(load: Load, url: str) -> Any:
-    trust: Any = {"root_certificate": Path(load.ca_bundle).read_text()} if load.ca_bundle else {}
     return S3Store(
         load.bucket,
         endpoint=url,
@@ -173,7 +169,7 @@ def _store(load: Load, url: str) -> Any:
         region=load.region,
         virtual_hosted_style_request=False,
         disable_bulk_delete=True,
-        client_options={"allow_http": True, "timeout": TIMEOUT, **trust},
+        client_options={"allow_http": True, "timeout": TIMEOUT},
         retry_config={"max_retries": 0},
     )
 

@@ -41,7 +41,6 @@ QUICK = {
     "trust": "--rounds 2 --seconds 1",
     "monitor": "--seconds 2",
     "audit": "--records 200_000",
-    "hipaa": "--rounds 1",
     "console": "--objects 50_000 --rounds 2 --seconds 10",
     "regions": "--quick",
     "backup": "--large 16 --small 3_000 --no-small-peers",
