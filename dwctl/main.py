@@ -32,6 +32,7 @@ GROUPS = {
     "heal": ("dwctl.commands.heal", "Repair and rebalance: status, list, retry, pace."),
     "scrub": ("dwctl.commands.scrub", "Verifying what is stored: start, status, period."),
     "alert": ("dwctl.commands.alert.verbs", "What is wrong, and who is told: list, ack, silence, channels."),
+    "incident": ("dwctl.commands.incident", "What went wrong, and its time line: open, update, close, list, show."),
     "slo": ("dwctl.commands.slo", "Objectives and error budgets: status, explain, report, apply."),
     "compliance": (
         "dwctl.commands.compliance.verbs",

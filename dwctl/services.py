@@ -16,6 +16,7 @@ if TYPE_CHECKING:
         advisories_pb2_grpc,
         alert_channels_pb2_grpc,
         alerts_pb2_grpc,
+        attestation_pb2_grpc,
         audit_pb2_grpc,
         backups_pb2_grpc,
         browsing_pb2_grpc,
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
         failover_pb2_grpc,
         geo_pb2_grpc,
         heal_pb2_grpc,
+        incidents_pb2_grpc,
         jobs_pb2_grpc,
         keys_pb2_grpc,
         layout_pb2_grpc,
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
         remotes_pb2_grpc,
         repositories_pb2_grpc,
         restores_pb2_grpc,
+        reviews_pb2_grpc,
         runbooks_pb2_grpc,
         settings_pb2_grpc,
         shards_pb2_grpc,
@@ -89,6 +92,12 @@ class Services:
     audit: cached_property[audit_pb2_grpc.AuditStub] = _stub("audit", "AuditStub")
     classes_pb = _messages("classes")
     classes: cached_property[classes_pb2_grpc.DataClassesStub] = _stub("classes", "DataClassesStub")
+    attestation_pb = _messages("attestation")
+    attestation: cached_property[attestation_pb2_grpc.AttestationStub] = _stub("attestation", "AttestationStub")
+    incidents_pb = _messages("incidents")
+    incidents: cached_property[incidents_pb2_grpc.IncidentsStub] = _stub("incidents", "IncidentsStub")
+    reviews_pb = _messages("reviews")
+    reviews: cached_property[reviews_pb2_grpc.AccessReviewsStub] = _stub("reviews", "AccessReviewsStub")
     raft_pb = _messages("consensus")
     raft: cached_property[consensus_pb2_grpc.ConsensusStub] = _stub("consensus", "ConsensusStub")
     console_pb = _messages("console")

@@ -1,8 +1,8 @@
 """Who may call which method: one row for every method that anybody but nodes among themselves may call.
 
 What nodes alone call (Raft, metadata, fragments) is told by its package; a test walks every method of every service
-and fails where one is in neither. Some methods take a kind of job: those have a table of their own, and the servicer
-asks it.
+and fails where one is in neither. Some methods take a kind of job: their servicer also asks
+`dwd.admin.job_access`.
 
 Why joining is for admins: whoever runs a node holds the cluster's keys, and with them the authority.
 """
@@ -62,6 +62,12 @@ _POLICY = Access(roles=RUNNING, effect=Effect.POLICY)
 METHODS: Mapping[str, Access] = {
     PREFIX + name: access
     for name, access in {
+        "AccessReviews/ListAccess": _READ,
+        "AccessReviews/ListAccessReviews": _READ,
+        "AccessReviews/OpenAccessReview": _ADMIN,
+        "AccessReviews/AttestAccess": _ADMIN,
+        "AccessReviews/ExpireAccess": _ADMIN,
+        "AccessReviews/CancelAccessReview": _ADMIN,
         "Admin/ClusterStatus": _LOOK_TOO,
         "Admin/NodeStatus": _LOOK_TOO,
         "Admin/CreateJoinToken": _ADMIN,
@@ -108,6 +114,9 @@ METHODS: Mapping[str, Access] = {
         "Alerts/ListDeliveries": _LOOK,
         "Alerts/RetryDeliveries": _RUN,
         "Alerts/DropDeliveries": _RUN,
+        "Attestation/ListControls": _READ,
+        "Attestation/GetComplianceReport": _AUDIT,
+        "Attestation/ExportEvidence": _AUDIT,
         "Audit/QueryAudit": _AUDIT,
         "Audit/FollowAudit": _AUDIT,
         "Audit/ExportAudit": _AUDIT,
@@ -209,6 +218,11 @@ METHODS: Mapping[str, Access] = {
         "Healing/ListRepairs": _LOOK_TOO,
         "Healing/RetryRepairs": _RUN_TOO,
         "Healing/SetHealing": _RUN,
+        "Incidents/OpenIncident": _RUN,
+        "Incidents/UpdateIncident": _RUN,
+        "Incidents/CloseIncident": _RUN,
+        "Incidents/ListIncidents": _READ,
+        "Incidents/GetIncident": _READ,
         "Jobs/PlanJob": _READ,
         "Jobs/StartJob": Access(roles=CONTENTS),
         "Jobs/ListJobs": _LOOK,
@@ -335,60 +349,12 @@ METHODS: Mapping[str, Access] = {
     }.items()
 }
 
-JOBS: Mapping[str, frozenset[Role]] = {
-    "authority.drop": ADMINS,
-    "authority.rotate": ADMINS,
-    "class.dispose": ADMINS,
-    "backup.run": CONTENTS,
-    "backup.restore": ADMINS,
-    "backup.prune": ADMINS,
-    "backup.verify": CONTENTS,
-    "bucket.copy": RUNNING,
-    "bucket.empty": RUNNING,
-    "bucket.import": RUNNING,
-    "bucket.mirror": RUNNING,
-    "bucket.profile": RUNNING,
-    "cluster.verify": CONTENTS,
-    "device.drain": RUNNING,
-    "device.retire": RUNNING,
-    "device.undrain": RUNNING,
-    "drill.run": RUNNING,
-    "failover.leader": RUNNING,
-    "failover.node": RUNNING,
-    "failover.zone": RUNNING,
-    "keyring.rotate": ADMINS,
-    "node.drain": RUNNING,
-    "node.remove": RUNNING,
-    "node.replace": RUNNING,
-    "node.undrain": RUNNING,
-    "object.delete": RUNNING,
-    "region.drain": RUNNING,
-    "region.failback": RUNNING,
-    "region.failover": RUNNING,
-    "region.fence": RUNNING,
-    "region.remove": ADMINS,
-    "region.seed": RUNNING,
-    "runbook.run": RUNNING,
-    "scrub": RUNNING,
-    "shard.merge": RUNNING,
-    "shard.move": RUNNING,
-    "shard.split": RUNNING,
-}
-"""Who may start, pause, resume and cancel jobs of each kind. One that only reads is for backups too."""
-
 
 def require_method(role: Role, method: str) -> None:
     """Raises PermissionDenied when an operator of this role may not call the method, which some operators may."""
     roles = METHODS[method].roles
     if role not in roles:
         raise denied(role, f"may not call {method.rpartition('/')[2]}", roles)
-
-
-def require_job(role: Role, kind: str) -> None:
-    """Raises PermissionDenied when an operator of this role has no say over jobs of `kind`."""
-    roles = JOBS.get(kind, ADMINS)
-    if role not in roles:
-        raise denied(role, f"has no say over jobs of kind {kind[:64]}", roles)
 
 
 def denied(role: Role, what: str, roles: frozenset[Role]) -> PermissionDenied:

@@ -13,6 +13,7 @@ from dwd.admin.gateway_workers import GatewayWorker
 from dwd.admin.rpc.metrics.cluster import ClusterHistory
 from dwd.advisories.rpc.cluster import ClusterScans
 from dwd.alerting.engine.desk import AlertDesk
+from dwd.attestation.reviews import Reviews
 from dwd.audit.core.standing import Standing as TrailStanding
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
@@ -204,6 +205,7 @@ class AdminContext:
     regions: RegionParts
     dr: DrParts
     custody: Custody
+    reviews: Reviews
     shards: ShardParts
     survival: SurvivalParts
     jobs: JobBook

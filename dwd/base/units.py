@@ -23,6 +23,7 @@ DAYS_FROM = 2 * DAY_SECONDS
 """Seconds, from which on what is left is told in days."""
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([A-Za-z]*)")
 _DURATION = re.compile(r"(\d{1,9})(s|m|h|d)")
+_DAY = re.compile(r"\d{4}-?\d\d-?\d\d")
 _SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": DAY_SECONDS}
 
 
@@ -86,6 +87,18 @@ def format_period(seconds: int) -> str:
 
 def _years(count: int) -> int:
     return (365 * count + (count + 3) // 4) * DAY_SECONDS
+
+
+def parse_span(since: str, until: str, now_unix_ms: int) -> dict[str, int]:
+    """Returns `from_unix_ms` and `to_unix_ms` of times that `parse_time` reads, and 0 for an empty one.
+
+    A day at the end counts whole. Raises InvalidArgument.
+    """
+    whole_day = DAY_MS if _DAY.fullmatch(until) else 0
+    return {
+        "from_unix_ms": parse_time(since, now_unix_ms) if since else 0,
+        "to_unix_ms": parse_time(until, now_unix_ms) + whole_day if until else 0,
+    }
 
 
 def format_duration(seconds: float) -> str:

@@ -23,12 +23,13 @@ from dwd.console.options import ROOT
 
 UNKNOWN = "\N{EN DASH}"
 _TONES = {
-    "good": "active closed current delivered done enabled healthy kept leader met ok passed replicate resolved "
-    "succeeded successful up whole",
+    "good": "active attested closed current delivered done enabled enforced finished healthy kept leader met ok passed "
+    "replicate resolved succeeded successful up whole",
     "warn": "at_risk behind blocked burning cancelling degraded different doubtful draining full lagging low missed "
-    "overdue parked paused pending probe read_only retrying throttled unaware unsure waiting warning",
+    "not_assessed overdue parked paused pending probe read_only retrying spared throttled unaware "
+    "unsure waiting warning",
     "bad": "abandoned critical cut dead down exhausted expired exposed failed fenced firing hung lost missing not_kept "
-    "quarantined refused revoked timed_out unavailable unhealthy unreachable unreadable",
+    "quarantined refused revoked timed_out unavailable unhealthy unreachable unreadable violated",
     "info": "acknowledged advice info maintenance move planned predicting queued rebuilding running sending snapshot",
 }
 _TONE_OF = {word.replace("_", " "): tone for tone, words in _TONES.items() for word in words.split()}

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from dwd.admin.access import JOBS, METHODS, PREFIX
+from dwd.admin.access import METHODS, PREFIX
+from dwd.admin.job_access import JOBS
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import parse_number

@@ -32,6 +32,7 @@ from dwd.compliance.sessions import Sessions
 from dwd.compliance.settings_watch import SettingsWatch
 from dwd.config.values import Address
 from dwd.monitor.worker import Monitor
+from dwd.node.attestation import reviewing
 from dwd.node.background import Background
 
 
@@ -56,6 +57,7 @@ def enforcing(background: Background, monitor: Monitor) -> ComplianceParts:
         ContinuityChecks(dr=background.dr, clock=clock, canary=canary, safeguards=safeguards),
     )
     checks |= class_checks(ClassChecks(view=view, objects=background.dr.objects), _crypto(background))
+    checks |= reviewing(background, register)
     assessor = Assessor(checks, meta=meta, clock=clock, trail=trail)
     return ComplianceParts(assessor=assessor, canary=canary, register=register, sessions=sessions, watch=watch)
 

@@ -9,6 +9,9 @@ import grpc
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.alerts.channels import AlertChannelsServicer
 from dwd.admin.rpc.alerts.servicer import AlertsServicer
+from dwd.admin.rpc.attestation.incidents import IncidentsServicer
+from dwd.admin.rpc.attestation.reviews import AccessReviewsServicer
+from dwd.admin.rpc.attestation.servicer import AttestationServicer
 from dwd.admin.rpc.audit.servicer import AuditServicer
 from dwd.admin.rpc.browsing import BrowsingServicer
 from dwd.admin.rpc.bucket_access import BucketAccessServicer
@@ -60,11 +63,13 @@ class Servicer(Protocol):
 
 def servicers(context: AdminContext) -> tuple[Servicer, ...]:
     return (
+        AccessReviewsServicer(context),
         AdminServicer(context),
         AdvisoriesServicer(context.advisories),
         AlertChannelsServicer(context),
         AlertsServicer(context),
         AuditServicer(context),
+        AttestationServicer(context),
         BrowsingServicer(context),
         BucketAccessServicer(context),
         BulkServicer(context),
@@ -80,6 +85,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         EventsServicer(context),
         GeoServicer(context),
         HealingServicer(context),
+        IncidentsServicer(context),
         JobsServicer(context),
         KeysServicer(context),
         LayoutsServicer(context),

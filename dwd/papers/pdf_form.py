@@ -23,8 +23,10 @@ _WIDTH = A4[0] - 2 * _MARGIN - 12
 _BODY = ParagraphStyle("body", fontName="Helvetica", fontSize=9, leading=11.5, textColor=HexColor(INK))
 _BOLD = ParagraphStyle("bold", _BODY, fontName="Helvetica-Bold")
 _HEADING = ParagraphStyle("heading", _BOLD, fontSize=12, leading=16, spaceBefore=13)
-_OPENING = 90
+_OPENING = 160
 """A section begins on a new page unless so many points are left for its heading and its first rows."""
+_ROW_PART = 150
+"""A row is only divided between pages into parts of so many points or more."""
 _TITLE = ParagraphStyle("title", _BOLD, fontSize=19, leading=30)
 
 
@@ -66,7 +68,7 @@ def _table(section: Section) -> Any:
         ("LEFTPADDING", *every, 0),
         ("LINEBELOW", *every, 0.4, HexColor(RULE)),
     ]
-    return Table([*head, *rows], colWidths=widths, style=style, repeatRows=len(head), splitInRow=1)
+    return Table([*head, *rows], colWidths=widths, style=style, repeatRows=len(head), splitInRow=_ROW_PART)
 
 
 def _plain(text: str) -> str:

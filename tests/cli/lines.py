@@ -37,6 +37,8 @@ SCANS: dict[str, Any] = {
     "ScanFinding.ignored": "",
 }
 SCANS |= {"ScanFinding.severity": "high", "SoftwareComponent.name": "aiohttp", "ScanFinding.fixed_in": "3.9.2"}
+CONTROLS: dict[str, Any] = {"Control.paragraph": "164.312", "ControlStatus.state": "violated"}
+CONTROLS |= {"ControlCourse.state": "violated", "ControlCourse.enforced_share": 0.975}
 
 
 @dataclass(frozen=True)
@@ -63,6 +65,10 @@ class Line:
 
 
 INSTEAD = (
+    Line("compliance controls"),
+    Line("compliance controls hipaa --checked", CONTROLS),
+    Line("compliance controls hipaa 164.312", CONTROLS),
+    Line("compliance report soc2 --from 2026-01-01", CONTROLS | {"CheckLapse.state": "violated"}),
     Line("security siem add soc splunk https://splunk.example.com:8088 --secret-file file"),
     Line("security siem test soc", {"TestSinkReply.failure": ""}),
     Line("alert channels add pager pagerduty --secret-file file --severity critical"),
@@ -136,6 +142,7 @@ INSTEAD = (
 UNPLAYED = frozenset(
     {"backup open", "completion", "context list", "context show", "dev env", "dev link show", "dev status"}
     | {"audit verify", "debug bundle", "drill check", "drill report", "drill run", "security scan"}
+    | {"compliance verify"}
     | set(effects.LOCAL)
 )
 """These verbs work on files or processes of this machine, or print a signed report, so no sample shows them."""

@@ -14,4 +14,6 @@ def stage(cluster: Cluster) -> None:
     for key, size in {MARKUP_KEY: 300_000, "2026/lisbon.jpg": 2_500_000, "notes.txt": 900}.items():
         s3.put("photos", key, content(key, size))
     cluster.dwctl("bucket", "survive", "photos", "node").good()
+    cluster.dwctl("incident", "open", MARKUP_KEY).good()
+    cluster.dwctl("compliance", "review", "open", "--yes").good()
     cluster.wait_whole()  # this is a job

@@ -217,3 +217,11 @@ def test_pages_about_handling_alerts_work_as_they_are_written(three: Machines) -
         until("the pager is told", lambda: any("NodeDown" in one.dedup_key for one in pager.incidents))
         for name in ("handle-an-alert", "silence-alerts", "escalate-alerts"):
             how_to(three, name).through()
+
+
+def test_pages_of_reviews_incidents_and_audits(machines: Machines) -> None:
+    machines.found(1)
+    machines.run("dwctl user create alice && dwctl user create bob")
+    assert "bob" in how_to(machines, "review-access").through()
+    assert "closed" in how_to(machines, "record-an-incident").through()
+    assert "is as that key signed it" in how_to(machines, "prepare-an-audit").through()

@@ -9,8 +9,8 @@ from typing import Any
 
 import grpc
 
-from dwd.admin.access import require_job
 from dwd.admin.context import TRANSFER_SECONDS, AdminContext
+from dwd.admin.job_access import require_job
 from dwd.admin.rpc.events import event_message
 from dwd.admin.rpc.look import look
 from dwd.admin.why.find import explain

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.attestation.settings import INCIDENT_SILENCE, REVIEW_INTERVAL
 from dwd.audit.witness.levels import OBJECTS as AUDIT_OBJECTS
 from dwd.classification.core.class_settings import ALLOWED_NUMBERS, DETECT_PERCENT
 from dwd.compliance.settings import LOGOFF
@@ -42,8 +43,10 @@ _DECLARED: tuple[AnySetting, ...] = (
     HOLD_RISKY_WORK,
     LOGOFF,
     *MONITOR_SETTINGS,
+    INCIDENT_SILENCE,
     PACE,
     PERIOD_DAYS,
+    REVIEW_INTERVAL,
     *SHARD_SETTINGS,
     TIER,
     TIME_ZONE,

@@ -46,7 +46,7 @@ CHECKS = {
     ),
     CheckId.CHANGES: Entry(_ALL, "Settings change only by audited verbs. A change by hand is found."),
     CheckId.BACKUPS: Entry(_ISO, "Backups are made and verified. Removing the last policy is refused."),
-    CheckId.INCIDENTS: Entry(_ISO, "Incidents are recorded, and closed only with a cause."),
+    CheckId.INCIDENTS: Entry(_ALL, "Closing an incident without a cause is refused. Open ones are attended to."),
     CheckId.DRILLS: Entry(_ISO, "Drills are in date. Removing the last schedule is refused."),
     CheckId.AVAILABILITY: Entry(_SOC2, "Availability meets its objective. Risky work is refused once it does not."),
 }

@@ -8,6 +8,7 @@ from dwd.console.pages import (
     audit,
     backups,
     buckets,
+    compliance,
     conflicts,
     consensus,
     events,
@@ -42,5 +43,6 @@ PAGES: tuple[Page, ...] = (
     *backups.PAGES,
     *runbooks.PAGES,
     *audit.PAGES,
+    *compliance.PAGES,
     *settings.PAGES,
 )

@@ -20,6 +20,7 @@ from dwd.console.pages import (
     audit,
     backups,
     buckets,
+    compliance,
     conflicts,
     consensus,
     events,
@@ -44,7 +45,7 @@ from tests.cli.samples import SampleNode
 from tests.twins.manual_clock import ManualClock
 
 MODULES = backups, buckets, conflicts, consensus, events, healing, jobs, objects, placement, regions, runbooks
-PAGES = {page.path: page for module in (*MODULES, audit, settings, shards) for page in module.PAGES}
+PAGES = {page.path: page for module in (*MODULES, compliance, audit, settings, shards) for page in module.PAGES}
 del PAGES["/ui/backups/drills/{drill}"]  # it reads a file, which no sample makes up
 MARKUP = "\"'><script>**`<script>`**"
 NUMBERS = {"group": "3", "shard": "3", "record": "1042"}

@@ -21,6 +21,7 @@ from dwd.pb.admin.v1 import (
     advisories_pb2,
     alert_channels_pb2,
     alerts_pb2,
+    attestation_pb2,
     audit_pb2,
     backups_pb2,
     browsing_pb2,
@@ -38,6 +39,7 @@ from dwd.pb.admin.v1 import (
     failover_pb2,
     geo_pb2,
     heal_pb2,
+    incidents_pb2,
     jobs_pb2,
     layout_pb2,
     lifecycle_pb2,
@@ -50,6 +52,7 @@ from dwd.pb.admin.v1 import (
     remotes_pb2,
     repositories_pb2,
     restores_pb2,
+    reviews_pb2,
     runbooks_pb2,
     settings_pb2,
     shards_pb2,
@@ -75,6 +78,9 @@ class Node:
     alerts_pb = alerts_pb2
     alert_channels_pb = alert_channels_pb2
     audit_pb = audit_pb2
+    attestation_pb = attestation_pb2
+    incidents_pb = incidents_pb2
+    reviews_pb = reviews_pb2
     raft_pb = consensus_pb2
     classes_pb = classes_pb2
     compliance_pb = compliance_pb2
@@ -137,6 +143,18 @@ class Node:
 
     @property
     def classes(self) -> Node:
+        return self
+
+    @property
+    def attestation(self) -> Node:
+        return self
+
+    @property
+    def incidents(self) -> Node:
+        return self
+
+    @property
+    def reviews(self) -> Node:
         return self
 
     @property

@@ -32,6 +32,8 @@ READ = """
     compliance certificate list; compliance certificate show; compliance classes; compliance crypto;
     compliance proposal list;
     compliance break-glass list; compliance grant list; compliance key list; compliance status;
+    compliance controls; compliance evidence; compliance report; compliance verify;
+    compliance review history; compliance review list; incident list; incident show;
     debug bundle; debug perf; doctor; top;
     security advisories status; security scan;
     security allow list; security events; security lockouts; security status; security siem list;
@@ -70,6 +72,7 @@ ADD_OR_TUNE = """
     compliance proposal dismiss;
     compliance break-glass close; compliance break-glass open; compliance break-glass review; compliance grant add;
     compliance grant revoke; compliance key assign; compliance sign-in; compliance test;
+    compliance review attest; compliance review cancel; incident close; incident open; incident update;
     drill canary; drill stop;
     security advisories build; security advisories keygen;
     security allow add; security allow remove; security unlock; security siem add; security siem test;

@@ -13,7 +13,8 @@ import pytest
 
 from dwd import pb
 from dwd.addresses.core.hints import Hint, Hints
-from dwd.admin.access import JOBS, METHODS, NODE_SERVICES, PREFIX, require_job
+from dwd.admin.access import METHODS, NODE_SERVICES, PREFIX
+from dwd.admin.job_access import JOBS, require_job
 from dwd.base.errors import NotFound, PermissionDenied, Unavailable
 from dwd.base.ids import NodeId, Stamp
 from dwd.blocks.rpc import wire

@@ -38,6 +38,7 @@ NOT_OFFERED = {
     "Audit/ExportAudit",  # a stream of bytes
     "Audit/FollowAudit",  # over REST one asks with the cursor
     "Audit/ReadAnchors",  # of use only to a verifier
+    "Attestation/ExportEvidence",  # a stream of bytes
     "Conflicts/GetConflictSide",  # a stream of bytes
     "Console/CreateLink",  # whoever has a token signs in with that
     "Consensus/TellEpoch",  # what dwctl asks before it believes a node

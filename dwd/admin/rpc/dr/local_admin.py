@@ -7,8 +7,9 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from dwd.admin import operators, tokens
-from dwd.admin.access import METHODS, PREFIX, require_job, require_method
+from dwd.admin.access import METHODS, PREFIX, require_method
 from dwd.admin.context import AdminContext
+from dwd.admin.job_access import require_job
 from dwd.admin.rpc.door import calls
 from dwd.admin.rpc.door.grpc_door import identify
 from dwd.admin.rpc.dr.runbook_lint import known_verbs, request_of

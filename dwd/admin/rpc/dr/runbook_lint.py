@@ -11,7 +11,8 @@ from typing import Any
 from google.api import annotations_pb2
 from google.protobuf import descriptor_pool, json_format, message_factory
 
-from dwd.admin.access import JOBS, METHODS, PREFIX
+from dwd.admin.access import METHODS, PREFIX
+from dwd.admin.job_access import JOBS
 from dwd.base.errors import InvalidArgument
 from dwd.dr.core.admin_port import Method, Verbs
 from dwd.dr.runbooks.core.language import lint

@@ -1,0 +1,1 @@
+"""Gathers reports of compliance and their evidence from all parts of a node."""

@@ -1,0 +1,63 @@
+"""Puts an evidence package together: the audit trail, every other kind of evidence, and the reports."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from contextlib import aclosing
+from dataclasses import asdict
+from functools import partial
+
+from dwd.admin.attestation import reports
+from dwd.admin.attestation.sources import SOURCES
+from dwd.admin.context import AdminContext
+from dwd.attestation.core.report import NOTICE, Origin, Period
+from dwd.attestation.library import library
+from dwd.attestation.packing import Member, holding, packed
+from dwd.audit.core.queries import Query
+from dwd.base.compliance import Framework, Scope
+from dwd.base.evidence_packages import TRAIL
+from dwd.base.signed_reports import FORMS
+from dwd.custody.exporting import export
+
+
+async def package(
+    context: AdminContext, frameworks: Sequence[Framework], period: Period, origin: Origin
+) -> AsyncGenerator[bytes, None]:
+    """Yields the zip file. A source that fails ends the stream, so a package is whole or has no seal."""
+    reader, books = context.custody.history.reader, await asyncio.to_thread(library)
+    heading = {
+        "notice": NOTICE,
+        "origin": asdict(origin),
+        "period": asdict(period),
+        "signer": (await reader.public_key()).hex(),
+        "contents": {
+            TRAIL: "The audit trail of the period.",
+            **{books.evidence[name].path: books.evidence[name].about for name in SOURCES},
+            "reports/": "The reports of the frameworks.",
+        },
+    }
+    members = _members(context, frameworks, period, origin)
+    async with aclosing(packed(members, heading, reader.sign, unix_ms=origin.made_unix_ms)) as pieces:
+        async for piece in pieces:
+            yield piece
+
+
+async def _members(
+    context: AdminContext, frameworks: Sequence[Framework], period: Period, origin: Origin
+) -> AsyncIterator[Member]:
+    yield Member(name=TRAIL, content=partial(_trail, context, period))
+    for name, source in SOURCES.items():
+        async for member in source(context, period, library().evidence[name].path):
+            yield member
+    for framework in frameworks:
+        made = await reports.report(context, Scope(framework=framework), period, origin)
+        for form in FORMS:
+            yield holding(f"reports/{framework}.{form}", await reports.signed_file(context, made, form))
+
+
+async def _trail(context: AdminContext, period: Period) -> AsyncGenerator[bytes, None]:
+    query = Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms)
+    async with aclosing(export(context.custody.history, query)) as pieces:
+        async for piece in pieces:
+            yield piece.data

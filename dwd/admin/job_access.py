@@ -1,0 +1,56 @@
+"""Who has a say over which kind of job. The methods that take a kind ask here, after `dwd.admin.access`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dwd.admin.access import ADMINS, CONTENTS, RUNNING, denied
+from dwd.meta.core.control.rows import Role
+
+JOBS: Mapping[str, frozenset[Role]] = {
+    "authority.drop": ADMINS,
+    "authority.rotate": ADMINS,
+    "class.dispose": ADMINS,
+    "backup.run": CONTENTS,
+    "backup.restore": ADMINS,
+    "backup.prune": ADMINS,
+    "backup.verify": CONTENTS,
+    "bucket.copy": RUNNING,
+    "bucket.empty": RUNNING,
+    "bucket.import": RUNNING,
+    "bucket.mirror": RUNNING,
+    "bucket.profile": RUNNING,
+    "cluster.verify": CONTENTS,
+    "device.drain": RUNNING,
+    "device.retire": RUNNING,
+    "device.undrain": RUNNING,
+    "drill.run": RUNNING,
+    "failover.leader": RUNNING,
+    "failover.node": RUNNING,
+    "failover.zone": RUNNING,
+    "keyring.rotate": ADMINS,
+    "node.drain": RUNNING,
+    "node.remove": RUNNING,
+    "node.replace": RUNNING,
+    "node.undrain": RUNNING,
+    "object.delete": RUNNING,
+    "region.drain": RUNNING,
+    "region.failback": RUNNING,
+    "region.failover": RUNNING,
+    "region.fence": RUNNING,
+    "region.remove": ADMINS,
+    "region.seed": RUNNING,
+    "runbook.run": RUNNING,
+    "scrub": RUNNING,
+    "shard.merge": RUNNING,
+    "shard.move": RUNNING,
+    "shard.split": RUNNING,
+}
+"""Who may start, pause, resume and cancel jobs of each kind. One that only reads is for backups too."""
+
+
+def require_job(role: Role, kind: str) -> None:
+    """Raises PermissionDenied when an operator of this role has no say over jobs of `kind`."""
+    roles = JOBS.get(kind, ADMINS)
+    if role not in roles:
+        raise denied(role, f"has no say over jobs of kind {kind[:64]}", roles)

@@ -1,0 +1,1 @@
+"""The calls about controls, reports, evidence, access reviews and incidents."""

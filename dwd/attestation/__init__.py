@@ -1,0 +1,1 @@
+"""Prepares what an assessor asks for: controls, reports, evidence, access reviews and incidents."""

@@ -1,0 +1,1 @@
+"""What reports say, and how reviews and incidents change, free of I/O."""
