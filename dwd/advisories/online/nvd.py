@@ -11,7 +11,8 @@ from dwd.advisories.core.values import Advisory, Rating
 from dwd.advisories.online.web import Patience, fetch
 from dwd.base.errors import Corrupt, Unavailable
 
-PAGE_CVES = 100
+PAGE_CVES = 50
+"""One CVE may list hundreds of products."""
 CVES_MAX = 5_000
 """Of one product."""
 

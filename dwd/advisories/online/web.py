@@ -17,8 +17,8 @@ from dwd.base.errors import Unavailable
 from dwd.base.units import KIB, MIB
 from dwd.connections.outgoing import failure_of
 
-ANSWER_BYTES_MAX = 8 * MIB
-ATTEMPTS = 3
+ANSWER_BYTES_MAX = 16 * MIB
+ATTEMPTS = 4
 _PASSING = frozenset({403, 429, 500, 502, 503, 504})
 """NVD answers 403 to a caller who is too fast."""
 

@@ -73,7 +73,7 @@ def page(start: int, total: int) -> bytes:
 
 @pytest.mark.parametrize(
     "faults",
-    [[500] * 3, [404], [302], ["cut"], ["silence"], [b"<html>"], [b"{}"], [page(0, 0)], [page(0, 9)], [b" " * 5_000]],
+    [[500] * 9, [404], [302], ["cut"], ["silence"], [b"<html>"], [b"{}"], [page(0, 0)], [page(0, 9)], [b" " * 5_000]],
     ids=lambda faults: str(faults)[:40],
 )
 async def test_scan_is_unknown_when_nvd_misbehaves(
