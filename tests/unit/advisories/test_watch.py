@@ -80,3 +80,9 @@ async def test_finding_is_shown_without_a_quorum_and_recorded_later(tmp_path: Pa
     rig.refusal = None
     await rig.watch.work()
     assert rig.events == ["advisories.found"]
+
+
+async def test_database_goes_stale_between_two_weekly_scans(tmp_path: Path) -> None:
+    rig = Rig(tmp_path, ManualClock())
+    rig.publish()
+    assert [await rig.verdict_after(days) for days in (13, 2)] == ["clean", "unknown"]
