@@ -120,3 +120,23 @@ def test_only_admins_and_auditors_read_the_trail(make_cluster: Callable[..., Clu
         assert [cluster.dwctl("audit", *verb, *context).code for verb in verbs] == [0, reading, reading, reading, 7]
     read = audit(cluster, "query", "--user", "operator/an-auditor", "--action", "admin:ExportAudit")
     assert read["records"], "whoever reads the trail is in it"
+
+
+@pytest.mark.campaign
+def test_segment_that_another_cluster_restores_verifies_offline(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
+    lost, heir = make_cluster(1), make_cluster(1, name="heir")
+    identity, target, copy = (str(tmp_path / name) for name in ("identity", "repo", "segment"))
+    Path(target).mkdir()
+    recipient = lost.dwctl("backup", "keygen", identity, json_out=False).good().out.strip()
+    lost.dwctl("backup", "repo", "add", "r", target, "--recipient", recipient).good()
+    key, sealed = audit(lost, "key")["public_key"], audit(lost, "seal")
+    lost.dwctl("backup", "policy", "set", "all", "--repo", "r").good()
+    lost.dwctl("backup", "run", "all").good()
+    heir.dwctl("backup", "repo", "attach", "r", target, "--identity", identity).good()
+    heir.dwctl("restore", "r", "--accounts", "--yes").good()
+    (segment,) = heir.dwctl("object", "list", sealed["bucket"]).good().json["objects"]
+    heir.dwctl("object", "get", sealed["bucket"], segment["key"], copy).good()
+    assert audit(heir, "verify", copy, "--key", key)["last"] == sealed["sealed"]
+    assert audit(heir, "seal")["bucket"] != sealed["bucket"]

@@ -87,6 +87,6 @@ class Kept:
 
 
 @asynccontextmanager
-async def custody_node(root: Path, *, remotes: Any = None) -> AsyncIterator[Kept]:
+async def custody_node(root: Path) -> AsyncIterator[Kept]:
     async with object_node(root) as node:
-        yield Kept(node, remotes=remotes)
+        yield Kept(node)
