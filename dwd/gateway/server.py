@@ -273,7 +273,11 @@ class S3Server:
         identity = identity or await self._authenticator.authenticate(head, record.sender, request)
         record.caller, record.facts = identity.caller.user, identity.caller.facts
         if self._rates is not None:
-            await (self._main_server or self).keep_rate(record.caller or f"from {grouped(record.sender.address)}")
+            try:
+                await (self._main_server or self).keep_rate(record.caller or f"from {grouped(record.sender.address)}")
+            except Busy:
+                request.refused = True
+                raise
         if head.bucket:
             _check_bucket_name(head.bucket)
         if head.key:

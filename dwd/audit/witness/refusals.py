@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from dwd.audit.witness.acts import act_of
-from dwd.base.audit.acts import Act, Outcome
+from dwd.audit.witness.acts import act_of, outcome_of
+from dwd.base.audit.acts import Act
 from dwd.doors.request import Request
 
 SINGLES_PER_SOURCE = 20
@@ -39,7 +39,7 @@ class RefusalCounts:
 
     def add(self, request: Request, at_ms: int) -> Act | None:
         """Returns the act to record, unless the refusal was only counted."""
-        act = act_of(request, Outcome.REFUSED, at_ms)
+        act = act_of(request, outcome_of(request), at_ms)
         source = (act.door, act.user, act.address, act.code)
         if source not in self._sources and len(self._sources) >= SOURCES_MAX:
             source, act = (act.door, "", "", act.code), replace(act, user="", address="")

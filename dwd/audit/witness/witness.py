@@ -63,12 +63,12 @@ class TrailWitness:
         request.begun = True
 
     async def conclude(self, request: Request) -> None:
-        if request.refused or request.begun or request.effect is Effect.LOOK:
+        if _is_coalesced(request) or request.begun or request.effect is Effect.LOOK:
             return
         if request.audit is Audit.STRICT:
             await self._demand(request, outcome_of(request))
             request.recorded = True
-        elif request.who and self._trail.available():
+        elif self._trail.available():
             request.recorded = True  # the trail keeps an act that it could not confirm in time
             with suppress(DwError, TimeoutError):
                 async with asyncio.timeout(PATIENCE_SECONDS):
@@ -80,9 +80,11 @@ class TrailWitness:
             use = request.credential or request.certificate, "" if request.presigned else request.address
             if use not in self._uses and not request.unproven:
                 self._note_use(request, use)
-        if request.refused or (request.code and not request.who and request.effect in ALWAYS_RECORDED):
+        if not (request.refused or _is_wanted(request)):
+            return
+        if _is_coalesced(request):
             self._note_refusal(request)
-        elif not request.recorded and _is_wanted(request):
+        elif not request.recorded:
             self._trail.note(act_of(request, outcome_of(request), self._clock.unix_ms()))
 
     async def work(self) -> Progress:
@@ -123,9 +125,14 @@ class TrailWitness:
     def _note_refusal(self, request: Request) -> None:
         if request.begun:
             self._in_vain[request.who] += 1
-            self._trail.note(act_of(request, Outcome.REFUSED, self._clock.unix_ms()))
+            self._trail.note(act_of(request, outcome_of(request), self._clock.unix_ms()))
         elif act := (self._known if request.who else self._strangers).add(request, self._clock.unix_ms()):
             self._trail.note(act)
+
+
+def _is_coalesced(request: Request) -> bool:
+    """A stranger's failures count as refusals do, because anybody can cause any number of them."""
+    return request.refused or bool(request.code and not request.who)
 
 
 def _is_wanted(request: Request) -> bool:

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.audit.witness.refusals import SINGLES_MAX, SINGLES_PER_SOURCE, SOURCES_MAX
 from dwd.audit.witness.witness import IN_VAIN_MAX, KEY_USE_SECONDS, REFUSALS_SECONDS
-from dwd.base.errors import Busy, PermissionDenied, Unauthenticated
+from dwd.base.errors import Busy, InvalidArgument, PermissionDenied, Unauthenticated
 from dwd.doors.request import Door, Effect, Request
 from dwd.node.gateway_workers.requests import Finished, decode_finished, is_suspect
 from tests.unit.doors.conftest import Watched
@@ -52,6 +52,16 @@ async def test_strangers_cannot_fill_the_trail_by_announcing_changes(watched: Wa
         await write("")
     with pytest.raises(PermissionDenied):
         await write("user/ann")
+
+
+async def test_failures_of_a_stranger_are_counted_too(watched: Watched) -> None:
+    for _ in range(2 * SINGLES_PER_SOURCE):
+        with pytest.raises(InvalidArgument):
+            async with watched.seam.passing(Request(door=Door.S3, effect=Effect.READ, bucket="strict")):
+                raise InvalidArgument("s3.invalid_argument", "no")
+    watched.witness.close_period()
+    assert counts(watched) == [1] * SINGLES_PER_SOURCE + [SINGLES_PER_SOURCE]
+    assert {one.outcome for one in watched.trail.acts} == {"failed"}
 
 
 async def test_key_is_recorded_once_for_each_address_and_period(watched: Watched) -> None:
