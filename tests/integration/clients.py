@@ -43,6 +43,7 @@ def client_at(s3: dict[str, Any], endpoint: str, *, read_seconds: float = 15.0) 
             verify=s3.get("ca_bundle"),
             config=Config(
                 retries={"total_max_attempts": 1},
+                signature_version="s3v4",
                 connect_timeout=2,
                 read_timeout=read_seconds,
                 s3={"addressing_style": "path"},

@@ -10,12 +10,14 @@ from typing import Any
 
 import pytest
 
-from dwd.admin import operators
+from dwd.admin import operators, scopes
 from dwd.base.errors import Conflict, DwError, InvalidArgument, PermissionDenied, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, Stamp, stamp_of
+from dwd.doors.request import Door, Effect, Request
 from dwd.meta.core.control.operator_commands import AddOperator, RenewOperator
 from dwd.meta.core.control.operators import VERSION
 from dwd.meta.core.control.queries import OperatorsAnswer
+from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import OperatorRow, Role, Standing
 from dwd.meta.core.since import require_version
 from dwd.security.authority import Authority, create_authority, seal_authority_key
@@ -59,6 +61,13 @@ class Control:
             cluster=row, nodes=self.nodes, setting=lambda _name: "", authorities=lambda: (self.authority.certificate,)
         )
 
+    def topology_or_none(self) -> Any:
+        return self.topology()
+
+    def records(self, prefix: str) -> list[SetRecord]:
+        last = {one.path: one for one in self.proposed if isinstance(one, SetRecord)}
+        return [one for path, one in last.items() if path.startswith(prefix) and one.body]
+
     def operators(self) -> OperatorsAnswer:
         return OperatorsAnswer(operators=tuple(self.rows.values()), known=True)
 
@@ -66,7 +75,7 @@ class Control:
         assert deadline
         return self.operators()
 
-    async def control(self, command: Any, *, deadline: float) -> None:
+    async def control(self, command: Any, *, deadline: float, **_: Any) -> Any:
         assert deadline
         require_version(command, self.active)
         if self.refusal is not None:
@@ -78,6 +87,7 @@ class Control:
             )
         elif isinstance(command, RenewOperator):
             self.rows[command.name] = replace(self.rows[command.name], expires_unix_ms=command.expires_unix_ms)
+        return SimpleNamespace(index=len(self.proposed))
 
     ring: Any = field(default_factory=new_keyring)
 
@@ -177,6 +187,32 @@ async def test_issued_operator_keeps_its_role_and_its_former_key_is_replaced(con
     assert control.proposed[-1].added_by.startswith("dwd operator-issue on node")
     with pytest.raises(InvalidArgument):
         await operators.issue_operator(context, NODE, "nobody", "", request_certificate().request)
+
+
+async def test_scope_needs_every_node_and_outlives_a_lost_key(context: Any, control: Control) -> None:
+    async def add() -> None:
+        request = request_certificate().request
+        await operators.add_operator(context, "ann", Role.OPERATOR, request, added_by="x", buckets=["team-*"])
+
+    with pytest.raises(Conflict, match="would not keep to a scope"):
+        await add()
+    assert not control.rows
+    control.active = scopes.VERSION
+    await add()
+    key = (await operators.issue_operator(context, NODE, "ann", "", request_certificate().request)).row.key
+
+    def may(action: str, effect: Effect, bucket: str, target: str = "") -> bool:
+        request = Request(door=Door.GRPC, who="operator/ann", certificate=key.hex(), action=action, effect=effect)
+        request.bucket, request.target = bucket, target
+        try:
+            scopes.require_scope(context.meta.view, request)
+        except PermissionDenied:
+            return False
+        return True
+
+    assert [may("Admin/GetObject", Effect.READ, bucket) for bucket in ("team-a", "team", "")] == [True, False, False]
+    assert [may("Jobs/StartJob", Effect.ADMIN, "team-a", kind) for kind in ("bucket.empty", "bucket.mirror")] == [1, 0]
+    assert not may("Geo/SyncRegions", Effect.ADMIN, "team-a")
 
 
 async def test_operator_gets_a_day_when_control_does_not_answer_and_the_key_is_as_it_was(

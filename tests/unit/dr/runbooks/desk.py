@@ -82,6 +82,7 @@ class Desk:
             role_of=self._role_of,
             keyring=lambda: parts.ring,
             history=None,
+            advisories=None,
             regions=SimpleNamespace(webhooks=hooks),
         )
         self._servicers = {type(one).__name__: one for one in servicers(self.context)}
