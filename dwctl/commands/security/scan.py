@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.security.findings import exit_by, findings_table
+from dwctl.commands.security.findings import exit_by
 from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwd.base.advisories import DATABASE_DAYS_MAX, NVD_URL, OSV_URL, Severity
 from dwd.base.errors import InvalidArgument
@@ -54,7 +54,6 @@ def scan(
 ) -> None:
     """Look for known vulnerabilities in dependencies. Exits with 1 if a finding fails, with 5 if that is unknown."""
     from dwctl.commands.security import scanner
-    from dwd.advisories.core.reports import summary
     from dwd.advisories.online.asking import Online
     from dwd.advisories.scanning import Offline
 
@@ -74,13 +73,7 @@ def scan(
         if not offline:
             step("asking OSV, the package index and NVD, which may take minutes")
         found = scanner.scan(target, offline or Online(pip_audit=pip_audit, osv_url=osv_url, nvd_url=nvd_url), order)
-    document = scanner.document(found)
-    if as_json or found.findings:
-        sink.table(findings_table(scanner.rows(found)), document)
-    for line in scanner.remarks(found, order):
-        sink.note(line)
-    if not as_json:
-        sink.value(document, f"{found.verdict}: {summary(found)}")
+    scanner.show(found, order, sink)
     if not offline and len(found.doubts) > len(target.gaps):
         sink.note(f"next: {NO_SOURCE}")
     exit_by([found.verdict])

@@ -13,10 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from dwctl.commands.security.findings import Row
+from dwctl.commands.security.findings import Row, findings_table
 from dwctl.context import ClusterContext
 from dwctl.files import write_whole
 from dwctl.forms import json_line
+from dwctl.output import Output
 from dwctl.papers import now_unix_ms
 from dwd.advisories import inventory
 from dwd.advisories.core import reports
@@ -105,18 +106,28 @@ def scan(target: Target, source: Offline | Online, ordered: Order) -> Scan:
     return found
 
 
-def document(found: Scan) -> dict[str, Any]:
+def show(found: Scan, ordered: Order, sink: Output) -> None:
+    document = _document(found)
+    if sink.as_json or found.findings:
+        sink.table(findings_table(_rows(found)), document)
+    for line in _remarks(found, ordered):
+        sink.note(line)
+    if not sink.as_json:
+        sink.value(document, f"{found.verdict}: {reports.summary(found)}")
+
+
+def _document(found: Scan) -> dict[str, Any]:
     told: dict[str, Any] = json.loads(to_json(found))
     return told
 
 
-def rows(found: Scan) -> Iterator[Row]:
+def _rows(found: Scan) -> Iterator[Row]:
     for one in found.findings:
         score, component = one.rating.score if one.rating else None, one.component
         yield Row(one.id, one.severity, score, str(component), one.fixed_in, one.state, component.places, one.summary)
 
 
-def remarks(found: Scan, ordered: Order) -> Iterator[str]:
+def _remarks(found: Scan, ordered: Order) -> Iterator[str]:
     yield from (f"source: {one}" for one in found.sources)
     yield from (f"{one.id} is ignored {one.ignored}" for one in found.findings if one.ignored)
     yield from found.notes
@@ -135,7 +146,7 @@ def remarks(found: Scan, ordered: Order) -> Iterator[str]:
 def _form(path: Path) -> Callable[[Scan, Target], bytes]:
     forms: dict[str, Callable[[Scan, Target], bytes]] = {
         ".cdx.json": _sbom,
-        ".json": lambda found, _: json_line(document(found)).encode(),
+        ".json": lambda found, _: json_line(_document(found)).encode(),
         ".sarif": lambda found, _: reports.sarif(found),
         ".html": lambda found, _: reports.html(found),
     }
