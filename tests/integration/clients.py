@@ -31,8 +31,8 @@ def content(key: str, size: int) -> bytes:
     return hashlib.shake_128(key.encode()).digest(size)
 
 
-def client_at(s3: dict[str, Any], endpoint: str, *, read_seconds: float = 15.0) -> Any:
-    """boto3 without retries of its own."""
+def client_at(s3: dict[str, Any], endpoint: str, *, read_seconds: float = 15.0, signature: str | None = None) -> Any:
+    """boto3 without retries of its own. It presigns with version 2 unless `signature` is "s3v4"."""
     with _making:
         return _session.client(
             "s3",
@@ -43,7 +43,7 @@ def client_at(s3: dict[str, Any], endpoint: str, *, read_seconds: float = 15.0) 
             verify=s3.get("ca_bundle"),
             config=Config(
                 retries={"total_max_attempts": 1},
-                signature_version="s3v4",
+                signature_version=signature,
                 connect_timeout=2,
                 read_timeout=read_seconds,
                 s3={"addressing_style": "path"},

@@ -45,7 +45,7 @@ def node(tmp_path: Path) -> Node:
 
 
 def stocked(node: Node) -> Any:
-    s3 = client_at(node.s3_settings(), f"http://{node.s3}", read_seconds=60)
+    s3 = client_at(node.s3_settings(), f"http://{node.s3}", read_seconds=60, signature="s3v4")
     s3.create_bucket(Bucket="bkt")
     s3.put_object(**OBJECT, Body=BODY)
     return s3
@@ -92,9 +92,10 @@ def test_every_worker_follows_policies_keys_and_the_keyring_at_once(node: Node) 
             return sum(s3.get_object(Bucket="logs", Key=key)["Body"].read().count(b"GET.OBJECT") for key in keys)
 
         until("every read is in the access log", lambda: logged() == 20)
+        assert metric(node, "dwd_gateway_passed_on_total", "GetObject") == 0
         node.dwctl("key", "disable", node.s3_settings()["access_key"], "--yes").good()
         assert statuses(node, signed(s3)) == {403: 20}
-        assert metric(node, "dwd_gateway_passed_on_total", "GetObject") == 0
+        assert metric(node, "dwd_gateway_passed_on_total", "GetObject") == 20  # the daemon counts who fails to sign
         assert metric(node, "dwd_gateway_passed_on_total", "PutBucketPolicy") == 3
 
 

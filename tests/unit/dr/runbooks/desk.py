@@ -83,6 +83,7 @@ class Desk:
             keyring=lambda: parts.ring,
             history=None,
             advisories=None,
+            custody=SimpleNamespace(history=None),
             regions=SimpleNamespace(webhooks=hooks),
         )
         self._servicers = {type(one).__name__: one for one in servicers(self.context)}
