@@ -180,7 +180,8 @@ def s3_error(error: DwError) -> S3Error:
     found = BY_CODE.get(error.code)
     if found is not None:
         return found
-    if error.code.startswith(REFUSAL):  # clients show only the message, and it has to name the control and the way out
+    # Clients show only the message, and it has to name the control and the way out.
+    if isinstance(error, errors.PermissionDenied) and error.code.startswith((REFUSAL, "classification.", "crypto.")):
         return S3Error("AccessDenied", 403, f"{error.message}; {error.hint}")
     for kind, answer in BY_KIND:
         if isinstance(error, kind):

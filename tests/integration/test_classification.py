@@ -11,6 +11,7 @@ from botocore.exceptions import ClientError
 
 from tests.integration.clients import catch_up, client_at
 from tests.integration.harness import Cluster, until
+from tests.integration.test_compliance import refusal, with_tls
 
 CARD, MASKED = "4111111111111111", "411111******1111"
 
@@ -28,9 +29,9 @@ def test_hold_keeps_phi_and_every_access_is_recorded_without_card_numbers(cluste
     hold = ("compliance", "hold", "place", "case", "phi", "--bucket", "classified", "--reason", "a suit", "--yes")
     cluster.dwctl(*hold).good()
     catch_up(cluster)
-    with pytest.raises(ClientError, match="legal hold") as refusal:
+    with pytest.raises(ClientError, match="legal hold") as refused:
         s3.delete_object(**named, VersionId="null")
-    assert CARD not in str(refusal.value.response)
+    assert CARD not in str(refused.value.response)
     assert s3.get_object(**named)["Body"].read() == b"chart"
     read = cluster.dwctl("audit", "query", "--bucket", "classified", "--action", "s3:GetObject").good().out
     assert f"phi/{MASKED}" in read
@@ -66,3 +67,28 @@ def test_proposed_class_is_accepted_and_disposed_of_with_a_certificate(
     cluster.dwctl("compliance", "verify", str(file), "--key", key).good()
     file.write_text(file.read_text().replace('"versions": 1', '"versions": 2'))
     assert cluster.dwctl("compliance", "verify", str(file), "--key", key).code
+
+
+@pytest.mark.campaign
+def test_card_numbers_are_refused_outside_their_class_and_every_check_passes(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
+    cluster = with_tls(make_cluster, tmp_path, 1)
+    keys, dwctl = cluster.document["s3"], cluster.dwctl
+    s3 = client_at(keys, keys["endpoint"])
+    dwctl("bucket", "create", "shop", "--encryption", "on").good()
+    dwctl("compliance", "key", "assign", keys["access_key"], "jane").good()
+    dwctl("compliance", "classify", "shop", "pci", "--prefix", "vault/", "--yes").good()
+    s3.put_object(Bucket="shop", Key="vault/a", Body=CARD.encode())
+    assert MASKED in refusal(lambda: s3.put_object(Bucket="shop", Key="a", Body=bytes(9_000_000) + CARD.encode()))
+    assert [one["Key"] for one in s3.list_objects_v2(Bucket="shop")["Contents"]] == ["vault/a"]
+
+    dwctl("compliance", "retain", "pci", "1d", "--yes").good()
+    dwctl("compliance", "enable", "soc2", "--bucket", "shop", "--yes")
+    assert "no label" in refusal(lambda: s3.put_object(Bucket="shop", Key="a", Body=b"a"))
+    dwctl("compliance", "classify", "shop", "internal").good()
+    dwctl("compliance", "enable", "iso27001", "--bucket", "shop", "--yes")
+    own = ("data.class", "data.retention", "data.disposal", "pan.", "crypto.")
+    found = [one for one in dwctl("compliance", "test").json["checks"] if one["check"].startswith(own)]
+    assert [(one["state"], one["why"]) for one in found] == 7 * [("enforced", "")]
+    assert CARD not in cluster.log("n1")
