@@ -70,7 +70,7 @@ def test_proposed_class_is_accepted_and_disposed_of_with_a_certificate(
 
 
 @pytest.mark.campaign
-def test_card_numbers_are_refused_outside_their_class_and_every_check_passes(
+def test_card_numbers_are_refused_outside_their_class_and_the_checks_tell_the_truth(
     make_cluster: Callable[..., Cluster], tmp_path: Path
 ) -> None:
     cluster = with_tls(make_cluster, tmp_path, 1)
@@ -90,5 +90,8 @@ def test_card_numbers_are_refused_outside_their_class_and_every_check_passes(
     dwctl("compliance", "enable", "iso27001", "--bucket", "shop", "--yes")
     own = ("data.class", "data.retention", "data.disposal", "pan.", "crypto.")
     found = [one for one in dwctl("compliance", "test").json["checks"] if one["check"].startswith(own)]
-    assert [(one["state"], one["why"]) for one in found] == 7 * [("enforced", "")]
+    assert len(found) == 7
+    assert [one["why"] for one in found if one["state"] != "enforced"] == [
+        "a node takes Signature Version 2, which rests on SHA-1"  # as the clusters of tests do
+    ]
     assert CARD not in cluster.log("n1")
