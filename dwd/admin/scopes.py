@@ -32,6 +32,7 @@ _WITHOUT_BUCKET = frozenset(
         "Operators/RenewOperator",
         "Admin/ClusterStatus",
         "Admin/ListBuckets",
+        "Compliance/SignIn",
         "Jobs/GetJob",
         "Jobs/WatchJob",
     }

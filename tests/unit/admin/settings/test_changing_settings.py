@@ -157,6 +157,15 @@ async def test_rollback_is_one_version_that_can_be_undone(desk: Desk) -> None:
             await desk.roll_back(to, name)
 
 
+async def test_rollback_leaves_a_framework_of_compliance_enabled(desk: Desk) -> None:
+    await desk.set(PACE, "1MiB")
+    enabling = ChangeSettings(edits=(SettingEdit(key="compliance.soc2", value="on"),), by="operator/ann", reason="")
+    await desk.context.meta.control(enabling, deadline=desk.context.deadline())
+    done = await desk.roll_back(0)
+    assert [name for name, *_ in moves(done)] == [PACE]
+    assert "only `dwctl compliance` changes it" in done.notes[0]
+
+
 async def test_rollback_is_judged_like_any_change(desk: Desk) -> None:
     await desk.set(HIGH.name, "90")
     await desk.set(LOW.name, "80")
