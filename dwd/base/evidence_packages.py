@@ -44,7 +44,7 @@ def verify(stream: IO[bytes], signed: Signed, trail: Callable[[Iterator[bytes]],
     Raises Corrupt, whose code names the fault, VersionRefused, OSError, and what `trail` raises.
     """
     try:
-        with zipfile.ZipFile(_Bounded(stream)) as archive:  # type: ignore[call-overload]
+        with zipfile.ZipFile(_Bounded(stream)) as archive:
             manifest = _manifest(archive, signed)
             _compare(archive, {one["name"]: one for one in manifest["members"]})
             if not _is_sealed(stream, signed):

@@ -104,7 +104,7 @@ def _state(one: pb.ControlAssessment) -> str:
 
 def _counts_table(found: pb.ListControlsReply) -> Table:
     states = (State.ENFORCED, State.VIOLATED, State.NOT_ASSESSED, State.NOT_APPLICABLE)
-    columns = (
+    columns: tuple[str | Column, ...] = (
         "framework",
         *(Column(name=state.value, is_number=True, rank=2 * (state is State.NOT_APPLICABLE)) for state in states),
         Column(name="yours", is_number=True),

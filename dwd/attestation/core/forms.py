@@ -90,7 +90,8 @@ def _summary(report: Report, form: _Form) -> Section:
     at_end = Counter(one.status.state for one in checked)
     over = Counter(one.course.state for one in checked if one.course)
     rows = [(form.words[state], str(at_end[state]), str(over[state])) for state in reversed(State)]
-    rows.append((_YOURS, *[str(len(controls) - len(checked))] * 2))
+    yours = str(len(controls) - len(checked))
+    rows.append((_YOURS, yours, yours))
     return Section("Summary", (30, 35, 35), ("Controls", "At the end of the period", "Over the whole period"), rows)
 
 

@@ -69,6 +69,13 @@ async def test_bad_changes_are_refused_and_change_nothing(meta: MetaClient, cloc
     assert [await incidents.show(one.id) async for one in incidents.each(closed=True)] == before[::-1]
 
 
+async def test_card_number_is_masked_wherever_it_is_written(meta: MetaClient, clock: ManualClock) -> None:
+    incidents, text = Incidents(meta, clock), "found 4111111111111111"
+    await incidents.open(text, Change(note=text), began_ms=0, by="ann")
+    await incidents.change("i1", Change(status=CLOSED, cause=text), by="ann")
+    assert text not in repr(await incidents.show("i1"))
+
+
 async def test_writers_at_the_same_time_lose_no_incident_and_no_note(meta: MetaClient, clock: ManualClock) -> None:
     incidents = Incidents(meta, clock)
     made = await asyncio.gather(*(incidents.open(title, Change(), began_ms=0, by="ann") for title in "abc"))

@@ -11,7 +11,7 @@ import grpc
 from dwd.admin.context import AdminContext
 from dwd.alerting.engine.core.chronicle import summary, things
 from dwd.alerting.engine.core.values import Alert
-from dwd.attestation.core.incidents import CLOSED, SUBJECTS_MAX, TITLE_CHARACTERS_MAX, Change
+from dwd.attestation.core.incidents import CLOSED, SUBJECTS_MAX, TITLE_CHARACTERS_MAX, Change, Incident
 from dwd.attestation.incidents import Incidents
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument
@@ -47,7 +47,7 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
             began_ms = began_ms or min(self._context.clock.unix_ms(), *(one.since_unix_ms for one in alerts))
         change = Change(note=request.note, severity=severity, owner=request.owner, about=_about(alerts))
         incident = await self._incidents.open(title, change, began_ms=began_ms, by=str(peer_of(context)))
-        return pb.IncidentInfo(**asdict(incident))
+        return _message(incident)
 
     async def UpdateIncident(self, request: pb.UpdateIncidentRequest, context: Context) -> pb.IncidentInfo:
         change = Change(
@@ -64,19 +64,19 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
 
     async def ListIncidents(self, request: pb.ListIncidentsRequest, context: Context) -> pb.ListIncidentsReply:
         found, more = await self._incidents.latest(LISTED_MAX, closed=request.all)
-        return pb.ListIncidentsReply(incidents=await in_turns(collect(map(asdict, found), 100)), more=more)
+        return pb.ListIncidentsReply(incidents=await in_turns(collect(map(_message, found), 100)), more=more)
 
     async def GetIncident(self, request: pb.GetIncidentRequest, context: Context) -> pb.GetIncidentReply:
         incident, story = await self._incidents.show(request.id)
         return pb.GetIncidentReply(
-            incident=asdict(incident),
+            incident=_message(incident),
             about=story.about,
-            timeline=map(asdict, story.timeline()),
+            timeline=(pb.IncidentMoment(**asdict(one)) for one in story.timeline()),
             more_events=story.more_events,
         )
 
     async def _change(self, name: str, change: Change, context: Context) -> pb.IncidentInfo:
-        return pb.IncidentInfo(**asdict(await self._incidents.change(name, change, by=str(peer_of(context)))))
+        return _message(await self._incidents.change(name, change, by=str(peer_of(context))))
 
     async def _alerts(self, names: Sequence[str]) -> list[Alert]:
         if len(names) > SUBJECTS_MAX:
@@ -86,6 +86,10 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
             return []
         look = await self._context.alerts.look()
         return [await self._context.alerts.find(look, name) for name in names]
+
+
+def _message(incident: Incident) -> pb.IncidentInfo:
+    return pb.IncidentInfo(**asdict(incident))
 
 
 def _about(alerts: Sequence[Alert]) -> tuple[str, ...]:

@@ -38,10 +38,10 @@ class AccessReviewsServicer(reviews_pb2_grpc.AccessReviewsServicer):
     async def ListAccessReviews(
         self, request: pb.ListAccessReviewsRequest, context: Context
     ) -> pb.ListAccessReviewsReply:
-        return pb.ListAccessReviewsReply(reviews=map(asdict, await self._reviews.history()))
+        return pb.ListAccessReviewsReply(reviews=map(_message, await self._reviews.history()))
 
     async def OpenAccessReview(self, request: pb.OpenAccessReviewRequest, context: Context) -> pb.AccessReview:
-        return pb.AccessReview(**asdict(await self._reviews.open(request.due_seconds, by=str(peer_of(context)))))
+        return _message(await self._reviews.open(request.due_seconds, by=str(peer_of(context))))
 
     async def AttestAccess(self, request: pb.AttestAccessRequest, context: Context) -> pb.AccessList:
         if request.all == bool(request.holders):
@@ -54,11 +54,15 @@ class AccessReviewsServicer(reviews_pb2_grpc.AccessReviewsServicer):
         return _listed(*await self._reviews.expire(frozenset(request.holders), note=request.note, by=by))
 
     async def CancelAccessReview(self, request: pb.CancelAccessReviewRequest, context: Context) -> pb.AccessReview:
-        return pb.AccessReview(**asdict(await self._reviews.cancel(by=str(peer_of(context)))))
+        return _message(await self._reviews.cancel(by=str(peer_of(context))))
+
+
+def _message(review: Review) -> pb.AccessReview:
+    return pb.AccessReview(**asdict(review))
 
 
 def _listed(review: Review | None, entries: Sequence[Entry]) -> pb.AccessList:
-    reply, size = pb.AccessList(review=review and asdict(review)), 0
+    reply, size = pb.AccessList(review=_message(review) if review else None), 0
     for one in entries[:PAGE_MAX]:
         size += reply.entries.add(
             holder=one.holder,
