@@ -76,6 +76,11 @@ def test_control_that_is_broken_on_purpose_is_reported_as_violated_since(own: Cl
 
     until("the forgotten user expires", lambda: decisions()["user/forgotten"] == "expired", seconds=120)
     assert decisions()["operator/operator"] == "spared"
+    alert = until("it alerts", lambda: [one for one in ask(own, "alert", "list")["alerts"] if one["id"]], seconds=120)[
+        0
+    ]
+    assert ask(own, "incident", "open", "--alert", alert["id"])["began_unix_ms"] == alert["since_unix_ms"]
+    assert any(f"Alert {alert['id']} fires" in one["text"] for one in ask(own, "incident", "show", "i1")["timeline"])
     ask(own, "compliance", "review", "attest", "--all")
     course = reaches("enforced")["course"]
     assert (course["state"], course["violations"]) == ("violated", 1)
@@ -86,5 +91,5 @@ def test_control_that_is_broken_on_purpose_is_reported_as_violated_since(own: Cl
     ask(own, "compliance", "verify", str(file), "--key", ask(own, "audit", "key")["public_key"])
     admin.post("/ui/compliance", action="open-incident", title="by the console")
     admin.post("/ui/compliance/incidents/i1", action="close", cause="a test")
-    assert "Access review r1 ended the access of user/forgotten" in admin.get("/ui/compliance/incidents/i1").text
+    assert "ended the access of user/forgotten" in admin.get("/ui/compliance/incidents/i2").text
     assert ask(own, "incident", "show", "i1")["incident"]["cause"] == "a test"

@@ -55,7 +55,8 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
             raise InvalidArgument("compliance.format", "there is no such format", hint="say json, html or pdf")
         async with self._reporting:
             made = await reports.report(self._context, scope, period, origin)
-            reply = pb.GetComplianceReportReply(report=await asyncio.to_thread(asdict, made))
+            fields = await asyncio.to_thread(asdict, made)
+            reply = pb.GetComplianceReportReply(report=pb.ComplianceReport(**fields))
             for form in dict.fromkeys(request.formats):
                 reply.files.add(format=form, content=await reports.signed_file(self._context, made, form))
         return reply
