@@ -26,6 +26,7 @@ from dwd.meta.core.control.commands import CreateAccessKey, CreateBucket, Create
 from dwd.meta.core.control.operator_commands import AddOperator
 from dwd.meta.core.control.queries import ListUsers
 from dwd.meta.core.control.rows import Role
+from dwd.meta.records import Records
 from dwd.security.keyring import new_keyring
 from tests.twins.manual_clock import ManualClock
 from tests.twins.memory_trail import MemoryTrail
@@ -172,11 +173,18 @@ async def test_expiry_that_was_broken_off_is_finished(desk: Desk, monkeypatch: p
     assert await desk.state() is State.ENFORCED
 
 
-async def test_attestation_and_expiry_at_the_same_time_do_not_both_win(desk: Desk) -> None:
+async def test_attestation_that_an_expiry_overtakes_does_not_count(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    update = Records.update
+
+    async def overtaken(*arguments: Any) -> Any:
+        monkeypatch.setattr(Records, "update", update)
+        await desk.expire("user/alice")
+        return await update(*arguments)
+
     await desk.reviews.open(0, by="ann")
-    await asyncio.gather(desk.attest("user/alice"), desk.expire("user/alice"), return_exceptions=True)
-    outcome = (await desk.decisions())["user/alice"], "user/alice" in await desk.in_force()
-    assert outcome in {("attested", True), ("expired", False)}
+    monkeypatch.setattr(Records, "update", overtaken)
+    await desk.attest("user/alice")
+    assert (await desk.decisions())["user/alice"] == "expired"
 
 
 async def test_list_tells_what_buckets_allow_whom(desk: Desk) -> None:
