@@ -145,8 +145,9 @@ def _keep_encryption(request: Request, switches: Switches) -> None:
 
 
 def _merge_nowhere_else(request: Request, switches: Switches) -> None:
+    message: Any = request.message
     framework = switches.guard(request.bucket).get(CheckId.EGRESS)
-    if framework and getattr(request.message, "hook", ""):
+    if framework and message.hook:
         what, hint = "a webhook would get the objects that it merges", "choose the strategy manual or keep-all"
         raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 
