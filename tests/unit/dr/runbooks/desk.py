@@ -83,6 +83,7 @@ class Desk:
             keyring=lambda: parts.ring,
             history=None,
             advisories=None,
+            reviews=None,
             custody=SimpleNamespace(history=None),
             regions=SimpleNamespace(webhooks=hooks),
         )
