@@ -45,7 +45,7 @@ class Record:
     def show(self, command: str, *, code: int = 0) -> str:
         """Runs a command, and adds it with its output."""
         text = _MANY_EVENTS.sub(r"\1 …", self._private(self.do(command, code=code)))
-        shown = f"$ {command}\n{text}".rstrip()
+        shown = f"$ {command}\n{_folded(text)}".rstrip()
         sys.stderr.write(f"[{time.monotonic() - self._began:3.0f} s] {shown}\n")
         if self._parts[-1].startswith("```console"):
             self._parts[-1] = f"{self._parts[-1].removesuffix('```')}\n{shown}\n```"
@@ -85,3 +85,8 @@ class Record:
         text = text.replace(f"{self.folder}/", "").replace(sys.executable, "python")
         text = re.sub(rf"\b{re.escape(socket.gethostname())}\b", "laptop", text)
         return _SECRET.sub(r"\1…", text)
+
+
+def _folded(text: str) -> str:
+    """Breaks the lines of programs that leave that to the terminal."""
+    return "\n".join(textwrap.fill(line, COLUMNS) if len(line) > PAGE_COLUMNS else line for line in text.split("\n"))
