@@ -38,7 +38,7 @@ def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> s
 def shakes_hands(server: ssl.SSLContext, suites: str) -> bool:
     """Returns whether the server takes a client of TLS 1.2 that offers these suites. All of it happens in memory."""
     offering = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    offering.check_hostname, offering.verify_mode = False, ssl.CERT_NONE
+    offering.check_hostname, offering.verify_mode = False, ssl.CERT_NONE  # nosemgrep: tls-off - it reaches nobody
     offering.maximum_version = ssl.TLSVersion.TLSv1_2
     offering.set_ciphers(suites)
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
