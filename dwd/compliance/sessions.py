@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from dwd.base.clock import Clock
 from dwd.base.compliance import CheckId, Framework
 from dwd.base.errors import DwError
-from dwd.base.units import format_duration
+from dwd.base.units import format_period
 from dwd.compliance.core.switches import refusal
 from dwd.compliance.guards import switches_of
 from dwd.compliance.settings import LOGOFF
@@ -90,7 +90,7 @@ class Sessions:
         if self._is_in_force(subject):
             self._begin(subject)
         elif self._used_here(subject) or self._saved(subject):
-            what = f"the session of {subject} ended after {format_duration(self.limit_ms / 1_000)} without use"
+            what = f"the session of {subject} ended after {format_period(self.limit_ms // 1_000)} without use"
             raise refusal(CheckId.LOGOFF, framework, what, hint=_AGAIN)
         else:
             await self.sign_in(subject)

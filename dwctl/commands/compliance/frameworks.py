@@ -10,21 +10,23 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
-from dwctl.tables import Column, table
+from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.compliance import Framework, State
 from dwd.base.errors import DwError
-from dwd.base.units import counted, format_duration
+from dwd.base.units import counted, format_period
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import compliance_pb2 as pb
 
 app = typer.Typer()
 TEST_SECONDS = 900.0
+_BADNESS = {state.value: rank for rank, state in enumerate(State)}
 FrameworkArgument = Annotated[Framework, typer.Argument(help="The framework.")]
 AnyFramework = Annotated[Framework | None, typer.Argument(help="Only this framework.")]
 ScopeOption = Annotated[str, typer.Option("--bucket", help="Only for this bucket; default: the whole cluster.")]
 AnyBucket = Annotated[str, typer.Option("--bucket", help="Only what holds for this bucket.")]
+ProofsFlag = Annotated[bool, typer.Option("--proofs", help="Also say what each self-test tried and was refused.")]
 ReasonOption = Annotated[str, typer.Option(help="Why; the history of the settings keeps it.")]
 
 
@@ -68,26 +70,26 @@ def disable(
     output(as_json).value(as_document(done), f"{done.title} is disabled")
 
 
-@app.command(epilog="Example: dwctl compliance status; dwctl compliance status hipaa --bucket phi")
+@app.command(epilog="Example: dwctl compliance status; dwctl compliance status hipaa --bucket phi --proofs")
 def status(
-    framework: AnyFramework = None, bucket: AnyBucket = "", context: ContextOption = None, as_json: JsonFlag = False
+    framework: AnyFramework = None, bucket: AnyBucket = "", proofs: ProofsFlag = False, context: ContextOption = None, as_json: JsonFlag = False,
 ) -> None:
-    """Show which checks are enforced, violated or not assessed, and since when."""
+    """Show which checks are violated, not assessed or enforced, and since when."""
     with admin(context) as client:
         request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
         found = client.ask(client.compliance.GetComplianceStatus, request)
-    _show(output(as_json), found)
+    _show(output(as_json), found, proofs=proofs)
 
 
 @app.command("test", epilog="Example: dwctl compliance test hipaa")
 def run_tests(
-    framework: AnyFramework = None, bucket: AnyBucket = "", context: ContextOption = None, as_json: JsonFlag = False
+    framework: AnyFramework = None, bucket: AnyBucket = "", proofs: ProofsFlag = False, context: ContextOption = None, as_json: JsonFlag = False,
 ) -> None:
-    """Attempt the forbidden things now, with a canary. Exits with 1 if a check is violated."""
+    """Run the self-tests now: each tries what a check forbids. Exits with 1 if a check is violated."""
     with admin(context) as client:
         request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
         found = client.change(client.compliance.RunSelfTests, request, seconds=TEST_SECONDS)
-    _show(output(as_json), found)
+    _show(output(as_json), found, proofs=proofs)
     if violated := sum(one.state == State.VIOLATED for one in found.checks):
         raise DwError("compliance.violated", f"violated: {counted(violated, 'check')}", hint="mend it, and test again")
 
@@ -97,7 +99,7 @@ def sign_in(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     """Begin a new session, after yours has ended for being idle."""
     with admin(context) as client:
         done = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest())
-    text = f"{done.who} is signed in; the session ends after {format_duration(done.idle_seconds)} without use"
+    text = f"{done.who} is signed in; the session ends after {format_period(done.idle_seconds)} without use"
     output(as_json).value(as_document(done), text)
 
 
@@ -116,24 +118,31 @@ def _plan_lines(plan: pb.FrameworkPlan) -> Iterator[str]:
             yield from (heading, *(f"  {line}" for line in lines))
 
 
-def _show(sink: Output, found: pb.ComplianceStatus, *first: str) -> None:
+def _show(sink: Output, found: pb.ComplianceStatus, *first: str, proofs: bool = False) -> None:
+    """The worst checks come first. Reasons and proofs stand below the table, because they are too long for a cell."""
+    checks = sorted(found.checks, key=lambda one: _BADNESS.get(one.state, 0), reverse=True)
+    sink.table(_table(checks), as_document(found))
+    several = len({(one.framework, one.bucket) for one in checks}) > 1
+    for one in checks:
+        name = f"{one.check} ({one.framework}, {one.bucket or 'all buckets'})" if several else one.check
+        if one.state in {State.VIOLATED, State.NOT_ASSESSED}:
+            since = f" since {when(one.since_unix_ms)}" if one.state == State.VIOLATED else ""
+            sink.note(f"{name} is {one.state}{since}: {one.why}" + (f"\n  next: {one.hint}" if one.hint else ""))
+        elif proofs and one.proof:
+            sink.note(f"{name} was tested at {when(one.tested_unix_ms)}: {one.proof}")
+    counts = Counter(one.state for one in checks)
+    summary = ", ".join(f"{count} {state}" for state, count in counts.items())
+    sink.note(": ".join((*first, summary or "nothing is enabled; see `dwctl compliance enable --help`")))
+
+
+def _table(checks: list[pb.CheckStanding]) -> Table:
+    """A narrow terminal first loses a column that is the same in every row."""
     columns = (
-        "framework",
-        "bucket",
         "check",
         Column(name="state", is_state=True),
         Column(name="since", rank=1),
-        Column(name="last self-test", rank=2),
+        Column(name="bucket", rank=0 if len({one.bucket for one in checks}) > 1 else 2),
+        Column(name="framework", rank=0 if len({one.framework for one in checks}) > 1 else 3),
     )
-    rows = (
-        (one.framework, one.bucket or "(all)", one.check, one.state, when(one.since_unix_ms), one.proof or "-")
-        for one in found.checks
-    )
-    sink.table(table("checks", columns, rows), as_document(found))
-    for one in found.checks:
-        if one.state in {State.VIOLATED, State.NOT_ASSESSED}:
-            since = f" since {when(one.since_unix_ms)}" if one.state == State.VIOLATED else ""
-            sink.note(f"{one.check} is {one.state}{since}: {one.why}{'; ' if one.hint else ''}{one.hint}")
-    counts = Counter(one.state for one in found.checks)
-    summary = ", ".join(f"{counts[state]} {state}" for state in State if counts[state])
-    sink.note(": ".join((*first, summary or "nothing is enabled; see `dwctl compliance enable --help`")))
+    rows = ((one.check, one.state, when(one.since_unix_ms), one.bucket or "(all)", one.framework) for one in checks)
+    return table("checks", columns, rows)

@@ -33,7 +33,16 @@ def test_violation_is_told_with_its_time_and_fails_only_the_test(dwctl: Dwctl, n
     for verb, code in (("status", 0), ("test", 1)):
         ran = dwctl("compliance", verb)
         assert ran.code == code
-        assert "rest.encryption is violated since 1970-01-01 00:00:01Z: it is plain; encrypt" in ran.err
+        assert "(hipaa, all buckets) is violated since 1970-01-01 00:00:01Z: it is plain\n  next: encrypt" in ran.err
+
+
+def test_violations_come_first_and_proofs_only_when_asked_for(dwctl: Dwctl, node: Node) -> None:
+    node.answers["GetComplianceStatus"] = pb.ComplianceStatus(checks=[TLS, REST])
+    ran = dwctl("compliance", "status")
+    assert [line.split("\t")[0] for line in ran.out.splitlines()] == ["check", "rest.encryption", "transit.tls"]
+    assert ran.err.endswith("1 violated, 1 enforced\n")
+    assert TLS.proof not in ran.out + ran.err
+    assert TLS.proof in dwctl("compliance", "status", "--proofs").err
 
 
 def test_times_of_grants_are_sent_as_seconds_and_none_is_zero(dwctl: Dwctl, node: Node) -> None:
