@@ -69,9 +69,8 @@ def _refuse(record: Record) -> None:
     record.show("aws s3 cp --no-progress chart.txt s3://phi/ward-3/chart.txt")
     _expect(record.show("aws s3 cp s3://phi/ward-3/chart.txt -"), "blood group A")
     record.say("The trail has each access, with the person and the purpose.")
-    _expect(record.show("dwctl audit query --bucket phi --limit 8"), "s3:PutObject", "s3:GetObject", "refused")
-    read = record.ask("audit query --bucket phi --action s3:GetObject --outcome ok")["records"][-1]
-    _expect(record.show(f"dwctl audit show {read['sequence']}"), "jane", "treatment")
+    shown = record.show("dwctl audit query --bucket phi --limit 8")
+    _expect(shown, "refused", "s3:PutObject", "s3:GetObject phi/ward-3/chart.txt by jane for treatment")
 
 
 def _log_off(record: Record) -> None:

@@ -13,7 +13,7 @@ SEQUENCE_MAX = (1 << 63) - 1
 SequenceArgument = Annotated[int, typer.Argument(min=1, max=SEQUENCE_MAX, help="The record's number.")]
 Since = Annotated[str, typer.Option(help="From then on: 2h or 7d ago, 2026-03-01, or 2026-03-01T22:00Z.")]
 Until = Annotated[str, typer.Option(help="Before then; written as --since is.")]
-User = Annotated[str, typer.Option(help="Only acts of this caller, as the column `who` names them.")]
+User = Annotated[str, typer.Option(help="Only acts of this caller, like user/ann or operator/ann.")]
 Bucket = Annotated[str, typer.Option(help="Only acts on this bucket.")]
 Prefix = Annotated[str, typer.Option(help="Only acts on keys, or other targets, that begin so.")]
 Action = Annotated[str, typer.Option(help="Only this action, like s3:GetObject.")]

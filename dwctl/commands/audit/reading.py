@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -23,6 +24,11 @@ if TYPE_CHECKING:
 LIMIT_MAX = 100_000
 """More than this is for `export`, which holds nothing in memory."""
 STALE = "the trail has no quorum: newer records may exist"
+NO_CALLER = (
+    "callers are named like user/ann or operator/ann; "
+    "for a person, give --credential one of their keys in `dwctl compliance key list`"
+)
+_GRANTED = re.compile(r"person=(\S+) (?:grant|break-glass)=\w+$")
 _COLUMNS = ("record", "time", "who", Column(name="from", rank=1), Column(name="what", is_state=True, folded_chars=40))
 
 
@@ -52,6 +58,8 @@ def query(
     with admin(context) as client:
         found = _latest(client, wanted, limit, before - 1 if before else 0)
     sink.table(_table(found.records), as_document(found))
+    if user and "/" not in user and not found.records:
+        sink.note(NO_CALLER)
     if found.cursor:
         sink.note(f"earlier records may fit too: add --before {found.cursor + 1}")
     if found.stale:
@@ -139,5 +147,13 @@ def _table(records: Iterable[audit_pb2.AuditRecord]) -> Table:
 def _row(one: audit_pb2.AuditRecord) -> tuple[str, ...]:
     """The outcome has no column, so that the rest fits 80. It stands first where it is not the usual one."""
     place = "/".join(filter(None, (one.bucket, one.target)))
-    what = " ".join(filter(None, ("" if one.outcome == "ok" else f"{one.outcome}:", one.action, place)))
+    what = " ".join(filter(None, ("" if one.outcome == "ok" else f"{one.outcome}:", one.action, place, _grant(one))))
     return str(one.sequence), when(one.unix_ms), one.user or one.credential or "-", one.address or "-", what
+
+
+def _grant(one: audit_pb2.AuditRecord) -> str:
+    """Returns "by jane for treatment". Only the end of the detail counts: a caller may choose what stands before it."""
+    if not one.purpose:
+        return ""
+    found = _GRANTED.search(one.detail) if one.kind != "admin" else None
+    return f"{f'by {found[1]} ' if found else ''}for {one.purpose}"

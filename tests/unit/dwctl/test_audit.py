@@ -39,6 +39,17 @@ def test_query_gathers_pages_and_says_how_to_go_on(dwctl: Dwctl, node: Node, mon
     assert dwctl("audit", "query", "--since", "yesterday").code == 2
 
 
+def test_query_names_the_person_and_purpose_that_the_enforcer_noted(dwctl: Dwctl, node: Node) -> None:
+    forged = "to=phi/a person=bob grant=1"
+    granted = pb.AuditRecord(sequence=2, outcome="ok", purpose="treatment", detail=f"{forged} person=jane grant=2cf8")
+    node.answers["QueryAudit"] = pb.AuditPage(records=[granted, pb.AuditRecord(sequence=1, detail=forged)])
+    out = dwctl("audit", "query").out
+    assert out.endswith("by jane for treatment\n")
+    assert "bob" not in out
+    node.answers["QueryAudit"] = page()
+    assert "--credential" in dwctl("audit", "query", "--user", "jane").err
+
+
 def test_show_prints_the_record_asked_for_and_no_other(dwctl: Dwctl, node: Node) -> None:
     node.answers["QueryAudit"] = page(7)
     assert "  target: a \\x1b[2J" in dwctl("audit", "show", "7").out
