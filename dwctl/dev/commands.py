@@ -25,6 +25,7 @@ from dwctl.dev.tls import offer_tls
 from dwctl.session import ContextOption, JsonFlag, output
 from dwctl.tables import Column, table
 from dwd.base.errors import Busy, DwError, InvalidArgument
+from dwd.base.units import counted
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(link_commands.app)
@@ -118,7 +119,7 @@ def _serving(folder: DevFolder, document: dict[str, Any]) -> str:
         for name, said in document.get("regions", {}).items()
     )
     return (
-        f"{len(document['nodes'])} nodes serve\n"
+        f"{counted(len(document['nodes']), 'node')} {'serves' if len(document['nodes']) == 1 else 'serve'}\n"
         f"  endpoint    {s3['endpoint']}\n  access key  {s3['access_key']}\n  secret key  {s3['secret_key']}\n"
         f"  region      {s3['region']}\n  directory   {folder.root}\n"
         f"{trust}{restored_lines(document)}"

@@ -119,7 +119,8 @@ class Register:
         if not 0 < seconds <= EMERGENCY_SECONDS_MAX:
             raise refused("emergency access lasts 4 hours at most", hint="ask for less, and again if need be")
         if len(wish.reason.strip()) < REASON_CHARACTERS_MIN:
-            raise refused("emergency access needs a reason", hint="say in a sentence what the reviewer must know")
+            what = f"emergency access needs a reason of at least {REASON_CHARACTERS_MIN} characters"
+            raise refused(what, hint="say in a sentence what the reviewer must know")
         if wish.role is GrantRole.CUSTODIAN:
             raise refused("emergency access deletes nothing", hint="ask for the role reader or editor")
         made = await self._made(replace(wish, purpose=Purpose.EMERGENCY), seconds)

@@ -224,4 +224,4 @@ def test_pages_of_reviews_incidents_and_audits(machines: Machines) -> None:
     machines.run("dwctl user create alice && dwctl user create bob")
     assert "bob" in how_to(machines, "review-access").through()
     assert "closed" in how_to(machines, "record-an-incident").through()
-    assert "is as that key signed it" in how_to(machines, "prepare-an-audit").through()
+    assert "is signed by that key" in how_to(machines, "prepare-an-audit").through()

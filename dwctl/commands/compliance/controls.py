@@ -34,7 +34,7 @@ def controls(
     ] = None,
     paragraph: Annotated[str, typer.Argument(help="Show this control in full; either numbering will do.")] = "",
     bucket: BucketOption = "",
-    checked: Annotated[bool, typer.Option("--checked", help="Leave out the controls that are wholly yours.")] = False,
+    checked: Annotated[bool, typer.Option("--checked", help="Only the controls that dwd has a check for.")] = False,
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -45,6 +45,7 @@ def controls(
         found = client.ask(client.attestation.ListControls, request)
     if framework is None:
         sink.table(_counts_table(found), as_document(found))
+        sink.note("yours: what software cannot attest, such as policies, training and premises")
         sink.note("`dwctl compliance controls hipaa` lists the controls of one framework")
         return
     whole = found.frameworks[0]

@@ -42,7 +42,9 @@ def crypto(context: ContextOption = None, as_json: JsonFlag = False) -> None:
             for one in found.ages
         ],
     )
-    output(as_json).page(_sentences(found), (libraries, algorithms, ages), as_document(found))
+    sink = output(as_json)
+    sink.page(_sentences(found), (libraries, algorithms, ages), as_document(found))
+    sink.note("the days of a key are its age; those of a certificate are how long it is valid")
 
 
 def _sentences(found: classes_pb2.CryptoStanding) -> Iterator[str]:

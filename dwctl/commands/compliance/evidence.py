@@ -61,7 +61,7 @@ def verify(
     except OSError as error:
         hint = "name a package or a report"
         raise InvalidArgument("evidence.file", f"cannot read {file}: {error.strerror}", hint=hint) from error
-    output(as_json).value({"file": str(file), **document}, "\n".join([f"{file} is as that key signed it", *lines]))
+    output(as_json).value({"file": str(file), **document}, "\n".join([f"intact: {file} is signed by that key", *lines]))
 
 
 def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:

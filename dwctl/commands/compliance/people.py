@@ -79,9 +79,9 @@ def list_grants(bucket: AnyBucket = "", context: ContextOption = None, as_json: 
     """List the grants."""
     with admin(context) as client:
         found = client.ask(client.compliance.ListGrants, client.compliance_pb.ListGrantsRequest(bucket=bucket))
-    columns = ("grant", "person", "keys", "role", "purpose", Column(name="until", rank=1), Column(name="by", rank=2))
+    columns = ("grant", "person", "objects", "role", "purpose", Column(name="until", rank=1), Column(name="by", rank=2))
     rows = (
-        (one.id, one.person, _keys(one), one.role, one.purpose, when(one.until_unix_ms), one.given_by)
+        (one.id, one.person, _objects(one), one.role, one.purpose, when(one.until_unix_ms), one.given_by)
         for one in found.grants
     )
     output(as_json).table(table("grants", columns, rows), as_document(found))
@@ -99,7 +99,7 @@ def revoke(grant: IdArgument, context: ContextOption = None, as_json: JsonFlag =
 def open_(
     *,
     bucket: BucketOption,
-    reason: Annotated[str, typer.Option(help="Why; the reviewer reads it.")],
+    reason: Annotated[str, typer.Option(help="Why, in a sentence; the reviewer reads it.")],
     person: Annotated[str, typer.Option(help="Who needs it; default: you.")] = "",
     role: Annotated[str, typer.Option(help="reader, writer or editor.")] = "reader",
     prefix: PrefixOption = "",
@@ -147,9 +147,9 @@ def list_uses(bucket: AnyBucket = "", context: ContextOption = None, as_json: Js
     """List the uses of emergency access, with their reviews."""
     with admin(context) as client:
         found = client.ask(client.compliance.ListBreakGlass, client.compliance_pb.ListGrantsRequest(bucket=bucket))
-    columns = ("id", "person", "keys", Column(name="state", is_state=True), Column(name="until", rank=1), "reason")
-    rows = ((one.id, one.person, _keys(one), one.state, when(one.until_unix_ms), one.reason) for one in found.grants)
-    output(as_json).table(table("uses", columns, rows), as_document(found))
+    columns = ("id", "person", "objects", Column(name="state", is_state=True), Column(name="until", rank=1), "reason")
+    rows = ((one.id, one.person, _objects(one), one.state, when(one.until_unix_ms), one.reason) for one in found.grants)
+    output(as_json).table(table("uses of emergency access", columns, rows), as_document(found))
 
 
 def _seconds(text: str) -> int:
@@ -158,10 +158,10 @@ def _seconds(text: str) -> int:
     return seconds
 
 
-def _keys(one: pb.AccessGrant) -> str:
+def _objects(one: pb.AccessGrant) -> str:
     return f"{one.bucket}/{one.prefix}*"
 
 
 def _told(one: pb.AccessGrant) -> str:
     until = f", until {when(one.until_unix_ms)}" if one.until_unix_ms else ""
-    return f"{one.person} is {one.role} of {_keys(one)} for {one.purpose}{until}"
+    return f"{one.person} is {one.role} of {_objects(one)} for {one.purpose}{until}"

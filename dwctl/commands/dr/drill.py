@@ -181,7 +181,7 @@ def check(
     except InvalidSignature:
         message = f"{file} was altered, or another key signed it"
         raise Corrupt("drill.signature", message, hint="fetch it anew: `dwctl drill report`") from None
-    output(as_json).value({"file": str(file), "signer": signer}, f"{file} is as that key signed it")
+    output(as_json).value({"file": str(file), "signer": signer}, f"intact: {file} is signed by that key")
 
 
 @app.command(epilog="Example: dwctl drill compare full-restore --last 5")

@@ -29,7 +29,7 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         )
         for one in found.allowances
     )
-    output(as_json).table(table("entries", columns, rows), as_document(found))
+    output(as_json).table(table("entries on the allow-list", columns, rows), as_document(found))
 
 
 @app.command(epilog="Example: dwctl security allow add user/backup --detector listing_sweep --comment 'reads all'")

@@ -62,7 +62,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     async def RunSelfTests(self, request: pb.ComplianceStatusRequest, context: Context) -> pb.ComplianceStatus:
         if not (scopes := _chosen(await self._enabled(), request)):
             hint = "`dwctl compliance enable` enables one"
-            raise NotFound("compliance.not_enabled", "no such framework is enabled, so nothing is tested", hint=hint)
+            raise NotFound("compliance.not_enabled", "no framework that fits is enabled: nothing to test", hint=hint)
         sheets = [await self._context.compliance.assessor.assess(scope, test=True) for scope in scopes]
         return _status(one for sheet in sheets for one in sheet.standings)
 
