@@ -37,7 +37,7 @@ def signature_of(content: bytes) -> tuple[bytes, bytes]:
         body, _, rest = content.rpartition(before)
         if found := re.fullmatch(b"([0-9a-f]{128})" + re.escape(after), rest):
             return bytes.fromhex(found[1].decode()), _message(form, body)
-    raise Corrupt("drill.unsigned", "the file does not end with a signature", hint="fetch it anew from the cluster")
+    raise Corrupt("report.unsigned", "the file does not end with a signature", hint="fetch it anew from the cluster")
 
 
 def _whole(body: bytes, form: str, signature: bytes) -> bytes:

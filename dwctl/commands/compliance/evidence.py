@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import IO, Annotated, Any
 
@@ -67,6 +68,7 @@ def verify(
 def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
     from dwd.base import evidence_packages
     from dwd.base.audit import verifier
+    from dwd.base.signatures import is_signed
 
     told: list[str] = []
 
@@ -76,7 +78,7 @@ def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
         except verifier.Broken as broken:
             raise Corrupt("evidence.trail", f"the audit trail is broken: {broken}", hint="do not rely on it") from None
 
-    manifest = evidence_packages.verify(stream, lambda signature, message: _is_signed(key, signature, message), trail)
+    manifest = evidence_packages.verify(stream, partial(is_signed, key), trail)
     origin, times, count = manifest["origin"], manifest["period"], len(manifest["members"])
     lines = [
         f"{counted(count, 'file')} from {when(times['from_unix_ms'])} to {when(times['to_unix_ms'])}",
@@ -87,19 +89,10 @@ def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
 
 
 def _report(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
+    from dwd.base.signatures import is_signed
+
     content = stream.read(REPORT_BYTES_MAX)
-    if stream.read(1) or not _is_signed(key, *signature_of(content)):
+    if stream.read(1) or not is_signed(key, *signature_of(content)):
         hint = "do not rely on it; check the key, and ask for the report again"
         raise Corrupt("evidence.signature", "the report was altered, or another key signed it", hint=hint)
     return {}, []
-
-
-def _is_signed(key: bytes, signature: bytes, message: bytes) -> bool:
-    from cryptography.exceptions import InvalidSignature
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-
-    try:
-        Ed25519PublicKey.from_public_bytes(key).verify(signature, message)
-    except InvalidSignature:
-        return False
-    return True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import json
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
@@ -171,16 +172,13 @@ def check(
     as_json: JsonFlag = False,
 ) -> None:
     """Check the signature of a report. No cluster is needed."""
-    from cryptography.exceptions import InvalidSignature
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+    from dwd.base.signatures import is_signed
 
-    try:
-        Ed25519PublicKey.from_public_bytes(bytes.fromhex(signer)).verify(*signature_of(_read(file)))
-    except ValueError:
-        raise InvalidArgument("drill.signer", "a signer has 64 hex digits", hint="see `dwctl drill list`") from None
-    except InvalidSignature:
+    if not re.fullmatch("[0-9a-fA-F]{64}", signer):
+        raise InvalidArgument("drill.signer", "a signer has 64 hex digits", hint="see `dwctl drill list`")
+    if not is_signed(bytes.fromhex(signer), *signature_of(_read(file))):
         message = f"{file} was altered, or another key signed it"
-        raise Corrupt("drill.signature", message, hint="fetch it anew: `dwctl drill report`") from None
+        raise Corrupt("drill.signature", message, hint="fetch it anew: `dwctl drill report`")
     output(as_json).value({"file": str(file), "signer": signer}, f"intact: {file} is signed by that key")
 
 

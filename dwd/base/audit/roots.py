@@ -12,10 +12,8 @@ import struct
 from dataclasses import dataclass
 from hashlib import sha256
 
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-
 from dwd.base.ids import ClusterId, Stamp
+from dwd.base.signatures import is_signed
 
 ROOT_RECORDS_MAX = 1 << 18
 """A busy hour has several roots, so that a proof or a sealed segment is of bounded size."""
@@ -54,8 +52,4 @@ class Root:
 
     def signed_by(self, public_key: bytes) -> bool:
         """Tells whether the signature is that of the key, which is given as its 32 raw bytes."""
-        try:
-            Ed25519PublicKey.from_public_bytes(public_key).verify(self.signature, self.message)
-        except (InvalidSignature, ValueError):
-            return False
-        return True
+        return is_signed(public_key, self.signature, self.message)

@@ -13,10 +13,11 @@ import hashlib
 import hmac
 
 import zstandard
-from cryptography.exceptions import InvalidSignature, InvalidTag
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from dwd.base.signatures import is_signed
 from dwd.dr.repository.core.damage import damaged, too_new
 
 FORMAT = 1
@@ -71,10 +72,8 @@ def verified(public: bytes, path: str, stored: bytes) -> bytes:
     """Returns a signed file without its signature. Raises Corrupt, VersionRefused."""
     _ = body_of(path, stored)
     signed, signature = stored[:-SIGNATURE_BYTES], stored[-SIGNATURE_BYTES:]
-    try:
-        Ed25519PublicKey.from_public_bytes(public).verify(signature, path.encode() + b"\0" + signed)
-    except (InvalidSignature, ValueError):
-        raise damaged(path, "does not have the repository's signature") from None
+    if not is_signed(public, signature, path.encode() + b"\0" + signed):
+        raise damaged(path, "does not have the repository's signature")
     return signed
 
 
