@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.compliance.period import FromOption, ToOption, period
-from dwctl.files import replacing
+from dwctl.files import blaming, replacing
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
@@ -87,7 +87,7 @@ def report(
         )
         reply = client.ask(client.attestation.GetComplianceReport, request, seconds=REPORT_SECONDS)
     for path, form in files.items():
-        with replacing(path, mode=0o600) as stream:
+        with blaming(path), replacing(path, mode=0o600) as stream:
             stream.writelines(one.content for one in reply.files if one.format == form)
     found = reply.report
     tables = [_period_table(found.assessment), *filter(lambda one: one.rows, [_exceptions_table(found.assessment)])]

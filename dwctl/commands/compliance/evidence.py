@@ -11,11 +11,11 @@ import typer
 
 from dwctl.commands.audit.verify import pinned_key
 from dwctl.commands.compliance.period import FromOption, ToOption, period
-from dwctl.files import replacing
+from dwctl.files import blaming, replacing
 from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwctl.text import when
 from dwd.base.compliance import Framework
-from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.errors import Corrupt
 from dwd.base.signed_reports import signature_of
 from dwd.base.units import DAY_SECONDS, MIB, counted, format_bytes
 
@@ -36,7 +36,7 @@ def evidence(
 ) -> None:
     """Write a signed package of the audit trail, the reports and all other evidence of a period."""
     sink, times, size = output(as_json), period(since, until), 0
-    with admin(context) as client, replacing(file, mode=0o600) as stream, sink.progress() as progress:
+    with admin(context) as client, blaming(file), replacing(file, mode=0o600) as stream, sink.progress() as progress:
         request = client.attestation_pb.ExportEvidenceRequest(frameworks=framework, **times)
         task = progress.add_task(file.name, total=None)
         for piece in client.stream(client.attestation.ExportEvidence, request, seconds=DAY_SECONDS):
@@ -54,14 +54,10 @@ def verify(
 ) -> None:
     """Verify an evidence package or a report against a public key. No cluster is needed."""
     public = pinned_key(key)
-    try:
-        with file.open("rb") as stream:
-            is_package = stream.read(2) == b"PK" or file.suffix == ".zip"
-            stream.seek(0)
-            document, lines = _package(stream, public) if is_package else _report(stream, public)
-    except OSError as error:
-        hint = "name a package or a report"
-        raise InvalidArgument("evidence.file", f"cannot read {file}: {error.strerror}", hint=hint) from error
+    with blaming(file), file.open("rb") as stream:
+        is_package = stream.read(2) == b"PK" or file.suffix == ".zip"
+        stream.seek(0)
+        document, lines = _package(stream, public) if is_package else _report(stream, public)
     output(as_json).value({"file": str(file), **document}, "\n".join([f"intact: {file} is signed by that key", *lines]))
 
 

@@ -72,7 +72,11 @@ def disable(
 
 @app.command(epilog="Example: dwctl compliance status; dwctl compliance status hipaa --bucket phi --proofs")
 def status(
-    framework: AnyFramework = None, bucket: AnyBucket = "", proofs: ProofsFlag = False, context: ContextOption = None, as_json: JsonFlag = False,
+    framework: AnyFramework = None,
+    bucket: AnyBucket = "",
+    proofs: ProofsFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
 ) -> None:
     """Show which checks are violated, not assessed or enforced, and since when."""
     with admin(context) as client:
@@ -83,7 +87,11 @@ def status(
 
 @app.command("test", epilog="Example: dwctl compliance test hipaa")
 def run_tests(
-    framework: AnyFramework = None, bucket: AnyBucket = "", proofs: ProofsFlag = False, context: ContextOption = None, as_json: JsonFlag = False,
+    framework: AnyFramework = None,
+    bucket: AnyBucket = "",
+    proofs: ProofsFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
 ) -> None:
     """Run the self-tests now: each tries what a check forbids. Exits with 1 if a check is violated."""
     with admin(context) as client:

@@ -61,6 +61,9 @@ def test_report_is_written_for_its_owner_only_and_verified_without_a_cluster(
     node.answers["GetComplianceReport"] = pb.GetComplianceReportReply(report=violated(), files=files)
     assert dwctl("compliance", "report", "soc2", "--out", str(file)).code == 0
     assert not file.stat().st_mode & 0o077
+    nowhere = tmp_path / "none" / "report.html"
+    assert f"cannot use {nowhere}:" in dwctl("compliance", "report", "soc2", "--out", str(nowhere)).err
+    assert f"cannot use {nowhere}:" in dwctl("compliance", "evidence", str(nowhere)).err
     assert dwctl("compliance", "verify", str(file), "--key", PUBLIC).code == 0
     assert dwctl("compliance", "verify", str(file), "--key", "ab" * 32).code == 1
     file.write_bytes(content.replace(b"no exceptions", b"certified"))
