@@ -7,11 +7,10 @@ from typing import Annotated
 
 import typer
 
-from dwctl.files import write_whole
+from dwctl.files import blaming, write_whole
 from dwctl.jobs import DryRunFlag, WaitFlag, run_job
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
-from dwd.base.errors import InvalidArgument
 from dwd.base.units import counted, format_bytes, format_time
 
 app = typer.Typer()
@@ -72,11 +71,8 @@ def show(
     with admin(context) as client:
         found = client.ask(client.classes.GetDisposal, client.classes_pb.GetDisposalRequest(job=job))
     if out is not None:
-        try:
+        with blaming(out):
             write_whole(out, found.file)
-        except OSError as error:
-            message = f"{out} cannot be written: {error.strerror}"
-            raise InvalidArgument("dwctl.file", message, hint="name another file with --out") from error
     under = f" under {found.prefix!r}" if found.prefix else ""
     lines = [
         f"{found.job}: {found.data_class or 'all'} data in bucket {found.bucket}{under}",

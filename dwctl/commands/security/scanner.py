@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from dwctl.commands.security.findings import Row, findings_table
 from dwctl.context import ClusterContext
-from dwctl.files import write_whole
+from dwctl.files import blaming, write_whole
 from dwctl.forms import json_line
 from dwctl.output import Output
 from dwctl.papers import now_unix_ms
@@ -95,11 +95,8 @@ def scan(target: Target, source: Offline | Online, ordered: Order) -> Scan:
         target.components, known, now_unix_ms=now, fail_on=ordered.fail_on, ignores=ordered.ignores, before=before
     )
     for path, form in ordered.out.items():
-        try:
+        with blaming(path):
             write_whole(path, form(found, target).decode() + "\n")
-        except OSError as error:
-            message = f"cannot write {path}: {error.strerror}"
-            raise InvalidArgument("advisories.file", message, hint="name another file") from None
     with suppress(OSError):  # without a home there is no last scan to compare with
         kept_at.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_whole(kept_at, to_json(found).decode())
