@@ -24,6 +24,7 @@ from dwd.meta.core.control.documents import OBJECT_LOCK
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.records import Kept, Records
+from dwd.meta.view import ControlView
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.locking import LockRule, encode_rule
 from dwd.objects.encryption import Encryption, EncryptionMode
@@ -52,6 +53,12 @@ class VaultState:
     """The reason of a legal hold, while there is one."""
     relock_after: str | None = None
     """Objects behind this key may still be locked as `years` and `hold` were before. None: no object is."""
+
+
+def is_vault(view: ControlView, name: str) -> bool:
+    """Returns whether the bucket holds the sealed trail of this cluster, of another region, or of a backup."""
+    row = view.bucket(name[:64]) if name.startswith(BUCKET_PREFIX) and name.isascii() else None
+    return row is not None and row.owner == name
 
 
 class Vault:

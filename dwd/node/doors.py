@@ -12,10 +12,11 @@ from dwd.audit.witness.witness import TrailWitness
 from dwd.base.clock import Clock
 from dwd.classification.auditing import demand, is_regulated
 from dwd.compliance.guards import is_under_a_framework
+from dwd.custody.vault import is_vault
 from dwd.doors.seam import Seam
 from dwd.meta.view import ControlView
 
-GUARDED: tuple[Callable[[ControlView, str], bool], ...] = (is_regulated, is_under_a_framework)
+GUARDED: tuple[Callable[[ControlView, str], bool], ...] = (is_regulated, is_under_a_framework, is_vault)
 """Each says by control whether checks or demands apply to a bucket. Gateway workers pass its requests on."""
 
 

@@ -9,6 +9,7 @@ from datetime import timedelta
 from functools import partial
 
 from dwd.admin.context import AdminContext
+from dwd.admin.oversight import require_custody
 from dwd.admin.rpc.door.grpc_door import GrpcDoor
 from dwd.admin.rpc.dr.local_admin import LocalAdmin
 from dwd.admin.scopes import require_scope
@@ -134,7 +135,7 @@ def _open_seam(
 ) -> GrpcDoor:
     seam = background.essentials.seam
     background.workers.add(stack.enter_context(witnessing(seam, metadata.trail, metadata.client.view, context.clock)))
-    seam.checks.insert(0, partial(require_scope, metadata.client.view))
+    seam.checks[:0] = (partial(check, metadata.client.view) for check in (require_scope, require_custody))
     door = GrpcDoor(seam, context.role_of)
     network.server.guard_with(door)
     return door

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from botocore.exceptions import ClientError
 
 from dwd.base.audit.verifier import verify
 from dwd.console.formats import url
@@ -118,6 +119,17 @@ def test_only_admins_and_auditors_read_the_trail(make_cluster: Callable[..., Clu
         context = ("--context", str(tmp_path / role / "cluster.json"))
         verbs = (("status",), ("query",), ("export", str(tmp_path / "t")), ("verify",), ("seal",))
         assert [cluster.dwctl("audit", *verb, *context).code for verb in verbs] == [0, reading, reading, reading, 7]
+
+    sealed = audit(cluster, "seal")["bucket"]
+    s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoints"][0])
+    segment = s3.list_objects_v2(Bucket=sealed)["Contents"][0]["Key"]
+    with pytest.raises(ClientError, match="AccessDenied"):
+        s3.put_object_legal_hold(Bucket=sealed, Key=segment, LegalHold={"Status": "OFF"})
+    fetching = ("object", "get", sealed, segment, str(tmp_path / "segment"))
+    pausing = ("worker", "set", "audit.seal", "--pause")
+    for verb in (fetching, pausing, ("settings", "set", "security.monitor=off", "--yes")):
+        assert cluster.dwctl(*verb, "--context", str(tmp_path / "operator" / "cluster.json")).code == 7
+        cluster.dwctl(*verb).good()
     read = audit(cluster, "query", "--user", "operator/an-auditor", "--action", "admin:ExportAudit")
     assert read["records"], "whoever reads the trail is in it"
 

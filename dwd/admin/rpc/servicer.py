@@ -11,6 +11,7 @@ import grpc
 from dwd.admin import joins, keys, profiles, users
 from dwd.admin.context import OPERATOR, AdminContext
 from dwd.admin.newcomer import Newcomer
+from dwd.admin.oversight import require_overseer
 from dwd.admin.rpc import objects, settings, status, workers
 from dwd.admin.scopes import covers, scope_of
 from dwd.base.errors import InvalidArgument, PermissionDenied
@@ -77,6 +78,8 @@ class AdminServicer(admin_pb2_grpc.AdminServicer):
         return await workers.list_workers(self._context, local=request.local)
 
     async def SetWorker(self, request: pb.SetWorkerRequest, context: Context) -> pb.SetWorkerReply:
+        if request.paused or request.HasField("pace"):
+            require_overseer(self._context, peer_of(context), "hold back the worker", [request.name])
         return await workers.set_worker(self._context, request)
 
     async def ListSettings(self, request: pb.ListSettingsRequest, context: Context) -> pb.ListSettingsReply:

@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 
 from dwd.admin.context import AdminContext
+from dwd.admin.oversight import require_overseer
 from dwd.admin.rpc.cluster_settings import looking
 from dwd.admin.rpc.cluster_settings.in_use import CURRENT, in_use_here, on_nodes
 from dwd.admin.settings.changing import Plan, carry_out, plan_wishes, planned, wish
@@ -51,12 +52,16 @@ class ClusterSettingsServicer(settings_pb2_grpc.ClusterSettingsServicer):
         return self._told(await planned(self._context, partial(self._plan, request), expected=_expected(request)))
 
     async def ChangeSettings(self, request: pb.SettingsChangeRequest, context: Context) -> pb.SettingsChange:
+        peer = peer_of(context)
+
+        def allowed(snapshot: Snapshot) -> Plan:
+            """Only its plan tells which settings a rollback changes."""
+            plan = self._plan(request, snapshot)
+            require_overseer(self._context, peer, "change", plan.proposal.edits)
+            return plan
+
         plan, version = await carry_out(
-            self._context,
-            partial(self._plan, request),
-            by=str(peer_of(context)),
-            reason=request.reason,
-            expected=_expected(request),
+            self._context, allowed, by=str(peer), reason=request.reason, expected=_expected(request)
         )
         reply = self._told(plan)
         keys = [effect.setting.key_in(effect.scope) for effect in plan.proposal.effects()]

@@ -13,6 +13,7 @@ from dwd.admin.rpc.cluster_settings.servicer import ClusterSettingsServicer
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, DeviceId, NodeId
 from dwd.meta.core.control.commands import AddDevice, CreateBucket
+from dwd.meta.core.control.rows import Role
 from dwd.meta.core.versions import NEWEST
 from dwd.node.healing import follow_pace
 from dwd.pb.admin.v1 import settings_pb2 as pb
@@ -89,7 +90,7 @@ def moves(change: pb.SettingsChange) -> list[tuple[str, str, str, str]]:
 
 @asynccontextmanager
 async def opened(root: Path, count: int = 1, *, version: int = NEWEST) -> AsyncIterator[Desk]:
-    """Profiles are judged on a layout of nine nodes."""
+    """Profiles are judged on a layout of nine nodes. Every operator but otto is an admin."""
     layout = MemoryTopology()
     for number in range(1, 10):
         layout.views[DeviceId(number)] = DeviceView(
@@ -113,6 +114,7 @@ def _context(desk: Desk, node: Node, layout: MemoryTopology) -> Any:
     return SimpleNamespace(
         node=node.id,
         clock=CLOCK,
+        role_of=lambda peer: Role.OPERATOR if peer.name == "otto" else Role.ADMIN,
         meta=node.client,
         topology=NodeTopology(layout, node.id),
         healing=healing,
