@@ -11,10 +11,10 @@ sign-ins:
   command: dwctl audit query --kind sign-in
   query: {kind: sign-in}
 lockouts:
-  about: Accounts and addresses that were locked out.
+  about: Attacks that were seen, and the lockouts that answered them.
   path: audit/trail.jsonl
-  command: dwctl audit query --action security.lockout
-  query: {action: security.lockout}
+  command: dwctl audit query --action security:Finding
+  query: {action: "security:Finding"}
 admin-acts:
   about: Administrative acts.
   path: audit/trail.jsonl
@@ -40,7 +40,7 @@ self-tests:
 last-self-tests:
   about: The last self-test of each check. It is of the present, whatever the period.
   path: checks/self-tests.json
-  command: dwctl compliance status
+  command: dwctl compliance status --proofs
 check-history:
   about: Every state that each check had.
   path: checks/history/
@@ -52,11 +52,11 @@ settings-history:
 sbom:
   about: The software that the nodes run now, as CycloneDX.
   path: supply/sbom.cdx.json
-  command: dwctl security scan
+  command: dwctl security scan --nodes --out sbom.cdx.json
 scan:
   about: Each node's last scan for advisories. It is of the present, whatever the period.
   path: supply/scans.json
-  command: dwctl security scan
+  command: dwctl security advisories status
 availability:
   about: The reports of SLOs for the months that have ended.
   path: slo/

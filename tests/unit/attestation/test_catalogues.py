@@ -103,6 +103,12 @@ def test_every_evidence_has_a_source_or_a_query_of_the_trail() -> None:
     assert named == evidence.keys()
 
 
+def test_actions_that_evidence_asks_for_are_recorded() -> None:
+    recording = source("dwd/monitor/findings.py") + source("dwd/compliance/assessor.py")
+    actions = {one.query["action"] for one in library().evidence.values() if "action" in one.query}
+    assert {action for action in actions if f'"{action}"' not in recording} == set()
+
+
 def test_every_command_that_a_catalogue_names_exists() -> None:
     offers = " ".join(one.offered for whole in library().catalogues.values() for one in whole.controls)
     for line in (*re.findall(r"`([^`]+)`", offers), *(one.command for one in library().evidence.values())):
