@@ -180,7 +180,7 @@ class Reviews:
             at_ms=self._clock.unix_ms(),
             kind=Kind.SYSTEM,
             outcome=Outcome.OK,
-            action="review.expired",
+            action="compliance:AccessExpired",
             target=entry.holder,
             detail=f"review {review.id}, by {entry.by}: {entry.note}",
         )

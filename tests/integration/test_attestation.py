@@ -39,7 +39,7 @@ def test_review_and_incident_are_in_a_package_that_verifies_offline(cluster: Clu
     assert cluster.dwctl("compliance", "verify", str(file), "--key", "ab" * 32).code == 1
     with zipfile.ZipFile(file) as package:
         assert {"supply/sbom.cdx.json", "supply/scans.json", "settings.json", MANIFEST} <= set(package.namelist())
-        assert b'"action":"review.expired"' in package.read(TRAIL)
+        assert b'"action":"compliance:AccessExpired"' in package.read(TRAIL)
         entries = json.loads(package.read(f"access-reviews/{review}.json"))["entries"]
         assert [one["holder"] for one in entries if one["decision"] == "expired"] == ["user/leaver"]
         assert json.loads(package.read(f"incidents/{incident}.json"))["incident"]["title"] == "<b>東京</b>"

@@ -177,7 +177,7 @@ class DisposalKind:
                 at_ms=self.objects.clock.unix_ms(),
                 kind=Kind.SYSTEM,
                 outcome=Outcome.OK,
-                action="class.disposed",
+                action="compliance:DataDisposed",
                 user=statement.requested_by,
                 bucket=statement.bucket,
                 target=statement.prefix,

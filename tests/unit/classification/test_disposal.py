@@ -105,7 +105,7 @@ async def test_certificate_is_signed_when_all_of_the_class_is_gone(node: ObjectN
     assert "Asked for 2 blocks by name, 1 device had no fragment." in said.proven
     assert "were not touched, and may hold the data: vault" in " ".join(said.remains)
     assert not node.meta.view.has_records("class.blocks")
-    assert disposing.trail.acts[0].action == "class.disposed"
+    assert disposing.trail.acts[0].action == "compliance:DataDisposed"
 
     key, file = Ed25519PublicKey.from_public_bytes(await disposing.trail.public_key()), disposing.certificate.file
     key.verify(*signature_of(file))
