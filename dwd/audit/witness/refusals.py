@@ -6,15 +6,20 @@ one for each door and code beyond that.
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, replace
 
 from dwd.audit.witness.acts import act_of, outcome_of
-from dwd.base.audit.acts import Act
+from dwd.base.audit.acts import Act, encode_act
+from dwd.base.units import KIB, MIB
 from dwd.doors.request import Request
 
 SINGLES_PER_SOURCE = 20
 SINGLES_MAX = 1_000
 SOURCES_MAX = 1_024
+STRANGERS_BYTES_MAX = MIB
+STRANGERS_BYTES_A_PERIOD = 16 * KIB
+"""Records are kept for years, so strangers have an allowance of bytes, which each period fills up by so many."""
 _SHARED = ("action", "credential", "certificate", "bucket", "target")
 """A count keeps those of these fields that all its refusals have in common."""
 
@@ -31,9 +36,10 @@ class _Tally:
 
 
 class RefusalCounts:
-    """The refusals of one period."""
+    """The refusals of one period. Single records get only the upper half of the allowance, and counts the rest."""
 
-    def __init__(self) -> None:
+    def __init__(self, bytes_max: float = math.inf) -> None:
+        self._bytes_max = self._bytes_left = bytes_max
         self._sources: dict[Source, _Tally] = {}
         self._singles = 0
 
@@ -41,16 +47,18 @@ class RefusalCounts:
         """Returns the act to record, unless the refusal was only counted."""
         act = act_of(request, outcome_of(request), at_ms)
         source = (act.door, act.user, act.address, act.code)
-        if source not in self._sources and len(self._sources) >= SOURCES_MAX:
-            source, act = (act.door, "", "", act.code), replace(act, user="", address="")
+        if source not in self._sources and (len(self._sources) >= SOURCES_MAX or self._bytes_left <= 0):
+            source = (act.door, "", "", act.code)
+            act = replace(act, user="", address="", bucket="", target="")
         tally = self._sources.setdefault(source, _Tally())
-        if tally.singles < SINGLES_PER_SOURCE and self._singles < SINGLES_MAX and act.address == request.address:
+        has_room = self._singles < SINGLES_MAX and self._bytes_left >= self._bytes_max / 2
+        if has_room and tally.singles < SINGLES_PER_SOURCE and act.address == request.address:
             tally.singles += 1
             self._singles += 1
-            return act
+            return self._charged(act)
         tally.counted, tally.last_ms = tally.counted + 1, at_ms
         if tally.common is None:
-            tally.common = replace(act, request_id="", purpose="", before="", after="")
+            tally.common = self._charged(replace(act, request_id="", purpose="", before="", after="", detail=""))
         elif differing := [name for name in _SHARED if getattr(tally.common, name) not in {"", getattr(act, name)}]:
             tally.common = replace(tally.common, **dict.fromkeys(differing, ""))  # type: ignore[arg-type]
         return None
@@ -58,8 +66,13 @@ class RefusalCounts:
     def close(self) -> list[Act]:
         """Returns a record for each count, and begins the next period."""
         tallies, self._sources, self._singles = self._sources.values(), {}, 0
+        self._bytes_left = min(self._bytes_max, max(0, self._bytes_left) + STRANGERS_BYTES_A_PERIOD)
         return [
             replace(one.common, detail=f"count={one.counted} until_ms={one.last_ms}")
             for one in tallies
             if one.common is not None
         ]
+
+    def _charged(self, act: Act) -> Act:
+        self._bytes_left -= len(encode_act(act))
+        return act

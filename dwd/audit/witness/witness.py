@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from dwd.audit.ports import Trail
 from dwd.audit.witness.acts import act_of, outcome_of
-from dwd.audit.witness.refusals import RefusalCounts
+from dwd.audit.witness.refusals import STRANGERS_BYTES_MAX, RefusalCounts
 from dwd.base.audit.acts import Kind, Outcome
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, Unavailable
@@ -28,7 +28,8 @@ KEY_USE_SECONDS = 3_600.0
 KEY_USES_MAX = 16_384
 """Beyond so many pairs of key and address, the period begins anew."""
 IN_VAIN_MAX = 1_000
-"""So many changes of one caller may be announced in a period and then be refused. Strangers count as one caller."""
+STRANGERS_IN_VAIN_MAX = 20
+"""So many changes of one caller, and of all strangers, may be announced in a period and then be refused."""
 _NEEDS = {Effect.WRITE: Audit.WRITES, Effect.DELETE: Audit.WRITES, Effect.READ: Audit.ALL, Effect.LIST: Audit.ALL}
 _WITH_SESSIONS = frozenset({Door.CONSOLE, Door.RUNBOOK})
 
@@ -49,14 +50,14 @@ class TrailWitness:
 
     def __init__(self, trail: Trail, clock: Clock) -> None:
         self._trail, self._clock = trail, clock
-        self._known, self._strangers = RefusalCounts(), RefusalCounts()
+        self._known, self._strangers = RefusalCounts(), RefusalCounts(STRANGERS_BYTES_MAX)
         """Apart, so that strangers cannot crowd out what known callers were refused."""
         self._in_vain = Counter[str]()
         self._uses: set[tuple[str, str]] = set()
         self._refusals_since = self._uses_since = clock.monotonic()
 
     async def begin(self, request: Request) -> None:
-        if self._in_vain[request.who] >= IN_VAIN_MAX:
+        if self._in_vain[request.who] >= (IN_VAIN_MAX if request.who else STRANGERS_IN_VAIN_MAX):
             request.refused = True
             raise Busy("audit.too_many_refusals", "too many changes were refused just now", hint="wait a minute")
         await self._demand(request, Outcome.BEGUN)

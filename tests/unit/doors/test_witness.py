@@ -6,8 +6,14 @@ import re
 
 import pytest
 
-from dwd.audit.witness.refusals import SINGLES_MAX, SINGLES_PER_SOURCE, SOURCES_MAX
-from dwd.audit.witness.witness import IN_VAIN_MAX, KEY_USE_SECONDS, REFUSALS_SECONDS
+from dwd.audit.witness.refusals import (
+    SINGLES_MAX,
+    SINGLES_PER_SOURCE,
+    SOURCES_MAX,
+    STRANGERS_BYTES_A_PERIOD,
+    STRANGERS_BYTES_MAX,
+)
+from dwd.audit.witness.witness import KEY_USE_SECONDS, REFUSALS_SECONDS, STRANGERS_IN_VAIN_MAX
 from dwd.base.errors import Busy, InvalidArgument, PermissionDenied, Unauthenticated
 from dwd.doors.request import Door, Effect, Request
 from dwd.node.gateway_workers.requests import Finished, decode_finished, is_suspect
@@ -40,12 +46,29 @@ def test_flood_from_many_addresses_is_bounded_and_hides_no_known_caller(watched:
     assert len(watched.trail.records) <= SINGLES_MAX + SOURCES_MAX + 2
 
 
+def test_strangers_add_little_to_the_trail_however_long_they_go_on(watched: Watched) -> None:
+    def minute() -> int:
+        before = len(watched.trail.records)
+        for number in range(300):
+            request = Request(door=Door.S3, address=f"2001:db8::{number:x}", key="\U0001f600" * 1_024)
+            watched.seam.refuse(request, WRONG)
+        watched.witness.close_period()
+        return sum(len(one.body) for one in watched.trail.records[before:])
+
+    assert sum(minute() for _ in range(5)) < 1.1 * STRANGERS_BYTES_MAX + 5 * STRANGERS_BYTES_A_PERIOD
+    assert sum(counts(watched)) == 5 * 300
+    for _ in range(STRANGERS_BYTES_MAX // STRANGERS_BYTES_A_PERIOD):
+        watched.witness.close_period()
+    watched.seam.refuse(Request(door=Door.S3, address="10.0.0.1", key="k"), WRONG)
+    assert watched.trail.acts[-1].target == "k"
+
+
 async def test_strangers_cannot_fill_the_trail_by_announcing_changes(watched: Watched) -> None:
     async def write(who: str) -> None:
         async with watched.seam.passing(Request(door=Door.S3, who=who, effect=Effect.WRITE, bucket="strict")):
             raise PermissionDenied("objects.access_denied", "no")
 
-    for _ in range(IN_VAIN_MAX):
+    for _ in range(STRANGERS_IN_VAIN_MAX):
         with pytest.raises(PermissionDenied):
             await write("")
     with pytest.raises(Busy):
