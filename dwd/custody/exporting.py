@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, Iterator, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from hashlib import sha256
 
-from dwd.audit.core.queries import MATCHED, Query
+from dwd.audit.core.queries import MATCHED, Head, Query
 from dwd.base.audit import lines
 from dwd.base.audit.cef import cef_line
 from dwd.base.audit.records import Record
 from dwd.base.audit.roots import Root
 from dwd.base.audit.verifier import CLOSING_PREFIX
+from dwd.base.errors import DwError
 from dwd.base.units import format_instant
 from dwd.base.work import collect
 from dwd.custody.history import History
@@ -46,9 +48,14 @@ async def export(history: History, query: Query, form: Form = Form.JSONL) -> Asy
     JSON Lines that are only limited in time leave no record out between their first and their last, so that the chain
     can be verified. They may hold a few acts from around the period therefore.
     """
-    first, last = await _span(history, query)
     selection = _selection(query)
     whole = form is Form.JSONL and not selection
+    head, stale = await history.head()
+    first, last = await _span(history, query, head)
+    if whole and not stale and max(first, head.rooted + 1) <= last == head.last:
+        with suppress(DwError):  # a trail that cannot be written is exported all the same
+            root = await history.reader.root_now()
+            last = max(last, root.last) if root else last
     pages = history.pages(first, last) if whole else _selected(history, query, first, last)
     if form is Form.JSONL:
         pieces = signed(history, pages, first, last, selection)
@@ -106,9 +113,8 @@ async def _selected(history: History, query: Query, cursor: int, last: int) -> P
         cursor = page.cursor
 
 
-async def _span(history: History, query: Query) -> tuple[int, int]:
+async def _span(history: History, query: Query, head: Head) -> tuple[int, int]:
     """Returns the first and the last record of the query's period. The first is the greater if it has none."""
-    head, _ = await history.head()
     period = Query(since_ms=query.since_ms, until_ms=query.until_ms)
     if not (query.since_ms or query.until_ms):
         return await history.first(), head.last
@@ -128,6 +134,11 @@ async def _nearest(history: History, query: Query) -> int | None:
 
 def _selection(query: Query) -> str:
     """Returns the query in words, or nothing if it only names a period."""
-    words = [f"{name}={text}" for name in (*MATCHED, "target_prefix") if (text := getattr(query, name))]
+    words = [f"{name}={_plain(text)}" for name in (*MATCHED, "target_prefix") if (text := getattr(query, name))]
     times = (("since", query.since_ms), ("until", query.until_ms))
     return " ".join(words and [*words, *(f"{name}={format_instant(ms)}" for name, ms in times if ms)])
+
+
+def _plain(text: str) -> str:
+    """Quotes an odd text. Else the empty selection of "ann " would vouch that ann has done nothing."""
+    return text if re.fullmatch(r"[\w./:@-]+", text, re.ASCII) else ascii(text)

@@ -114,6 +114,8 @@ class Summary:
     """The last record that a root in the file covers."""
     anchors: int | None = None
     """How many of the roots were held against an anchor. It is None if no anchor was given."""
+    unchecked: int = 0
+    """How many anchored roots the file does not hold."""
     selection: str = ""
     """The filter that chose the records. It is empty if none between `first` and `last` was left out."""
     proof: bool = False
@@ -123,7 +125,7 @@ class Summary:
             yield f"record {self.first} is in the trail of cluster {self.cluster}, under a signed root"
         elif self.selection:
             yield f"intact: a signed selection of {self.records:,} records of cluster {self.cluster}"
-            yield f"only the signature vouches that these are all with {self.selection}"
+            yield f"only the signature vouches that these are all of {self.first} to {self.last} with {self.selection}"
         elif not self.records:
             yield f"intact: a signed export of cluster {self.cluster}, without records"
         else:
@@ -131,12 +133,14 @@ class Summary:
             yield f"signed roots: {self.roots:,}; records after the last of them: {self.last - self.rooted:,}"
         if self.anchors is not None:
             yield f"roots that match their anchors: {self.anchors:,}"
+        if self.unchecked:
+            yield f"anchored roots outside these records, which were not checked: {self.unchecked:,}"
 
 
 class Verifier:
     """Takes a file in pieces of any size, in bounded memory. `feed` and `finish` raise Broken.
 
-    `anchors` are numbers and digests of roots, as they are kept outside the cluster. The file has to reach the newest
+    `anchors` are numbers and digests of roots, as they are kept outside the cluster. The file has to hold the newest
     of them, unless it is `partial`. `kept` is given the canonical bytes of every record.
     """
 
@@ -157,7 +161,7 @@ class Verifier:
         self._rest, self._line, self._closed = b"", 0, False
         self._file = sha256()
         self._sequence, self._hash = 0, b""
-        self._root, self._root_digest = 0, b""
+        self._root, self._root_digest = 0, _GENESIS
         self._leaves = 0
         self._peaks: list[bytes] = []
         self._path: list[bytes] = []
@@ -181,9 +185,11 @@ class Verifier:
             raise Broken(Fault.TRUNCATED, self._line + 1, "the file ends before its signed last line")
         if self._rest:
             raise Broken(Fault.MALFORMED, self._line + 1, "there is more after the signed last line")
-        if not (self._partial or self._summary.proof) and max(self._anchors, default=0) > self._root:
-            raise self._broken(Fault.TRUNCATED, f"root {max(self._anchors)} is anchored, and the file ends before it")
-        return self._summary
+        summary, newest = self._summary, max(self._anchors, default=0)
+        if self._anchors and not (self._partial or summary.proof or 0 <= self._root - newest < summary.roots):
+            raise self._broken(Fault.TRUNCATED, f"root {newest} is anchored, and the file does not hold it")
+        summary.unchecked = len(self._anchors) - (summary.anchors or 0)
+        return summary
 
     def _records(self, lines: list[bytes], start: int) -> int:
         """Checks the records from `start` on. Returns the index of the first line that is none."""
@@ -277,7 +283,7 @@ class Verifier:
     def _link(self, number: int, first: int, last: int, previous: bytes) -> None:
         if last != self._sequence or max(first, self._summary.first) != self._summary.rooted + 1:
             raise self._broken(Fault.SEQUENCE_GAP, f"root {number} covers {first} to {last}, which are not before it")
-        if self._root and (number, previous) != (self._root + 1, self._root_digest):
+        if (self._root or first == 1) and (number, previous) != (self._root + 1, self._root_digest):
             raise self._broken(Fault.CHAIN_LINK_BROKEN, f"root {number} does not name root {self._root}")
 
     def _prove(self, first: int, last: int, tree: bytes) -> None:

@@ -47,6 +47,18 @@ async def test_selection_is_signed_and_says_what_it_is(trail: MemoryTrail) -> No
         verify([header, *rest], key)
 
 
+@pytest.mark.parametrize("user", ["ann ", "\u0430nn", "ann bucket=phi"])
+async def test_selection_of_nobody_does_not_pass_for_that_of_somebody(trail: MemoryTrail, user: str) -> None:
+    found = verify([await exported(hot_history(trail), user=user)], await trail.public_key())
+    assert (found.records, found.selection.startswith("user='"), found.selection.isascii()) == (0, True, True)
+
+
+async def test_export_has_a_root_signed_over_its_newest_records(trail: MemoryTrail) -> None:
+    trail.note(act(50))
+    found = verify([await exported(hot_history(trail))], await trail.public_key())
+    assert (found.last, found.rooted) == (6, 6)
+
+
 async def test_trail_is_exported_while_it_has_no_quorum(trail: MemoryTrail) -> None:
     trail.quorum = False
     assert sequences(await exported(hot_history(trail))) == [1, 2, 3, 4, 5]

@@ -76,7 +76,10 @@ async def test_queries_exports_and_proofs_are_the_same_after_trimming(kept: Kept
     async def answers() -> list[object]:
         queries = [Query(newest_first=backwards, **one) for one in conditions for backwards in (False, True)]
         told: list[object] = [await found(kept, query, limit) for query in queries for limit in (2, 100)]
-        return [*told, *[await exported(kept.history, **one) for one in conditions], await prove(kept.history, 6)]
+        kept.trail.quorum = False  # so the last record gets no root, and stays hot
+        told += [await exported(kept.history, **one) for one in conditions]
+        kept.trail.quorum = True
+        return [*told, await prove(kept.history, 6)]
 
     before = await answers()
     await kept.settle(91)

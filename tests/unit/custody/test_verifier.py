@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.audit import lines, verifier
 from dwd.base.audit.acts import TEXT_FIELDS, encode_act
+from dwd.base.audit.merkle import tree_root
 from dwd.base.audit.records import Record, chained
 from dwd.base.audit.verifier import CLOSING_PREFIX, Broken, Fault, Verifier, verify
 from dwd.custody.proofs import prove
@@ -38,7 +39,9 @@ class Sample:
         for user in ("ann", second, ODD, "", "dan", "", "eve"):
             trail.note(act(user=user)) if user else await trail.root_now()
         self.key, self.roots = await trail.public_key(), await trail.roots(1, 9)
+        trail.quorum = False  # so the export gets no further root
         self.data = await exported(hot_history(trail))
+        trail.quorum = True
         self.lines = self.data.splitlines(keepends=True)
         return self
 
@@ -150,6 +153,23 @@ async def test_trail_that_the_keys_holder_rewrote_or_shortened_is_found_by_an_an
             verify([rewritten.data], sample.key, anchors)
     with pytest.raises(Broken, match="Truncated"):
         verify([sample.data], sample.key, [(3, bytes(32))])
+
+
+@pytest.mark.parametrize("first", [1, 2])
+async def test_rewritten_trail_cannot_step_over_the_anchors_by_its_numbers(sample: Sample, first: int) -> None:
+    forged = await Sample().make("mallory")
+    tree = tree_root(record.hash for record in forged.trail.records[first - 1 : 3])
+    root = replace(forged.roots[0], number=9, first=first, tree=tree)
+    root = replace(root, signature=forged.trail.key.sign(root.message))
+    header = lines.header_line(root.cluster, first, 3, "").encode()
+    parts = forged.closed([header, *forged.lines[first:4], lines.root_line(root).encode()])
+    held = [(one.number, one.digest) for one in sample.roots]
+    with pytest.raises(Broken):
+        verify(parts, sample.key, held)
+    if first == 1:
+        assert forged.fault(*parts) is Fault.CHAIN_LINK_BROKEN
+    else:  # the forger has anchored the new root too
+        assert verify(parts, sample.key, [*held, (9, root.digest)]).unchecked == 2
 
 
 async def test_texts_with_every_mixture_of_escapes_are_verified() -> None:
