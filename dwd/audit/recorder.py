@@ -22,7 +22,7 @@ from dwd.audit.core.standing import Standing, unavailable
 from dwd.audit.spool import Spool
 from dwd.base.audit.acts import Act, decode_act, encode_act
 from dwd.base.clock import Clock
-from dwd.base.errors import Corrupt, DwError, InvalidArgument
+from dwd.base.errors import Corrupt, DwError, InvalidArgument, StorageFailed
 from dwd.base.ids import NodeId
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.trail.commands import AppendActs
@@ -213,7 +213,7 @@ class Recorder:
     async def _read(self, batch: Batch) -> list[bytes]:
         try:
             return await asyncio.to_thread(self._spool.read, batch)
-        except Corrupt:
+        except (Corrupt, StorageFailed):
             self._count_lost(batch.count or 1, "damaged")
             return [lost_acts(batch.count, batch.since_ms, "a file of the node's spool was damaged")]
 

@@ -11,12 +11,12 @@ from __future__ import annotations
 import re
 import struct
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 from dwd.audit.core.backlog import Batch
 from dwd.base.checksum import crc32c
-from dwd.base.errors import Corrupt
+from dwd.base.errors import Corrupt, StorageFailed
 from dwd.meta.core.trail.chunks import join_acts, split_acts
 from dwd.runtime.files import Files
 
@@ -66,8 +66,10 @@ class Spool:
 
     def _described(self, stream: int, number: int, now_ms: int) -> Batch:
         batch = Batch(stream=stream, number=number, since_ms=now_ms, closed=True, saved=True)
-        with closing(self._files.open(self._path(batch), writable=False)) as file:
-            head, batch.size = file.read_at(0, _HEAD_END), file.size()
+        head = b""
+        with suppress(StorageFailed), closing(self._files.open(self._path(batch), writable=False)) as file:
+            batch.size = file.size()
+            head = file.read_at(0, _HEAD_END)
         if len(head) == _HEAD_END and head == _checked(head[_CRC_BYTES:]):
             _, batch.count, batch.since_ms = _HEAD.unpack_from(head, _CRC_BYTES)
         return batch

@@ -216,6 +216,18 @@ async def test_damaged_spool_file_is_told_and_holds_nothing_up(world: World, at:
 
 
 @virtually
+async def test_bad_sector_in_the_spool_stops_neither_the_daemon_nor_later_acts(world: World) -> None:
+    world.quorum = False
+    async with world.daemon() as recorder:
+        recorder.note(act(0))
+    (name,) = world.spooled()
+    world.quorum, world.files.failing_ranges[SPOOL / name] = True, (0, 512)
+    async with world.daemon() as recorder:
+        await recorder.record(act(1))
+    assert [one.action for one in world.acts()] == [LOST_ACTION, act(1).action]
+
+
+@virtually
 async def test_full_disk_and_a_malformed_act_hold_nothing_up(world: World) -> None:
     world.quorum, world.files.space_bytes = False, 0
     async with world.daemon() as recorder:
