@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
-from dwd.base.ids import CONTROL_GROUP, DeviceId, NodeId
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, DeviceId, NodeId
 from dwd.base.units import first_few
 from dwd.fleet.arguments import Details, judged
 from dwd.fleet.core.departure import layout_without
@@ -197,8 +197,8 @@ def repair_blocker(takers: int) -> str:
 
 def _stays(group: GroupFacts, node: NodeId, *, everything: bool) -> bool:
     """Whether the node is still a member, or nobody can tell. Also while a change of members is under way."""
-    if not group.leader:
-        return True
+    if not group.leader:  # a cluster can live on after all replicas of its audit trail were lost
+        return group.group != AUDIT_GROUP or bool(group.configuration.members)
     member = group.configuration.on_node(node)
     if member is None:
         return False

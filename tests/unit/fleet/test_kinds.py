@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, SafetyRefused
-from dwd.base.ids import GroupId, NodeId
+from dwd.base.ids import AUDIT_GROUP, GroupId, NodeId
 from dwd.jobs.kinds import JobKind
 from dwd.meta.core.control.commands import SetNodeLiveness, SetNodeStanding, SetSetting
 from dwd.meta.core.control.job_commands import AskJob
@@ -168,6 +168,18 @@ def test_a_blocker_names_the_groups_that_the_node_is_still_a_member_of() -> None
         for members in world.members.values():
             members.clear()
         await until_blocked(cluster, job, "without a leader: control, group 1, group 2")
+
+    on_cluster(body)
+
+
+def test_trail_without_any_replica_keeps_no_node_from_leaving_by_force() -> None:
+    async def body(cluster: JobCluster, world: World) -> None:
+        world.stuck, world.members = True, {AUDIT_GROUP: {}}
+        with pytest.raises(SafetyRefused, match="without a leader now"):
+            await start(cluster, "node.drain", node="n5")
+        job = await start(cluster, "node.drain", node="n5", force=True)
+        world.bytes[NodeId(5)] = 0
+        assert (await cluster.over(job)).state is JobState.DONE
 
     on_cluster(body)
 
