@@ -17,6 +17,7 @@ from dwd.base.audit.acts import Outcome, encode_act
 from dwd.base.redaction import SECRET_NAME
 from dwd.doors.request import Door, Effect, Request
 from dwd.pb.admin.v1 import alert_channels_pb2, jobs_pb2
+from dwd.pb.admin.v1.runbooks_pb2 import RunbookOrder
 
 NAMES = sorted(name.removeprefix(PREFIX) for name in METHODS if name.startswith(PREFIX))
 SECRET = re.compile(
@@ -63,6 +64,10 @@ def test_secret_in_a_harmless_field_is_taken_out() -> None:
     assert json.loads(told_fields(channel)) == {"name": "token=[redacted]", "endpoint": "https://host:1"}
     job = jobs_pb2.StartJobRequest(kind="bucket.empty", arguments={"bucket": "b"}, force=True)
     assert json.loads(told_fields(job)) == {"kind": "bucket.empty", "arguments": {"bucket": "b"}, "force": True}
+
+
+def test_secret_that_is_given_as_a_plain_parameter_of_a_runbook_is_not_told() -> None:
+    assert "hush" not in told_fields(RunbookOrder(parameters={"pin": "hush"}))
 
 
 def test_method_that_sounds_like_a_change_is_recorded() -> None:

@@ -19,7 +19,7 @@ TOLD = frozenset(
     access action add add_escrows address after arguments backup block bucket buckets channel channels comment
     consistency content_type credential criticality cron depot detector detectors device encryption endpoint
     endpoints escrows etag fingerprint format group_by hash holder hook id ids index job keep key kind labels
-    location matchers name named_key names networks node nodes outcome owner pace parameters part place places
+    location matchers name named_key names networks node nodes outcome owner pace part place places
     plan_hash prefix priorities profile purpose rack reason recipients region regions relearn_without remove
     remove_devices remove_nodes repo request_id role rpo_guard s3_url scenario schedule schedules seen seen_etag
     sender severities severity step strategy suffix tags target target_prefix teams tier types unset upload user
