@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands.audit.filters import Since
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
-from dwd.base.units import counted, format_duration, parse_duration, time_left
+from dwd.base.units import counted, format_duration, parse_time, time_left
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import monitor_pb2
@@ -44,19 +46,22 @@ def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     if found.failing:
         failing = ((one.address, f"{one.failures:,}") for one in found.failing)
         tables.append(table("addresses", ("address", Column(name="failures in an hour", is_number=True)), failing))
-    output(as_json).page(lines, tables, as_document(found))
+    sink = output(as_json)
+    sink.page(lines, tables, as_document(found))
+    sink.note("auto: lock out or slow down a caller from a new network, else alert; note: only record it in the trail")
 
 
 @app.command(epilog="Example: dwctl security events --since 7d --detector brute_force")
 def events(
-    since: Annotated[str, typer.Option(help="How far back, like 2h or 7d.")] = "1d",
+    since: Since = "1d",
     detector: Annotated[str, typer.Option(help="Only the findings of this detector.")] = "",
     limit: Annotated[int, typer.Option(min=1, max=1_000, help="The newest so many.")] = 100,
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
     """List the attacks that were seen, from the audit trail, and what was done about each."""
-    seconds = min(parse_duration(since), SECONDS_MAX)
+    now_ms = time.time_ns() // 1_000_000
+    seconds = min(max(1, (now_ms - parse_time(since, now_ms)) // 1000), SECONDS_MAX)
     with admin(context) as client:
         request = client.monitor_pb.ListSecurityEventsRequest(seconds=seconds, detector=detector, limit=limit)
         found = client.ask(client.monitor.ListSecurityEvents, request)
@@ -65,7 +70,7 @@ def events(
     out = output(as_json)
     out.table(table("findings", columns, rows), as_document(found))
     if found.more:
-        out.note("There may be earlier ones: raise --limit.")
+        out.note("there may be earlier ones: raise --limit")
 
 
 @app.command(epilog="Example: dwctl security lockouts")
