@@ -1,4 +1,4 @@
-"""Holds access reviews in control, and lets what nobody attests expire.
+"""Keeps access reviews in control, and lets what nobody attests expire.
 
     review.head/N              the review; all of them fit one page of every node's copy
     review.page/N/DRAFT/K      its entries, written before the head that names the draft

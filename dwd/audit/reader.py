@@ -1,4 +1,4 @@
-"""Reads, roots and trims the trail, from any node."""
+"""Reads the trail, asks for signed roots and trims it, from any node."""
 
 from __future__ import annotations
 

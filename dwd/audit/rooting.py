@@ -1,4 +1,4 @@
-"""Has each hour's records covered by a signed root.
+"""Signs a Merkle root over each hour's records.
 
 The group itself makes the root when the first record of a later hour comes. This worker asks for it when none comes,
 and signs. An hour without records gets no root, so an idle cluster stays idle.

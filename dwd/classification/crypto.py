@@ -1,4 +1,4 @@
-"""Holds the cluster's keys against the policy on cryptography, and tells what each library in this process is."""
+"""Checks the cluster's keys against the policy on cryptography, and tells what each library in this process is."""
 
 from __future__ import annotations
 

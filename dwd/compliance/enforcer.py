@@ -75,7 +75,7 @@ class Enforcer:
         await self._meta.read(GetBucket(name=bucket), deadline=self._clock.monotonic() + CALL_SECONDS)
 
     def _session(self, request: Request, guard: Guard, switches: Switches) -> Awaitable[None] | None:
-        """Looks at the cluster's state neither need a session nor prolong one: monitors make them all day."""
+        """A call that only reads the cluster's state needs no session and prolongs none. Monitoring makes those."""
         framework, effect = switches.anywhere.get(CheckId.LOGOFF), request.effect
         if framework is None or request.door not in _WITH_SESSIONS or request.action == _RENEWAL:
             return None

@@ -1,4 +1,4 @@
-"""Has the leader of control assess every scope again and again, and says in gauges what alerts must know."""
+"""The worker by which the leader of control assesses every scope. Its gauges feed the alerts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lets code deep inside a request add to what is told of it. Outside of a request it does nothing."""
+"""Lets code deep inside a request add to its audit record. Outside of a request it does nothing."""
 
 from __future__ import annotations
 

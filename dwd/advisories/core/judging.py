@@ -1,4 +1,4 @@
-"""Judges components by what the sources said.
+"""Matches components with advisories, and gives the scan its verdict.
 
 Invariants:
 * A scan with a doubt is never clean or tolerated.

@@ -1,4 +1,4 @@
-"""How a node stands with the trail, and how that is told."""
+"""Whether a node's acts reach the trail, and the sentence that says so."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How much of the access to its objects a bucket has recorded."""
+"""The audit level of a bucket: which access to its objects is recorded."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OBJECTS = Setting(
     default=Audit.OFF,
     per=Level.BUCKET,
     affects="The audit trail records no access to objects, the writes and deletions, or all access. With strict it "
-    "records all, and requests are refused while their records cannot be made durable. HIPAA, PCI DSS and the classes "
+    "records all, and requests are refused while their records cannot be made durable. HIPAA, PCI-DSS and the classes "
     "PHI and PCI force strict, whatever is set here.",
 )
 

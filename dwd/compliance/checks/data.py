@@ -1,4 +1,4 @@
-"""The checks of how data travels and lies."""
+"""The checks of data in transit and at rest."""
 
 from __future__ import annotations
 

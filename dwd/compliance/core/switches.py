@@ -1,4 +1,4 @@
-"""Says which checks hold where, and words their refusals."""
+"""Says which checks apply to which bucket, and makes the errors of their refusals."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The networks from which an account has signed in. Guessers cannot lock it out there, and other networks are news."""
+"""The networks from which an account has signed in. Guessers cannot lock it out there."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells how a node stands to the policy on cryptography."""
+"""Reports whether a node meets the policy on cryptography."""
 
 from __future__ import annotations
 
