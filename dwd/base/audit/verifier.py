@@ -130,7 +130,7 @@ class Summary:
             yield f"intact: a signed export of cluster {self.cluster}, without records"
         else:
             yield f"intact: records {self.first} to {self.last} of cluster {self.cluster}"
-            yield f"signed roots: {self.roots:,}; records after the last of them: {self.last - self.rooted:,}"
+            yield f"signed roots: {self.roots:,}; later records, signed by the export: {self.last - self.rooted:,}"
         if self.anchors is not None:
             yield f"roots that match their anchors: {self.anchors:,}"
         if self.unchecked:
