@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -52,6 +53,10 @@ class AdminPort(Protocol):
 
     def require(self, actor: Actor, verb: str) -> None:
         """Raises PermissionDenied unless the actor may start this kind of job, or call this method."""
+        ...
+
+    def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
+        """Has the start of a job inside checked and recorded like a call of StartJob. Raises what refuses it."""
         ...
 
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:

@@ -134,15 +134,16 @@ class Performer:
         while (job := await self._insist(partial(self._started, task))) is None:
             actor = await self._starter(step.verb)
             try:
-                job, joined = await parts.jobs().start(
-                    step.verb,
-                    task.arguments,
-                    agreed="",
-                    force=step.force,
-                    asked_by=actor.name,
-                    deadline=parts.deadline(),
-                    fence=self._job.fence,
-                )
+                async with self._admin.starting(actor, step.verb, task.arguments):
+                    job, joined = await parts.jobs().start(
+                        step.verb,
+                        task.arguments,
+                        agreed="",
+                        force=step.force,
+                        asked_by=actor.name,
+                        deadline=parts.deadline(),
+                        fence=self._job.fence,
+                    )
             except OutcomeUnknown:
                 await self._rest(entry)
             else:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Iterable, Mapping
+from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 from dwd.admin import operators, tokens
@@ -15,7 +16,7 @@ from dwd.admin.rpc.door.grpc_door import identify
 from dwd.admin.rpc.dr.runbook_lint import known_verbs, request_of
 from dwd.base.documents import as_document
 from dwd.base.errors import NotFound, PermissionDenied
-from dwd.doors.request import Door, Request
+from dwd.doors.request import Audit, Door, Effect, Request
 from dwd.doors.seam import Seam
 from dwd.dr.core.admin_port import Actor, Verbs
 from dwd.meta.view import ControlView
@@ -74,18 +75,29 @@ class LocalAdmin:
             require_method(actor.role, PREFIX + "Jobs/StartJob")
             require_job(actor.role, verb)
 
+    def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
+        call = self._call_of(actor, "Jobs/StartJob")
+        calls.describe(call, request_of(call.action, {"kind": kind, "arguments": arguments}))
+        return self._seam.passing(call)
+
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
         require_method(actor.role, PREFIX + method)
         freshness = self._context.meta.freshness
         if not METHODS[PREFIX + method].without_control and not freshness.is_fresh():
             await freshness.ensure()
         service, _, name = method.partition("/")
-        behaviour, peer = getattr(self._servicers[service], name), self._peer(actor)
+        behaviour = getattr(self._servicers[service], name)
+        call, message = self._call_of(actor, method), request_of(method, request)
+        with calling(self._peer(actor)):
+            answer = as_document(await calls.unary(self._seam, call, message, lambda given: behaviour(given, None)))
+        if call.audit is Audit.STRICT and call.effect is Effect.READ and "metadata" in answer:
+            answer["metadata"] = {}  # every operator sees the record of a run, and no such look is audited
+        return answer
+
+    def _call_of(self, actor: Actor, method: str) -> Request:
         caller = Request(door=Door.RUNBOOK, id=secrets.token_hex(8))
-        identify(caller, peer, actor.role)
-        call, message = calls.call_of(caller, method), request_of(method, request)
-        with calling(peer):
-            return as_document(await calls.unary(self._seam, call, message, lambda given: behaviour(given, None)))
+        identify(caller, self._peer(actor), actor.role)
+        return calls.call_of(caller, method)
 
     def _peer(self, actor: Actor) -> Peer:
         kind, _, name = actor.name.partition("/")

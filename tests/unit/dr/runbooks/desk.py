@@ -15,6 +15,7 @@ from dwd.admin.access import PREFIX, require_method
 from dwd.admin.rpc.dr.local_admin import LocalAdmin
 from dwd.admin.tokens import list_tokens, role_of_bearer
 from dwd.base.ids import parse_job_name
+from dwd.doors.seam import Seam
 from dwd.dr.runbooks.run_job import RunbookKind
 from dwd.jobs.book import JobBook
 from dwd.jobs.kinds import JobPlan, RunningJob
@@ -88,7 +89,8 @@ class Desk:
             regions=SimpleNamespace(webhooks=hooks),
         )
         self._servicers = {type(one).__name__: one for one in servicers(self.context)}
-        parts.admin.plug(LocalAdmin(self.context, self._servicers.values()))
+        self.seam = Seam()
+        parts.admin.plug(LocalAdmin(self.context, self._servicers.values(), self.seam))
 
     def _role_of(self, peer: Peer) -> Role:
         return role_of_bearer(self.meta.view, peer) if peer.kind is PeerKind.BEARER else PEOPLE[peer.name]

@@ -11,13 +11,15 @@ from typing import Any
 import pytest
 
 from dwctl.runbooks import page
+from dwd.admin.rpc.servicer import AdminServicer
 from dwd.base.errors import Conflict, InvalidArgument, OutcomeUnknown, PermissionDenied
 from dwd.base.ids import parse_job_name
+from dwd.doors.request import Audit, Request
 from dwd.dr.runbooks.core import cel
 from dwd.dr.runbooks.core.secrecy import concealed, handle, revealed
 from dwd.dr.runbooks.performer import Performer
 from dwd.meta.core.control.job_rows import JobWish
-from dwd.pb.admin.v1 import jobs_pb2
+from dwd.pb.admin.v1 import admin_pb2, jobs_pb2
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
 from tests.twins.meta_nodes import soon
 from tests.twins.waiting import PATIENCE_SECONDS, until
@@ -31,6 +33,31 @@ CLAIM, REHEARSE = "ClaimRunbookScript", "Runbooks/RehearseRunbook"
 async def desk(tmp_path: Path) -> AsyncIterator[Desk]:
     async with open_desk(tmp_path) as made:
         yield made
+
+
+async def test_job_of_a_step_is_checked_and_told_as_if_its_starter_had_started_it(desk: Desk) -> None:
+    def refuse(request: Request) -> None:
+        if request.bucket == "phi":
+            raise PermissionDenied("test.guarded", "it is guarded")
+
+    told: list[Request] = []
+    desk.seam.checks, desk.seam.observers = [refuse], [told.append]
+    run = await desk.ended(await desk.start("[{do: scrub}, {do: scrub, with: {bucket: phi}}]"))
+    assert [step.state for step in run.steps] == ["done", "failed"]
+    assert [(one.action, one.who, one.target, one.code) for one in told] == [
+        ("Jobs/StartJob", "operator/ann", "scrub", code) for code in ("", "test.guarded")
+    ]
+
+
+async def test_record_of_a_run_holds_no_metadata_of_a_strictly_audited_object(desk: Desk, monkeypatch: Any) -> None:
+    async def stat(*_: object) -> admin_pb2.Object:
+        return admin_pb2.Object(size=7, metadata={"patient": "Doe"})
+
+    monkeypatch.setattr(AdminServicer, "StatObject", stat)
+    desk.seam.demands = [lambda request: Audit.STRICT if request.bucket == "phi" else Audit.OFF]
+    steps = (f"{{check: Admin/StatObject, with: {{bucket: {name}, key: a}}}}" for name in ("lobby", "phi"))
+    run = await desk.ended(await desk.start(f"[{', '.join(steps)}]"))
+    assert [(step.state, "Doe" in step.output_json) for step in run.steps] == [("done", True), ("done", False)]
 
 
 async def test_operator_cannot_set_off_the_undo_of_an_admin(desk: Desk) -> None:
