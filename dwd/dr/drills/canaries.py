@@ -60,7 +60,8 @@ class Canaries:
     idle_seconds = 1.0
 
     def __init__(self, parts: DrParts) -> None:
-        self._parts, self._objects = parts, ObjectService(parts.objects)
+        self._parts = parts
+        self._objects = ObjectService(replace(parts.objects, screen=None))  # no rule on data may stop the canaries
         self._head, self._pages = parts.records(_KIND, Notes), parts.records("drill.canary_page", Notes)
 
     def key(self, slot: int) -> str:

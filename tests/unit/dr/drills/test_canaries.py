@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from dwd.classification.screening import WriteScreen
 from dwd.dr.core.saved import Scope
 from dwd.dr.drills import canaries
 from dwd.dr.drills.core.orders import order_of
@@ -14,7 +16,8 @@ from dwd.dr.drills.core.ring import SLOTS, content, read_ring
 from dwd.dr.drills.rehearsal import Rehearsal
 from dwd.dr.drills.scenarios.probes import fetch
 from dwd.dr.drills.scenarios.restores import judge_canaries
-from dwd.meta.core.control.commands import CreateUser
+from dwd.meta.core.control.commands import CreateUser, SetSetting
+from dwd.runtime.clock import SystemRng
 from dwd.transfer.own_bucket import OwnBucket
 from tests.twins.dr_node import dr_node
 from tests.twins.meta_nodes import CLOCK, soon
@@ -27,6 +30,17 @@ def test_ring_names_a_slot_when_it_is_missing_stale_cut_or_misplaced(wrong: byte
     assert read_ring(slots) == (SLOTS + 8, [])
     slots[3] = wrong
     assert read_ring(slots) == (SLOTS + 8, [3])
+
+
+async def test_canary_needs_no_data_class_when_the_whole_cluster_is_under_soc2(tmp_path: Path) -> None:
+    async with dr_node(tmp_path) as node:
+        meta, plain = node.parts.meta, node.parts.objects
+        screen = WriteScreen(meta=meta, threads=plain.hashing, tasks=plain.tasks, clock=CLOCK, rng=SystemRng())
+        writer = canaries.Canaries(replace(node.parts, objects=replace(plain, screen=screen)))
+        await meta.control(CreateUser(name="keeper", admin=True), deadline=soon())
+        await meta.control(SetSetting(name="compliance.soc2", value="on"), deadline=soon())
+        await writer.write(await writer.switch(3_600, owner="keeper"))
+        assert (await writer.notes()).count == 1
 
 
 async def test_notes_match_the_objects_and_stay_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
