@@ -9,7 +9,7 @@ Invariants: a sheet and the entries that lead to it change together, and only on
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 
 from dwd.base.clock import Clock
@@ -89,19 +89,33 @@ class Ledger:
             await asyncio.sleep(0)
         return found
 
+    async def enabled_since(self, scope: Scope) -> int:
+        """Returns when this very scope was last enabled, as far as its history goes back; 0 if it is not enabled."""
+        since = 0
+        async for kept in self._entries.each(_folder(scope)):
+            since = (since or kept.value.at_ms) if kept.value.marks or kept.value.gap else 0
+            await asyncio.sleep(0)
+        return since
+
     async def _bearing_on(self, scope: Scope) -> list[Sheet]:
         return [sheet for prefix in _prefixes(scope) for sheet in await self.sheets(prefix)]
 
     async def _timelines(self, scope: Scope, from_ms: int, to_ms: int) -> list[Sequence[Entry]]:
         timelines: dict[str, list[Entry]] = defaultdict(list)
+        counts, oldest = Counter[str](), dict[str, int]()
         for prefix in _prefixes(scope):
             async for kept in self._entries.each(prefix):
-                line = timelines[kept.name.rpartition("/")[0] + "/"]
+                line = timelines[folder := kept.name.rpartition("/")[0] + "/"]
+                counts[folder] += 1
+                oldest.setdefault(folder, kept.value.at_ms)
                 if kept.value.at_ms <= from_ms:
                     line.clear()
                 if kept.value.at_ms < to_ms:
                     line.append(kept.value)
                 await asyncio.sleep(0)
+        for folder, count in counts.items():
+            if count >= ENTRIES_KEPT and oldest[folder] > from_ms:  # what was trimmed may have been a violation
+                timelines[folder].insert(0, Entry(at_ms=from_ms, gap=True))
         for sheet in await self._bearing_on(scope):
             if sheet.is_stale(self._clock.unix_ms()):
                 timelines[_folder(sheet.scope)].append(Entry(at_ms=sheet.looked_ms + 1, gap=True))

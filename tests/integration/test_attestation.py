@@ -68,6 +68,8 @@ def test_control_that_is_broken_on_purpose_is_reported_as_violated_since(own: Cl
 
     ask(own, "user", "create", "forgotten")
     ask(own, "compliance", "enable", "soc2", "--yes")
+    scope = ask(own, "compliance", "report", "soc2", "--from", "1h")["assessment"]["scope"]
+    assert scope.startswith("the whole cluster; covered only in part: the cluster (from ")
     review = ask(own, "compliance", "review", "open", "--due", "1s", "--yes")
     assert reaches("violated")["status"]["since_unix_ms"] >= review["due_unix_ms"]
 

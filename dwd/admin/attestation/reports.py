@@ -21,7 +21,8 @@ from dwd.base.audit.records import Record
 from dwd.base.compliance import Scope
 from dwd.base.errors import Corrupt, DeadlineExceeded, Unavailable
 from dwd.base.signed_reports import with_awaited_signature
-from dwd.base.units import first_few
+from dwd.base.units import first_few, format_time
+from dwd.compliance.core.switches import place_of
 from dwd.compliance.ledger import Ledger
 from dwd.papers.bodies import body_of
 
@@ -42,6 +43,8 @@ async def assess(context: AdminContext, scope: Scope) -> Assessment:
 async def report(context: AdminContext, scope: Scope, period: Period, origin: Origin) -> Report:
     """Returns how the controls fared. Samples that cannot be had are named as such."""
     now, ledger = await assess(context, scope), Ledger(meta=context.meta, clock=context.clock)
+    if not scope.bucket and (late := await _enabled_late(ledger, scope, period)):
+        now = replace(now, scope=f"{now.scope}; covered only in part: {first_few(late, 20)}")
     history = await ledger.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms)
     samples = {one.name: await _samples(context, one.name, scope, period) for one in now.evidence}
     return await asyncio.to_thread(report_of, now, history, samples, period=period, origin=origin)
@@ -64,6 +67,13 @@ def _scope_words(scope: Scope, enabled: Sequence[str]) -> str:
     if enabled:
         return f"only the bucket{'s' * (len(enabled) > 1)} {first_few(enabled, 20)}"
     return f"nothing, because {label} is not enabled"
+
+
+async def _enabled_late(ledger: Ledger, scope: Scope, period: Period) -> list[str]:
+    """Names the places that were not under the framework all the time. The states of the others would hide that."""
+    scopes = [sheet.scope for sheet in await ledger.sheets(f"{scope.framework}/")]
+    since = {one: await ledger.enabled_since(one) for one in ([scope] if scope in scopes else scopes)}
+    return [f"{place_of(one)} (from {format_time(at)})" for one, at in since.items() if at > period.from_unix_ms]
 
 
 async def _samples(context: AdminContext, name: str, scope: Scope, period: Period) -> tuple[Sample, ...]:

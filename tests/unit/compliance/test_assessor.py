@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from dwd.base.compliance import CheckId, Finding, NotRefused, Scope, State
 from dwd.base.errors import Unavailable
+from dwd.compliance import ledger
 from dwd.compliance.assessor import RETEST_MS, RETRY_MS, Assessor
 from dwd.compliance.core.history import GAP_MS, NOT_ENABLED, Standing
 from tests.unit.compliance.conftest import PHI, Clinic
@@ -97,6 +100,39 @@ async def test_history_tells_violations_gaps_and_the_time_without_the_framework(
         one for one in clinic.trail.acts if (one.action, one.target) == ("compliance:StateChanged", "hipaa/transit.tls")
     ]
     assert [(one.before, one.after) for one in changes[:2]] == [("", "enforced"), ("enforced", "violated")]
+
+
+async def test_violation_that_was_trimmed_away_is_a_gap_whatever_other_scopes_say(
+    clinic: Clinic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(ledger, "ENTRIES_KEPT", 2)
+    check, everywhere = Told(), Scope(framework=PHI.framework)
+    assessor, _ = clinic.assessing({CheckId.TLS: check})
+    await clinic.enable(everywhere)
+    await clinic.enable()
+    await assessor.assess(everywhere)
+    began = clinic.clock.unix_ms()
+    for check.finding in (BROKEN, None, BROKEN, None):
+        await assessor.assess(PHI)
+        clinic.clock.advance(1)
+    await assessor.ledger.trim(PHI)
+    spans = await assessor.ledger.spans(PHI, from_ms=began, to_ms=began + 1_000)
+    assert [(one.state, one.gap) for one in spans[CheckId.TLS]] == [(State.NOT_ASSESSED, True)]
+
+
+async def test_ledger_tells_since_when_a_scope_is_enabled_without_a_break(clinic: Clinic) -> None:
+    assessor, _ = clinic.assessing({CheckId.TLS: (check := Told())})
+    await clinic.enable()
+    await assessor.assess(PHI)
+    for _ in range(2):
+        clinic.clock.advance(1)
+        await assessor.close(PHI)
+        clinic.clock.advance(1)
+        again = (await assessor.assess(PHI)).looked_ms
+    clinic.clock.advance(2 * GAP_MS / 1000)
+    check.finding = BROKEN
+    await assessor.assess(PHI)
+    assert await assessor.ledger.enabled_since(PHI) == again
 
 
 async def test_framework_that_is_switched_off_by_hand_is_violated_and_not_forgotten(clinic: Clinic) -> None:
