@@ -28,8 +28,12 @@ TLS_VERSIONS = frozenset({"1.2", "1.3"})
 _WITH_SESSIONS = frozenset({Door.GRPC, Door.REST})
 """The console ends its own sessions, a runbook goes on without its starter, and S3 signs every request anew."""
 _NEED_A_SESSION = frozenset({Effect.ADMIN, Effect.INSPECT, Effect.POLICY})
-_RENEWAL = "Operators/RenewOperator"
-"""dwctl calls it by itself, so it is no sign of a person."""
+_UNATTENDED = frozenset({"Operators/RenewOperator", "Runbooks/ClaimRunbookScript", "Runbooks/ReportRunbookScript"})
+"""dwctl calls these by itself, so they are no sign of a person."""
+_LOOKS = frozenset({Effect.LIST, Effect.READ})
+_PRESENCE = "Admin/StatObject"
+"""With it a runbook sees that a restore has worked."""
+_BEYOND_ITS_KEY = "Admin/ListNeighbours"
 _UPLOADS = frozenset({"PutObject", "UploadPart", "put_blob"})
 _DIGESTS = ("content-md5", "content-digest", "x-amz-trailer", "x-amz-checksum-crc", "x-amz-checksum-sha")
 _COPIES = frozenset({"CopyObject", "UploadPartCopy"})
@@ -77,7 +81,7 @@ class Enforcer:
     def _session(self, request: Request, guard: Guard, switches: Switches) -> Awaitable[None] | None:
         """A call that only reads the cluster's state needs no session and prolongs none. Monitoring makes those."""
         framework, effect = switches.anywhere.get(CheckId.LOGOFF), request.effect
-        if framework is None or request.door not in _WITH_SESSIONS or request.action == _RENEWAL:
+        if framework is None or request.door not in _WITH_SESSIONS or request.action in _UNATTENDED:
             return None
         if effect not in _NEED_A_SESSION and not (effect in OF_OBJECTS and CheckId.LOGOFF in guard):
             return None
@@ -117,7 +121,8 @@ class Enforcer:
 
     def _grant(self, request: Request, holder: Holder) -> Grant:
         purpose = request.headers.get(PURPOSE_HEADER) or holder.purpose or ""
-        return self._register.grant_for(Need(holder.person, request.bucket, request.effect, request.key, purpose))
+        key = "" if request.action == _BEYOND_ITS_KEY else request.key
+        return self._register.grant_for(Need(holder.person, request.bucket, request.effect, key, purpose))
 
 
 def _is_of_data(request: Request) -> bool:
@@ -137,6 +142,10 @@ def _require_safe_way(request: Request, guard: Guard) -> None:
     if request.presigned and CheckId.EGRESS in guard:
         what = "presigned links and forms are refused, because anybody may hold one"
         raise refusal(CheckId.EGRESS, guard[CheckId.EGRESS], what, hint="sign the request with a key of your own")
+    looks = request.door is Door.RUNBOOK and request.effect in _LOOKS and request.action != _PRESENCE
+    if looks and request.bucket and CheckId.EGRESS in guard:
+        what = "a runbook neither lists nor reads these objects, because every operator sees its record"
+        raise refusal(CheckId.EGRESS, guard[CheckId.EGRESS], what, hint="make that call yourself")
 
 
 def _require_digest(request: Request, guard: Guard) -> None:

@@ -21,6 +21,7 @@ from dwd.meta.core.control.rows import BucketRow, Encryption
 OUTLETS = {"logging": "PutBucketLogging", "notification": "PutBucketNotificationConfiguration"}
 """The documents by which a bucket tells others the names of its objects, each with the operation that sets it."""
 
+_DELETING = frozenset({"bucket.empty", "class.dispose", "object.delete"})
 _Rule = Callable[[Request, Switches], None]
 
 
@@ -34,10 +35,12 @@ class Safeguards:
             "Admin/CreateBucket": _keep_encryption,
             "Backups/RemoveBackupPolicy": self._keep_backups,
             "Browsing/ShareObject": _share_nothing,
+            "Conflicts/ResolveConflict": _merge_nowhere_else,
             "Conflicts/SetConflictStrategy": _merge_nowhere_else,
             "DeleteBucketEncryption": _keep_encryption,
             "DeletePublicAccessBlock": self._keep_private,
             "Drills/ScheduleDrill": self._keep_drills,
+            "Jobs/PlanJob": self._job,  # a plan counts the keys under any prefix, and so could spell them out
             "Jobs/StartJob": self._job,
             "Keys/SetBucketAtRest": _keep_encryption,
             "PutPublicAccessBlock": self._keep_private,
@@ -66,12 +69,15 @@ class Safeguards:
         return [kept.name.removeprefix(SCHEDULES) for kept in self._schedules.known(self._view, SCHEDULES)]
 
     def _job(self, request: Request, switches: Switches) -> None:
+        """A job reads, writes and deletes for whoever starts it. Only a restore needs no grant."""
         message: Any = request.message
         said = dict(message.arguments)
         source = target = ""
+        prefix, effects = said.get("prefix", ""), list[Effect]()
         if message.kind == "bucket.copy":
-            (source, _, prefix), target = said.get("from", "").partition("/"), said.get("to", "").partition("/")[0]
-            self._require_reader(request, source, prefix, switches.guard(source))
+            source, _, read = said.get("from", "").partition("/")
+            self._require_grant(request, Effect.READ, source, read, switches)
+            (target, _, prefix), effects = said.get("to", "").partition("/"), [Effect.WRITE]
         elif message.kind == "backup.restore":
             source = said.get("bucket", "")
             target = said.get("to_bucket") or source
@@ -81,15 +87,19 @@ class Safeguards:
                 raise refusal(CheckId.EGRESS, framework, what, hint="back the bucket up instead: backups are encrypted")
         elif message.kind in {"bucket.mirror", "bucket.import"}:
             target = said.get("here", "")
+            effects = [Effect.WRITE] if said.get("delete", "no") == "no" else [Effect.WRITE, Effect.DELETE]
+        elif message.kind in _DELETING:
+            self._require_grant(request, Effect.DELETE, said.get("bucket", ""), prefix, switches)
         if source:
             self.require_inside(source, target, switches)
         require_encrypted(self._view.bucket(target[:64]), switches.guard(target))
+        for effect in effects:
+            self._require_grant(request, effect, target, prefix, switches)
 
-    def _require_reader(self, request: Request, bucket: str, prefix: str, guard: Guard) -> None:
-        """A job reads for whoever starts it."""
-        if CheckId.PURPOSE in guard:
+    def _require_grant(self, request: Request, effect: Effect, bucket: str, prefix: str, switches: Switches) -> None:
+        if bucket and CheckId.PURPOSE in (guard := switches.guard(bucket)):
             holder = self._register.require_person(request, guard[CheckId.UNIQUE_USER])
-            need = Need(holder.person, bucket, Effect.READ, prefix, holder.purpose or "")
+            need = Need(holder.person, bucket[:64], effect, prefix, holder.purpose or "")
             request.purpose = self._register.grant_for(need).purpose.value
 
     def _keep_private(self, request: Request, switches: Switches) -> None:
@@ -147,8 +157,8 @@ def _keep_encryption(request: Request, switches: Switches) -> None:
 def _merge_nowhere_else(request: Request, switches: Switches) -> None:
     message: Any = request.message
     framework = switches.guard(request.bucket).get(CheckId.EGRESS)
-    if framework and message.hook:
-        what, hint = "a webhook would get the objects that it merges", "choose the strategy manual or keep-all"
+    if framework and (message.hook or getattr(message, "keep", "") == "merged"):
+        what, hint = "a webhook would get the objects that it merges", "keep one side, or both"
         raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 
 

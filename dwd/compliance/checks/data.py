@@ -101,6 +101,8 @@ class DataChecks:
         for kind, operation in OUTLETS.items():
             if documents.get(kind):
                 yield _violated(f"the {kind} of {bucket} tells the names of objects", f"empty it with {operation}")
+        if self.view.replication(bucket).hook:
+            yield _violated(f"a webhook merges the conflicts of {bucket}", "choose the strategy manual or keep-all")
 
     def _other_regions(self, bucket: str) -> Finding | None:
         """Encryption travels with a bucket, and the links have TLS. The switches of frameworks do not travel."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from dwd.base.compliance import CheckId, Framework, Scope
-from dwd.doors.request import Effect, Request
+from dwd.compliance.core.grants import GrantRole
+from dwd.doors.request import Door, Effect, Request
 from dwd.dr.catalogue.entries import Policy, policies
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.schedules import set_schedule
@@ -40,6 +41,43 @@ async def test_objects_leave_only_for_a_bucket_that_is_guarded_too(clinic: Clini
     assert not await clinic.refused(source)
     for request in (copy, job("bucket.import", {"here": "lobby"})):
         assert await clinic.refused(request) == CheckId.ENCRYPTION
+
+
+async def test_job_and_its_plan_need_the_grants_that_their_starter_would(clinic: Clinic) -> None:
+    async def refused(kind: str, arguments: dict[str, str]) -> str:
+        plan = by_operator("Jobs/PlanJob", jobs_pb2.PlanJobRequest(kind=kind, arguments=arguments), effect=Effect.LOOK)
+        check = await clinic.refused(job(kind, arguments))
+        assert await clinic.refused(plan) == check
+        return check
+
+    await clinic.enable()
+    await clinic.grant(person="op", role=GrantRole.READER)
+    writing = [("bucket.copy", {"from": "phi/b", "to": "phi/a"}), ("bucket.import", {"here": "phi", "prefix": "a"})]
+    deleting = [(kind, {"bucket": "phi", "prefix": "a"}) for kind in ("object.delete", "class.dispose")]
+    deleting.append(("bucket.mirror", {"here": "phi", "prefix": "a", "delete": "yes"}))
+    for role, jobs in {GrantRole.WRITER: writing, GrantRole.CUSTODIAN: deleting}.items():
+        assert {await refused(*one) for one in jobs} == {CheckId.MINIMUM_NECESSARY}
+        await clinic.grant(person="op", role=role, prefix="a")
+        assert {await refused(*one) for one in jobs} == {""}
+    assert await refused("bucket.empty", {"bucket": "phi"}) == CheckId.MINIMUM_NECESSARY
+    assert not await refused("bucket.empty", {"bucket": "lobby"})
+
+
+async def test_no_runbook_webhook_or_bundle_tells_more_than_a_grant_allows(clinic: Clinic) -> None:
+    await clinic.enable()
+    await clinic.grant(person="op", prefix="a")
+    for keep, check in {"merged": CheckId.EGRESS, "both": ""}.items():
+        message = conflicts_pb2.ResolveConflictRequest(keep=keep)
+        resolve = by_operator("Conflicts/ResolveConflict", message, effect=Effect.WRITE, bucket="phi", key="a")
+        assert await clinic.refused(resolve) == check
+    for action, effect, door, check in (
+        ("Admin/ListObjects", Effect.LIST, Door.GRPC, ""),
+        ("Admin/ListObjects", Effect.LIST, Door.RUNBOOK, CheckId.EGRESS),
+        ("Conflicts/ShowConflict", Effect.READ, Door.RUNBOOK, CheckId.EGRESS),
+        ("Admin/StatObject", Effect.READ, Door.RUNBOOK, ""),
+        ("Admin/ListNeighbours", Effect.LIST, Door.GRPC, CheckId.MINIMUM_NECESSARY),
+    ):
+        assert await clinic.refused(by_operator(action, effect=effect, door=door, bucket="phi", key="a")) == check
 
 
 async def test_encryption_the_last_policy_and_the_last_drill_stay(clinic: Clinic) -> None:

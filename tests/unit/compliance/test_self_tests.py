@@ -18,6 +18,7 @@ from dwd.admin.rpc.dr.runbook_lint import known_verbs
 from dwd.base.compliance import Framework, NotRefused, Scope, State
 from dwd.base.errors import Unavailable
 from dwd.base.ids import JobId, stamp_of
+from dwd.base.replication import REPLICATION, Replication, Strategy, encode_replication
 from dwd.base.units import DAY_SECONDS
 from dwd.compliance.canary import S3Door
 from dwd.compliance.checks.access import AccessChecks
@@ -35,6 +36,7 @@ from dwd.gateway.server import S3Server
 from dwd.node.doors import witnessing
 from dwd.node.tls import ReloadingTls
 from dwd.objects.credentials import ControlCredentials
+from dwd.objects.documents import keep_document
 from dwd.objects.values import ListRequest
 from tests.twins.meta_nodes import CLOCK, soon
 from tests.unit.compliance.conftest import OWNER, PHI, Clinic, wish
@@ -133,6 +135,14 @@ async def test_probes_find_what_does_not_hold(clinic: Clinic) -> None:
         found = await probe(Scope(framework=PHI.framework))
         assert found is not None
         assert (found.state, why in found.why) == (state, True), found
+
+
+async def test_merge_hook_from_before_the_framework_is_an_open_door(clinic: Clinic) -> None:
+    merging = encode_replication(Replication(strategy=Strategy.MERGE, hook="theirs"))
+    await keep_document(clinic.dr.objects, "phi", REPLICATION, merging, deadline=soon())
+    found = await checks_of(clinic)[1].outlets(PHI)
+    assert found is not None
+    assert (found.state, "webhook" in found.why) == (State.VIOLATED, True)
 
 
 async def test_backups_and_drills_hold_while_they_are_verified_passed_and_in_date(clinic: Clinic) -> None:

@@ -25,6 +25,9 @@ async def test_idle_session_ends_on_every_node_until_its_operator_signs_in(clini
         assert await clinic.refused(by_operator()) == CheckId.LOGOFF
     assert not await clinic.refused(by_operator("Admin/ClusterStatus", effect=Effect.LOOK))
     assert not await clinic.refused(by_operator(door=Door.RUNBOOK))
+    for action in ("Runbooks/ClaimRunbookScript", "Runbooks/ReportRunbookScript"):
+        assert not await clinic.refused(by_operator(action))
+    assert await clinic.refused(by_operator()) == CheckId.LOGOFF
     assert not await clinic.refused(by_operator(who="operator/other"))
     await clinic.sessions.sign_in("operator/op")
     clinic.restart()
