@@ -286,7 +286,9 @@ groups:
         title: Automatic logoff
         text: End a session that has been idle for a set time.
         checks: [access.logoff]
-        yours: Lock workstations, and end the sessions of your applications.
+        yours: >-
+          Lock workstations, and end the sessions of your applications. Signing in again takes only the key file or the
+          token that the idle terminal has, so dwd records the return and does not authenticate the person anew.
       - paragraph: 164.312(a)(2)(iv)
         also: [SC-13]
         kind: addressable

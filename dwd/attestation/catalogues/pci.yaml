@@ -201,7 +201,9 @@ groups:
         title: Idle sessions
         text: A session that was idle for 15 minutes needs a new sign-in.
         checks: [access.logoff]
-        yours: Lock workstations, and end the sessions of your applications.
+        yours: >-
+          Lock workstations, and end the sessions of your applications. Signing in again takes only the key file or the
+          token that the idle terminal has, so dwd records the return and does not authenticate the person anew.
       - paragraph: "8.3"
         title: Strong authentication
         text: Everybody authenticates, secrets travel encrypted, and repeated failures lock an account.
