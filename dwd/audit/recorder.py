@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field
 from typing import Protocol
 
 import structlog
@@ -36,6 +35,8 @@ RECORD_SECONDS = 5.0
 """`record` waits so long. A batch that has been on its way for longer makes the trail unavailable."""
 UNAVAILABLE_SECONDS = 1.0
 """`record` waits so long for an unavailable trail to come back."""
+TICK_SECONDS = 0.05
+"""Either wait may end so much sooner, because a timer for each caller costs more than encoding its act."""
 RETRY_SECONDS = 0.25
 SAVE_SECONDS = 0.5
 BATCHES_UNSAVED_MAX = 2
@@ -56,12 +57,31 @@ class Appender(Protocol):
     async def trail(self, command: AppendActs, *, deadline: float) -> Receipt: ...
 
 
-@dataclass(slots=True)
 class _Waiting:
-    """The callers that wait for one batch."""
+    """The callers that wait for one batch. Those whose time is up in the same tick share a timer."""
 
-    count: int = 0
-    done: asyncio.Event = field(default_factory=asyncio.Event)
+    def __init__(self) -> None:
+        self.count, self._done = 0, False
+        self._alarms: dict[float, tuple[asyncio.Event, asyncio.TimerHandle]] = {}
+
+    async def wait(self, seconds: float) -> bool:
+        """Returns whether the batch was delivered in time."""
+        loop = asyncio.get_running_loop()
+        tick = (loop.time() + seconds) // TICK_SECONDS
+        if tick not in self._alarms:
+            self._alarms[tick] = asyncio.Event(), loop.call_later(seconds, self._ring, tick)
+        await self._alarms[tick][0].wait()
+        return self._done
+
+    def finish(self) -> None:
+        self._done = True
+        for tick in list(self._alarms):
+            self._ring(tick)
+
+    def _ring(self, tick: float) -> None:
+        event, timer = self._alarms.pop(tick)
+        timer.cancel()
+        event.set()
 
 
 class Recorder:
@@ -150,11 +170,8 @@ class Recorder:
             waiting = self._waiting[batch] = _Waiting()
             self._stirred.set()
         waiting.count += 1
-        try:
-            async with asyncio.timeout(seconds):
-                await waiting.done.wait()
-        except TimeoutError:
-            raise unavailable(exists=self._meta.has_trail()) from None
+        if not await waiting.wait(seconds):
+            raise unavailable(exists=self._meta.has_trail())
 
     async def _keep_sending(self) -> None:
         batches = self._backlog.batches
@@ -170,7 +187,7 @@ class Recorder:
             waiting = self._waiting.pop(batch, None)
             self._crowded = waiting is not None and waiting.count > 1
             if waiting is not None:
-                waiting.done.set()
+                waiting.finish()
 
     async def _gather(self, batch: Batch) -> None:
         """Leaves a batch open for further acts, for as long as that is worth it."""
