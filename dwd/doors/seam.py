@@ -27,6 +27,8 @@ Demand = Callable[[Request], Audit]
 Observer = Callable[[Request], None]
 """Is told of a finished request. It must not block, and should not keep the request."""
 
+_ADMIN, _STRICT = Effect.ADMIN, Audit.STRICT
+"""A global is looked up faster than a member of an enum."""
 _log = structlog.get_logger("dwd.doors")
 
 
@@ -69,15 +71,16 @@ class Seam:
     async def admit(self, request: Request) -> None:
         """Raises what a check raises, and Unavailable where a record is demanded that cannot be made."""
         await _run(self.checks, request)
-        if request.bucket and request.effect is not Effect.ADMIN:  # nothing may keep operators from mending the trail
+        if request.bucket and request.effect is not _ADMIN:  # nothing may keep operators from mending the trail
             for demand in self.demands:
-                request.audit = max(request.audit, demand(request))
-            if request.audit is Audit.STRICT and self.witness is not None and _changes(request):
+                if (audit := demand(request)) > request.audit:
+                    request.audit = audit
+            if request.audit is _STRICT and self.witness is not None and _changes(request):
                 await self.witness.begin(request)
 
     async def release(self, request: Request) -> None:
         """Waits for the record of the outcome, where one is due before the answer. Raises Unavailable."""
-        if self.witness is not None and (request.audit is Audit.STRICT or request.effect in ALWAYS_RECORDED):
+        if self.witness is not None and (request.audit is _STRICT or request.effect in ALWAYS_RECORDED):
             await self.witness.conclude(request)
 
     def finish(self, request: Request) -> None:

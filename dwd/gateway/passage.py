@@ -51,12 +51,14 @@ EFFECTS: Mapping[Operation, Effect] = {
     **{operation: effect for effect, operations in _NAMED.items() for operation in operations},
 }
 """The keys of DeleteObjects are requests of their own. An operation that nobody has thought of is recorded."""
+_S3, _LIST, _READ, _POLICY = Door.S3, Effect.LIST, Effect.READ, Effect.POLICY
+"""A global is looked up faster than a member of an enum."""
 
 
 def request_of(head: RequestHead, operation: Operation, record: AccessRecord) -> Request:
     effect, query = EFFECTS[operation], head.query
     return Request(
-        door=Door.S3,
+        door=_S3,
         id=record.request_id,
         address=record.sender.address,
         tls_version=record.sender.tls_version,
@@ -65,7 +67,7 @@ def request_of(head: RequestHead, operation: Operation, record: AccessRecord) ->
         action=record.operation,
         effect=effect,
         bucket=record.bucket,
-        key=head.key or (query.get("prefix", "") if effect is Effect.LIST else ""),
+        key=head.key or (query.get("prefix", "") if effect is _LIST else ""),
         version=query.get("versionId", ""),
     )
 
@@ -75,7 +77,7 @@ async def answered(seam: Seam, request: Request, work: Awaitable[Reply]) -> Repl
     reply: Reply | None = None
     try:
         try:
-            if request.effect is Effect.POLICY:
+            if request.effect is _POLICY:
                 with serving(seam, request):
                     reply = await work
             else:
@@ -86,7 +88,7 @@ async def answered(seam: Seam, request: Request, work: Awaitable[Reply]) -> Repl
             raise
         if reply.status >= 400:
             request.code = f"http.{reply.status}"
-        elif request.effect is Effect.READ and reply.status < 300 and (reply.stream is not None or reply.body):
+        elif request.effect is _READ and reply.status < 300 and (reply.stream is not None or reply.body):
             request.size = reply.length or len(reply.body)
         request.version = reply.headers.get("x-amz-version-id", request.version)
         await seam.release(request)

@@ -64,6 +64,7 @@ class ControlView:
         self._buckets = _Cache[BucketRow | None]()
         self._holders = _Cache[tuple[str, ...]]()
         self._documents = _Cache[Mapping[str, bytes]]()
+        self._classifications = _Cache[Classification]()
         self._quotas = _Cache[Quota]()
         self._federal_quotas = _Cache[Quota]()
         self._users = _Cache[UserRow | None]()
@@ -111,7 +112,11 @@ class ControlView:
 
     def classification(self, bucket: str) -> Classification:
         """Returns the data classes of the bucket's objects. Raises Corrupt."""
-        return decode_classification(self.documents(bucket).get(CLASSIFICATION, b""))
+        return self._classifications.get(
+            bucket,
+            self._versions[Part.BUCKETS],
+            lambda: decode_classification(self.documents(bucket).get(CLASSIFICATION, b"")),
+        )
 
     def federation(self) -> Federation | None:
         """None while this cluster is no region; the same object until the charter changes."""
