@@ -12,7 +12,7 @@ import errno
 import os
 import socket
 from collections.abc import Callable
-from typing import Any
+from typing import Any, cast
 
 import grpc
 
@@ -32,6 +32,19 @@ SWEEP_SECONDS = 1.0
 STOP_GRACE_SECONDS = 5.0
 
 _open = gauge("dwd.rpc.server.open_calls", "Calls being served", "{call}", needed_by=Audience.DEVELOPERS)
+
+
+class _ByName:
+    """What generated code adds its services to. It has methods looked up by name, and registers none with gRPC's core.
+
+    gRPC keeps a task for each registered method, and waits for all of them anew whenever a call comes.
+    """
+
+    def __init__(self, server: grpc.aio.Server) -> None:
+        self.add_generic_rpc_handlers = server.add_generic_rpc_handlers
+
+    def add_registered_method_handlers(self, _service: str, _methods: object) -> None:
+        """Does nothing. Generated code has added the same handlers as generic ones."""
 
 
 class RpcServer:
@@ -81,7 +94,7 @@ class RpcServer:
 
     def add(self, register: Callable[[grpc.aio.Server], None]) -> None:
         """Before `start`: `add(lambda server: x_pb2_grpc.add_XServicer_to_server(servicer, server))`."""
-        register(self._server)
+        register(cast("grpc.aio.Server", _ByName(self._server)))
 
     def guard_with(self, door: Door) -> None:
         """Before `start`: has every call pass that door."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Any
 
 import grpc
@@ -22,6 +23,7 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import ClusterId, NodeId
 from dwd.base.limits import MESSAGE_BYTES_MAX
+from dwd.pb.admin.v1 import metrics_pb2_grpc
 from dwd.rpc import server as rpc_server
 from dwd.rpc.admission import Limits
 from dwd.rpc.calls import call, translated
@@ -56,6 +58,22 @@ async def test_handler_sees_who_calls_when_admitted(world) -> None:
     ):
         assert await _ask(world.channels(credential), method="Who") == name
         assert world.members.asked[-1] == (name.decode(), "/test.Service/Who")
+
+
+async def test_methods_that_nobody_calls_keep_no_tasks(world) -> None:
+    async def tasks_of_a_server(services: list[Any]) -> int:
+        before = asyncio.all_tasks()
+        server = RpcServer("127.0.0.1:0", world.node(1), world.members, clock=world.clock)
+        world.servers.append(server)
+        for register in services:
+            server.add(register)
+        await server.start()
+        for _ in range(10):
+            await asyncio.sleep(0)
+        return len(asyncio.all_tasks() - before)
+
+    metrics = partial(metrics_pb2_grpc.add_MetricsServicer_to_server, metrics_pb2_grpc.MetricsServicer)
+    assert await tasks_of_a_server([metrics]) == await tasks_of_a_server([])
 
 
 async def test_call_never_reaches_the_handler_when_denied(world, handlers) -> None:
