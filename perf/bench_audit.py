@@ -89,9 +89,10 @@ async def exported(reader: TrailReader, last: int) -> AsyncIterator[bytes]:
         yield lines.root_line(root).encode()
 
 
-async def verified_per_second(reader: TrailReader, last: int) -> float:
-    """Counts the time of the offline verifier alone."""
+async def records_per_second(reader: TrailReader, last: int) -> tuple[float, float]:
+    """Returns how fast both nodes together make an export, and how fast the offline verifier reads it."""
     verifier, digest, seconds = Verifier(await reader.public_key()), sha256(), 0.0
+    start = time.perf_counter()
     async for piece in exported(reader, last):
         digest.update(piece)
         began = time.perf_counter()
@@ -99,7 +100,7 @@ async def verified_per_second(reader: TrailReader, last: int) -> float:
         seconds += time.perf_counter() - began
     verifier.feed(lines.closing_line(digest.digest(), await reader.sign(CLOSING_PREFIX + digest.digest())).encode())
     verifier.finish()
-    return last / seconds
+    return last / (time.perf_counter() - start - seconds), last / seconds
 
 
 async def measure(folder: Path, options: argparse.Namespace) -> bool:
@@ -120,7 +121,8 @@ async def measure(folder: Path, options: argparse.Namespace) -> bool:
         print(f"by user and day, at worst: {slowest:.3f} s for {found:,} records (aim: {QUERY_SECONDS_MAX:g} s)")
         seconds, found = await timed(reader, Query(request_id=typical(options.records // 2, options).request_id))
         print(f"by request id, over all time: {seconds:.3f} s for {found} record")
-        rate = await verified_per_second(reader, options.records)
+        made, rate = await records_per_second(reader, options.records)
+        print(f"export made: {made:,.0f} records/s, which bounds `dwctl audit verify` without a file")
         print(f"export verified offline: {rate:,.0f} records/s (aim: {VERIFIED_PER_SECOND_MIN:,})")
     return slowest <= QUERY_SECONDS_MAX and rate >= VERIFIED_PER_SECOND_MIN
 

@@ -4,7 +4,7 @@
 
 One cluster has four buckets, which take turns in every round. `writes` is compared with `nothing`, both over plain
 HTTP. `hipaa` is compared with `encrypted`, which has the TLS and the encryption at rest that HIPAA demands, and also
-with `nothing`.
+with `nothing`. The aims are about processor time. The run fails if the trail lacks records that it was to pay for.
 """
 
 from __future__ import annotations
@@ -28,7 +28,9 @@ SIZE, CONCURRENCY, STORED = 4 * KIB, 64, 128
 BUCKETS = {"nothing": "http", "writes": "http", "encrypted": "https", "hipaa": "https"}
 AIMS = {"writes": ("nothing", 0.10), "hipaa": ("encrypted", 0.15)}
 """What a bucket is compared with, and how much more processor time it may take."""
-SETTLE_SECONDS = 0.3
+RECORDS = {("writes", "put"): 1, ("hipaa", "put"): 2, ("hipaa", "get"): 1}
+"""How many records a request leaves in the trail."""
+SETTLE_SECONDS = 0.4
 """Records that nobody waits for are written after their requests, and belong to the round."""
 STORE_SECONDS_MAX, IDLE_SECONDS = 120.0, 2.0
 
@@ -38,7 +40,7 @@ class Bench:
         self._cluster = cluster
         self._meter = Meter(dict(zip(cluster.names, cluster.pids, strict=True)), folder)
         self._idle = Used()
-        self._puts = 0
+        self._puts = self._records = 0
 
     def prepare(self) -> None:
         for line in (
@@ -64,9 +66,13 @@ class Bench:
         with self._meter.timed() as used:
             done = self._load(bucket, verb, "stored" if verb == "get" else f"put-{self._puts}", seconds, WITHOUT_NUMBER)
             time.sleep(SETTLE_SECONDS)
-        return sum(used.without(self._idle).seconds.values()) / len(done.latencies) * 1e3, len(
-            done.latencies
-        ) / done.seconds
+        requests = len(done.latencies)
+        return sum(used.without(self._idle).seconds.values()) / requests * 1e3, requests / done.seconds
+
+    def require_records(self) -> None:
+        newest = int(dwctl(self._cluster.folder, "audit", "status")["newest"])
+        if newest < self._records:
+            sys.exit(f"the trail has {newest:,} records, and the requests should have left {self._records:,}")
 
     def _load(self, bucket: str, verb: str, prefix: str, seconds: float, count: int) -> s3_load.Result:
         s3 = self._cluster.s3
@@ -84,6 +90,7 @@ class Bench:
         )
         if (done := s3_load.run(load)).errors:
             sys.exit(f"{verb} of {bucket}: {done.errors[0]}\n{self._cluster.complaints()}")
+        self._records += len(done.latencies) * RECORDS.get((bucket, verb), 0)
         return done
 
 
@@ -126,6 +133,7 @@ def main() -> None:
             bench = Bench(cluster, folder)
             bench.prepare()
             met = [compare(bench, verb, options) for verb in ("put", "get")]
+            bench.require_records()
         finally:
             cluster.down()
     print("Processor time is that of all daemons, less what they use when idle. Figures are medians of the rounds.")
