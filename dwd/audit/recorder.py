@@ -28,7 +28,7 @@ from dwd.meta.core.trail.commands import AppendActs
 from dwd.meta.core.tx import INTEGER_MAX
 from dwd.runtime.tasks import Tasks
 
-LINGER_SECONDS = 0.1
+LINGER_SECONDS = 0.25
 GATHER_SECONDS = 0.004
 """A batch stays open for the first time if nobody waits for it, and for the second if several waited for the last."""
 RECORD_SECONDS = 5.0
