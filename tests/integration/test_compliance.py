@@ -95,8 +95,10 @@ def test_bucket_under_hipaa_from_enabling_to_a_violation(make_cluster: MakeClust
     assert "data.egress" in refusal(lambda: s3.copy_object(Bucket="lobby", Key="out", CopySource="phi/chart"))
 
     assert dwctl("object", "stat", "phi", "chart").json["error"]["code"] == "compliance.refused.access.purpose"
+    assert dwctl("why", "phi/chart").json["error"]["code"] == "compliance.refused.access.purpose"
     dwctl("compliance", "break-glass", "open", "--bucket", "phi", "--reason", "the patient is in surgery").good()
     dwctl("object", "stat", "phi", "chart").good()
+    dwctl("why", "phi/chart").good()
     until("it alerts", lambda: "BreakGlassUsed" in dwctl("alert", "list").out)
 
     dwctl("settings", "set", "compliance.logoff=1m").good()

@@ -18,6 +18,8 @@ from dwd.admin.why.seen import Seen
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, group_kind, parse_job_name
 from dwd.base.short_ids import SHORT_CHARS_MIN
+from dwd.doors import current
+from dwd.doors.request import Effect
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
 from dwd.meta.core.control.rows import BucketRow, BucketState
 
@@ -128,7 +130,8 @@ async def _object(context: AdminContext, seen: Seen, name: str) -> Explanation |
     holder, _, key = name.removeprefix("s3://").partition("/")
     if not key or context.meta.view.bucket(holder) is None:
         return None
-    return await stored.explain_object(context, seen, holder, key)
+    async with current.part(Effect.READ, holder, key):  # it tells that the object exists, and its size
+        return await stored.explain_object(context, seen, holder, key)
 
 
 _FINDERS: Mapping[str, Finder] = {
