@@ -235,7 +235,7 @@ def down(directory: DirOption = None, context: ContextOption = None, as_json: Js
     folder = folder_of(directory, context)
     names, killed = stop_all(folder)
     remark = f" ({', '.join(killed)} had to be killed)" if killed else ""
-    said = f"stopped {len(names)} nodes{remark}; the data is kept" if names else "nothing to stop"
+    said = f"stopped {counted(len(names), 'node')}{remark}; the data is kept" if names else "nothing to stop"
     output(as_json).value({"stopped": names, "killed": killed}, f"{folder.root}: {said}")
 
 
