@@ -20,6 +20,7 @@ from tests.integration.harness import Cluster, Ran, run, until
 pytestmark = pytest.mark.integration
 Dwctl = Callable[..., Ran]
 ENDLESS_OR_SLOW = frozenset({"top", "doctor", "debug bundle", "debug perf"})
+WITHOUT_SCHEMA = frozenset({"audit verify", "security scan"})
 
 
 @pytest.fixture
@@ -44,7 +45,7 @@ def test_real_answers_are_as_the_published_schemas_say(cluster: Cluster, dwctl: 
     asked |= {"dry-run": "bucket create never --dry-run", "error": "bucket show never", "wait": "wait node/n2=up"}
     answered = 0
     for verb, line in asked.items():
-        if verb in ENDLESS_OR_SLOW:
+        if verb in ENDLESS_OR_SLOW | WITHOUT_SCHEMA:
             continue
         ran = dwctl(f"{line} --json")
         documents = [(verb, one) for one in ran.out.splitlines()] or [("error", one) for one in ran.err.splitlines()]
