@@ -20,7 +20,7 @@ from collections import deque
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from dwd.base.ids import GroupId, NodeId
+from dwd.base.ids import GroupId, NodeId, group_kind
 
 GAP = 2
 """Between two nodes, in groups led, from which on one hands over to the other: at 1 it would go to and fro."""
@@ -147,7 +147,7 @@ class _Balance:
         ends: list[NodeId] = []
         while queue:
             at = queue.popleft()
-            for group, fit in sorted(self._movable[at].items()):
+            for group, fit in sorted(self._movable[at].items(), key=lambda one: _order(one[0])):
                 for target in fit:
                     if target in found or target in searched or target not in self._takers:
                         continue
@@ -161,6 +161,11 @@ class _Balance:
         fewest = min(self._count[end] for end in ends)
         paths = (_path(found, end) for end in sorted(ends) if self._count[end] == fewest)
         return min(paths, key=len)
+
+
+def _order(group: GroupId) -> tuple[bool, GroupId]:
+    """Shards move last. Their hand-over holds up clients, and a new cluster's clients call the node that leads them."""
+    return group_kind(group) == "shard", group
 
 
 def _path(found: Mapping[NodeId, Move | None], end: NodeId) -> list[Move]:

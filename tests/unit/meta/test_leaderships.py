@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dwd.base.ids import GroupId, NodeId
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId
 from dwd.meta.core.leaderships import GAP, Leading, LedGroup, Move, plan_moves
 
 MOVES = 10_000
@@ -43,6 +43,12 @@ def test_a_new_clusters_leaders_are_spread_when_all_are_on_the_first_node() -> N
     assert sorted(counts(led, moves).values()) == [3, 3, 3, 4, 4]
     assert len(moves) == 13, "no group moves that need not"
     assert len({move.group for move in moves}) == 13
+
+
+def test_shard_stays_when_control_and_the_trail_can_move_instead() -> None:
+    led = leading({1: dict.fromkeys((CONTROL_GROUP, 1, AUDIT_GROUP), (1, 2, 3)), 2: {}, 3: {}})
+    moves = plan_moves(led, takers=[NodeId(n) for n in (1, 2, 3)], moves_max=MOVES)
+    assert {move.group for move in moves} == {CONTROL_GROUP, AUDIT_GROUP}
 
 
 def test_nothing_moves_when_counts_differ_by_one() -> None:
