@@ -78,6 +78,7 @@ def test_ransomware_sweeps_and_guessed_tokens_are_stopped_beside_a_gateway_worke
         cluster.dwctl("settings", "set", f"security.{name}", value).good()
     (_, key), (_, curious) = attack.employ("ann"), attack.employ("bob")
     bucket = attack.fill(key, 0)
+    attack.guess(curious)  # once this is judged, so are the first requests from home, and the thief's network is new
 
     def encrypt() -> bool:
         path = f"/{bucket}/{next(numbers)}.txt"
