@@ -9,7 +9,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from dwd.base.clock import Clock
-from dwd.base.ids import CONTROL_GROUP, NodeId, Stamp, hex_id, parse_hex_id
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Stamp, hex_id, parse_hex_id
 from dwd.base.units import first_few
 from dwd.compliance.core.baseline import Baseline, advanced, differing, taken
 from dwd.compliance.sealed import SealedRecords
@@ -23,6 +23,9 @@ from dwd.settings.keys import split_key
 
 KIND = "compliance.baseline"
 BROKEN = "the sealed baseline of the settings, or their history, was removed or changed by hand"
+MENDED = "a scan found the settings damaged or changed by hand in the database"
+MENDED_SECONDS = 15 * 60
+"""How long a finding of the scan is told. The other replicas mend the rows in seconds, and nobody would learn of it."""
 _ONE = "settings"
 
 
@@ -41,6 +44,13 @@ class SettingsWatch:
         self._node, self._meta, self._names = node, meta, names
         self._baselines = SealedRecords(KIND, Baseline, meta=meta, clock=clock, ring=ring)
         self._drifts = Records("compliance.drift", Drift, meta=meta, clock=clock)
+        self._clock = clock
+        self._mended_until_ms = 0
+
+    def found_wrong(self, group: GroupId, why: str) -> None:
+        """Takes note that a scan found other rows in this node's replica than were written."""
+        if group == CONTROL_GROUP and "table settings " in why:
+            self._mended_until_ms = self._clock.unix_ms() + MENDED_SECONDS * 1000
 
     async def work(self) -> Progress:
         view = self._meta.view
@@ -87,7 +97,9 @@ class SettingsWatch:
         keys = differing(
             {key: text for key, text in expected.texts().items() if split_key(key)[0] in self._names}, stored
         )
-        return f"{first_few(keys, 3)} was changed by hand in the database" if keys else ""
+        if keys:
+            return f"{first_few(keys, 3)} was changed by hand in the database"
+        return MENDED if self._clock.unix_ms() < self._mended_until_ms else ""
 
     def _is_setting(self, row: SettingRow) -> bool:
         return split_key(row.name)[0] in self._names

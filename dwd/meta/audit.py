@@ -57,8 +57,8 @@ class Audit:
         """Groups that are or were in quarantine, and whose new state has not been scanned for that."""
         self.scan_first: set[GroupId] = set()
         """Groups of which a reader has met a wrong replica."""
-        self.on_wrong: Callable[[GroupId, str], None] = lambda _group, _why: None
-        """Called once when a replica here is found wrong, by its own scan or by the majority."""
+        self.on_wrong: list[Callable[[GroupId, str], None]] = []
+        """Each is called once when a replica here is found wrong, by its own scan or by the majority."""
 
     async def testify(self, group: GroupId, replica: ReplicaId, index: LogIndex) -> Evidence:
         """Raises NotFound when that replica is not here, Unavailable."""
@@ -73,7 +73,7 @@ class Audit:
         self._require(group, replica)
         await self._host.quarantine(group, reason[:REASON_CHARACTERS_MAX])
         if self._rot.pop(group, None) is None:
-            self.on_wrong(group, reason[:REASON_CHARACTERS_MAX])
+            self._tell_wrong(group, reason[:REASON_CHARACTERS_MAX])
         self.to_rescan.add(group)  # the quarantine may be over before anybody looks
 
     def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
@@ -103,8 +103,12 @@ class Audit:
         ROT.add(1, group=group)
         if self.rot_of(group) is None:
             _log.error("a scan found other rows than were written", group=group, replica=replica, found=found)
-            self.on_wrong(group, found)
+            self._tell_wrong(group, found)
         self._rot[group] = (replica, found)
+
+    def _tell_wrong(self, group: GroupId, why: str) -> None:
+        for listener in self.on_wrong:
+            listener(group, why)
 
     def rot_of(self, group: GroupId) -> str | None:
         """What the last scan found in the replica that is here now."""

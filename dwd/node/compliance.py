@@ -43,6 +43,7 @@ def enforcing(background: Background, monitor: Monitor) -> ComplianceParts:
     register, sessions = Register(meta=meta, clock=clock, ring=ring), Sessions(meta=meta, clock=clock)
     safeguards = Safeguards(background.dr, register)
     watch = SettingsWatch(node=essentials.identity.node_id, meta=meta, clock=clock, ring=ring, names=CATALOGUE)
+    metadata.audit.on_wrong.append(watch.found_wrong)
     canary = Canary(seam=seam, register=register, sessions=sessions, clock=clock)
     seam.checks.append(
         Enforcer(meta=meta, clock=clock, register=register, sessions=sessions, safeguards=safeguards).check

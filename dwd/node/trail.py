@@ -48,7 +48,7 @@ async def open_trail(
     founder = Founder(node=node, meta=meta, host=host, ring=essentials.keyring, clock=clock)
     replicas = Replicas(node=node, meta=meta, local=local, peers=peers, suspect=suspect, clock=clock)
     parts = TrailParts.of(recorder, founder, replicas, meta, clock)
-    audit.on_wrong = parts.found_wrong
+    audit.on_wrong.append(parts.found_wrong)
     with ExitStack() as stack:
         stack.callback(meta.view.watch(recorder.wake))
         stack.enter_context(metrics.exported(recorder.standing))

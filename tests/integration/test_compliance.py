@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing
@@ -108,7 +109,7 @@ def test_bucket_under_hipaa_from_enabling_to_a_violation(make_cluster: MakeClust
         db.execute("UPDATE settings SET value = '15m' WHERE name = 'compliance.logoff'")
     cluster.act("start", "n1")
     until("it is found", lambda: states(cluster, "status")["operations.changes"]["state"] == "violated", seconds=120)
-    assert "on n1, compliance.logoff was changed by hand" in states(cluster, "status")["operations.changes"]["why"]
+    assert re.match("on n1, .* changed by hand", states(cluster, "status")["operations.changes"]["why"])
     until("it alerts", lambda: "ComplianceViolated" in dwctl("alert", "list").out)
 
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from dwd.base.ids import CONTROL_GROUP
 from dwd.compliance.core.baseline import Baseline
-from dwd.compliance.settings_watch import BROKEN, KIND
+from dwd.compliance.settings_watch import BROKEN, KIND, MENDED, MENDED_SECONDS
 from dwd.meta.records import Records
 from tests.twins.meta_nodes import soon
 from tests.unit.compliance.conftest import OWNER, Clinic
@@ -37,3 +38,15 @@ async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -
     assert BROKEN in watch.drift()
     await watch.seal()
     assert not watch.drift()
+
+
+async def test_change_by_hand_is_told_when_other_replicas_mended_it_before_anybody_looked(clinic: Clinic) -> None:
+    await clinic.enable()
+    clinic.watch.found_wrong(CONTROL_GROUP, "rows of table jobs are not what was written")
+    assert not clinic.watch.drift()
+    clinic.watch.found_wrong(CONTROL_GROUP, "rows of table settings are not what was written")
+    await clinic.watch.work()
+    assert MENDED in clinic.watch.drift()
+    assert clinic.meta.view.has_records("compliance.drift")
+    clinic.clock.advance(MENDED_SECONDS)
+    assert not clinic.watch.drift()
