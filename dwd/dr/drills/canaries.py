@@ -10,6 +10,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
@@ -61,8 +62,12 @@ class Canaries:
 
     def __init__(self, parts: DrParts) -> None:
         self._parts = parts
-        self._objects = ObjectService(replace(parts.objects, screen=None))  # no rule on data may stop the canaries
         self._head, self._pages = parts.records(_KIND, Notes), parts.records("drill.canary_page", Notes)
+
+    @cached_property
+    def _objects(self) -> ObjectService:
+        """Has no screen, because no rule on data may stop the canaries."""
+        return ObjectService(replace(self._parts.objects, screen=None))
 
     def key(self, slot: int) -> str:
         return f"{self._parts.cluster}/{slot:02}"
