@@ -1,0 +1,1 @@
+"""The values that doors, the daemon and its query workers share."""

@@ -1,0 +1,55 @@
+"""What a query answers: one Head, then Batch and Progress in any order, then one Summary."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TypeAlias
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Column:
+    """A column of a result or of a table."""
+
+    name: str
+    type: str
+    """DuckDB's name of the type, such as "BIGINT", "DECIMAL(18,2)" or "MAP(VARCHAR, VARCHAR)"."""
+    comment: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Head:
+    """The statement was accepted. Progress may come before it, and rows never do."""
+
+    columns: tuple[Column, ...]
+    parameters: tuple[Column, ...] = ()
+    """The parameters that the text names. The type is empty where it is not known."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Batch:
+    """Whole rows, in the encoding that the statement asked for."""
+
+    rows: int
+    data: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Progress:
+    """How far the query has come. It is sent a few times a second."""
+
+    fraction: float | None
+    """From 0 to 1, or None where the engine cannot tell."""
+    scanned_bytes: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Summary:
+    """The result is complete. Rows that no summary follows are not a result."""
+
+    rows: int
+    scanned_bytes: int
+    seconds: float
+    plan: str = ""
+
+
+Part: TypeAlias = Head | Batch | Progress | Summary

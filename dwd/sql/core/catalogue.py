@@ -1,0 +1,50 @@
+"""What a query may name: system tables, views and files."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.sql.core.answers import Column
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Table:
+    """A system table, such as `objects`."""
+
+    name: str
+    columns: tuple[Column, ...]
+    comment: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class View:
+    """A name for files. It grants nothing: its files are read with the rights of whoever asks."""
+
+    name: str
+    pattern: str
+    """Such as "bucket/prefix/*.parquet"."""
+    format: str
+    """"parquet", "csv" or "json"."""
+    columns: tuple[Column, ...] = ()
+    """As they were when the view was made. Clients that browse the catalogue show them."""
+    comment: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Catalogue:
+    """The tables and views that one caller may see."""
+
+    tables: tuple[Table, ...] = ()
+    views: tuple[View, ...] = ()
+    user: str = ""
+    """What `current_user` answers."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class File:
+    """One version of an object that a query may read. It stays the same until the query ends."""
+
+    path: str
+    """"BUCKET/KEY"."""
+    size: int
+    modified_unix_ms: int

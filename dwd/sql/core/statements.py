@@ -1,0 +1,79 @@
+"""What a caller asks for."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from decimal import Decimal
+from enum import StrEnum
+from typing import TypeAlias
+
+TEXT_BYTES_MAX = 256 << 10
+PARAMETERS_MAX = 1000
+
+Value: TypeAlias = (
+    "bool | int | float | Decimal | str | bytes | dt.date | dt.time | dt.timedelta | tuple[Value, ...] | None"
+)
+"""The value of a parameter. A `datetime.datetime` is a `datetime.date` too, and a tuple is a list."""
+
+
+class Dialect(StrEnum):
+    """How the text is written."""
+
+    DUCKDB = "duckdb"
+    POSTGRES = "postgres"
+    """As DUCKDB, with PostgreSQL's catalogue and the functions that its clients call."""
+
+
+class Mode(StrEnum):
+    """What to do with the statement."""
+
+    RUN = "run"
+    DESCRIBE = "describe"
+    """Tells the columns and the parameters. It gives no rows, and needs no values."""
+    EXPLAIN = "explain"
+    """Gives the plan in the summary, and no rows."""
+    ANALYZE = "analyze"
+    """Runs it, and gives the plan with rows and times instead of the result."""
+
+
+class Encoding(StrEnum):
+    """How rows are written. The worker encodes them, so that the daemon only passes bytes on."""
+
+    JSON = "json"
+    """Each row is a JSON array on a line of its own."""
+    CSV = "csv"
+    """RFC 4180. The first batch begins with the names of the columns."""
+    ARROW = "arrow"
+    """All batches together are one Arrow IPC stream."""
+    POSTGRES = "postgres"
+    """Each row is a DataRow message."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Statement:
+    """One query. Values travel beside its text, and are never put into it."""
+
+    text: str
+    parameters: Mapping[str, Value] = field(default_factory=dict, repr=False)
+    """By name, without the dollar sign. The nth question mark, and `$n`, have the name "n", counted from 1."""
+    dialect: Dialect = Dialect.DUCKDB
+    mode: Mode = Mode.RUN
+    encoding: Encoding = Encoding.JSON
+    binary_columns: tuple[bool, ...] = ()
+    """For POSTGRES: which columns are binary. No entry means none, and one entry counts for all."""
+    timeout_seconds: float | None = None
+    """It can only shorten the time that the settings allow."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Limits:
+    """What one query may use. A query that needs more fails: no result is ever cut short in silence."""
+
+    seconds: float = 30.0
+    memory_bytes: int = 512 << 20
+    temporary_bytes: int = 1 << 30
+    threads: int = 2
+    rows: int = 1_000_000
+    scanned_bytes: int = 64 << 30

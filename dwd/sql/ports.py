@@ -1,0 +1,89 @@
+"""The seams of a query: between a door and the service, the service and the engine, the engine and the data."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from typing import Protocol
+
+from dwd.doors.request import Request
+from dwd.meta.core.control.rows import Role
+from dwd.objects.values import Caller
+from dwd.sql.core.answers import Part
+from dwd.sql.core.catalogue import Catalogue, File
+from dwd.sql.core.findings import Finding
+from dwd.sql.core.statements import Limits, Statement
+
+Answer = AbstractAsyncContextManager[AsyncIterator[Part]]
+"""The parts of one answer. They are made no faster than they are taken. Leaving the context ends the query."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Asker:
+    """Who asks, as their door has authenticated them."""
+
+    request: Request
+    """How they came. Each query, and each object or table that it reads, passes the seam as a request made from it."""
+    caller: Caller
+    """Who they are to the object API."""
+    role: Role | None
+    """The role of an operator or of an operator's token. It is None for a user."""
+    confirm: Callable[[], Awaitable[None]]
+    """Raises Unauthenticated once their key, token or certificate is no longer in force."""
+
+
+class Queries(Protocol):
+    """What doors call."""
+
+    def run(self, asker: Asker, statement: Statement) -> Answer:
+        """Runs a statement within the limits, and records it. Raises a DwError with a SQLSTATE, also after rows."""
+        ...
+
+
+class Files(Protocol):
+    """The objects that one query reads, with its asker's rights."""
+
+    async def find(self, pattern: str) -> tuple[File, ...]:
+        """Returns the objects that match. Raises NotFound if none does, and PermissionDenied if one may not be read."""
+        ...
+
+    async def read(self, path: str, offset: int, length: int) -> bytes:
+        """Returns a range of a file that `find` has returned. Raises PermissionDenied for any other."""
+        ...
+
+
+class Tables(Protocol):
+    """The system tables that one query reads, with its asker's rights."""
+
+    def scan(self, request: bytes) -> AsyncIterator[bytes]:
+        """Returns pages of rows. The engine passes the request and the pages on unread."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sources:
+    """All that one query can reach."""
+
+    catalogue: Catalogue
+    files: Files
+    tables: Tables
+
+
+class Engine(Protocol):
+    """Runs statements in worker processes."""
+
+    def run(
+        self,
+        statement: Statement,
+        sources: Sources,
+        limits: Limits,
+        *,
+        owner: str,
+        judge: Callable[[tuple[Finding, ...]], None],
+    ) -> Answer:
+        """Runs a statement. A process never serves two owners.
+
+        `judge` is told what the watch found, before anything is read. It raises to refuse the statement.
+        """
+        ...
