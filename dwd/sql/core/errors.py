@@ -1,0 +1,122 @@
+"""The errors of SQL, and the SQLSTATE of every error that can end a query.
+
+Invariants: a message tells of the caller's own text and data. It never holds a local path, a stack trace, rewritten
+SQL or the value of a parameter.
+Source: PostgreSQL manual, appendix "PostgreSQL Error Codes".
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from dwd.base.errors import (
+    AlreadyExists,
+    Busy,
+    Conflict,
+    Corrupt,
+    DeadlineExceeded,
+    DwError,
+    InvalidArgument,
+    NoSpace,
+    NotFound,
+    OutcomeUnknown,
+    PermissionDenied,
+    StorageFailed,
+    Unauthenticated,
+    Unavailable,
+    VersionRefused,
+)
+
+INTERNAL_STATE = "XX000"
+
+
+class Failure(Enum):
+    """The ways in which a query fails. The code of each is "sql." and its name in lower case."""
+
+    EMPTY = ("42601", InvalidArgument, "send one query, such as: select 1")
+    SYNTAX = ("42601", InvalidArgument, "the language is DuckDB's SELECT; see docs/sql.md")
+    SEVERAL_STATEMENTS = ("42601", InvalidArgument, "send one statement at a time")
+    READ_ONLY = ("25006", InvalidArgument, "SQL only reads here; change objects through S3 or dwctl")
+    NOT_SUPPORTED = ("0A000", InvalidArgument, "docs/sql.md lists what the language has")
+    FORBIDDEN_FUNCTION = ("42501", PermissionDenied, "docs/sql.md lists the functions that are refused")
+    TOO_LONG = ("54000", InvalidArgument, "send long lists and texts as parameters")
+    TOO_COMPLEX = ("54001", InvalidArgument, "nest less deeply; WITH gives the parts names")
+    INVALID_TEXT = ("22021", InvalidArgument, "send UTF-8 without zero bytes")
+    INVALID_NAME = ("42602", InvalidArgument, "a name has 1 to 255 characters, and no control characters")
+    NO_SUCH_TABLE = ("42P01", NotFound, "SHOW TABLES lists the tables and views")
+    NO_SUCH_COLUMN = ("42703", InvalidArgument, "DESCRIBE lists the columns of a table")
+    NO_SUCH_FUNCTION = ("42883", InvalidArgument, "check the name and the types of the arguments")
+    INVALID_QUERY = ("42000", InvalidArgument, "DESCRIBE lists the columns of a table, with their types")
+    MISSING_PARAMETER = ("42P02", InvalidArgument, "give a value for each parameter")
+    SURPLUS_PARAMETER = ("08P01", InvalidArgument, "give values only for the parameters that the text names")
+    MIXED_PARAMETERS = ("42601", InvalidArgument, "use one of $name, $1 and ? throughout")
+    INVALID_PARAMETER = ("22023", InvalidArgument, "check the type and the range of the value")
+    INVALID_READ = ("22023", InvalidArgument, "write read('bucket/prefix/*.parquet'), or read($pattern)")
+    INVALID_DATA = ("22000", InvalidArgument, "TRY_CAST and TRY(...) give NULL for a value that does not fit")
+    CONVERSION = ("22P02", InvalidArgument, "TRY_CAST gives NULL for a value that does not fit")
+    OUT_OF_RANGE = ("22003", InvalidArgument, "cast to a wider type first")
+    INVALID_FILE = ("22P04", InvalidArgument, "check that the object has the format that its name says")
+    INJECTION = ("42501", PermissionDenied, "send values as parameters; see docs/sql-secure-patterns.md")
+    TIMEOUT = ("57014", DeadlineExceeded, "read fewer files or rows, or ask an admin for more time")
+    CANCELLED = ("57014", InvalidArgument, "")
+    OUT_OF_MEMORY = ("53200", InvalidArgument, "read fewer columns or rows, or ask an admin for more memory")
+    TEMPORARY_SPACE = ("53100", InvalidArgument, "sort or join fewer rows, or ask an admin for more space")
+    TOO_MANY_ROWS = ("54000", InvalidArgument, "add LIMIT, or aggregate")
+    TOO_MANY_BYTES = ("54000", InvalidArgument, "read fewer files or columns")
+    BUSY = ("53300", Busy, "try again in a moment")
+    WORKER_LOST = ("58000", Unavailable, "try again; if it happens again, the query may need too much memory")
+    INTERNAL = (INTERNAL_STATE, Unavailable, "report this with the text of the query")
+
+    def __new__(cls, *_: object) -> Failure:
+        # Members get numbers, so that two with the same facts do not become one.
+        member = object.__new__(cls)
+        member._value_ = len(cls.__members__)
+        return member
+
+    def __init__(self, state: str, kind: type[DwError], hint: str) -> None:
+        self.state = state
+        self.kind = kind
+        self.hint = hint
+
+    @property
+    def code(self) -> str:
+        return f"sql.{self.name.lower()}"
+
+    def error(self, message: str, *, hint: str = "", position: int = 0) -> DwError:
+        """Returns the error to raise. `position` counts the characters of the caller's text from 1; 0 is nowhere."""
+        fields = {"sqlstate": self.state, **({"position": position} if position else {})}
+        return self.kind(self.code, message, hint=hint or self.hint, **fields)
+
+
+_STATE_OF_CODE = {failure.code: failure.state for failure in Failure}
+_STATE_OF_KIND: dict[type, str] = {
+    InvalidArgument: "22023",
+    NotFound: "42704",
+    AlreadyExists: "42710",
+    Conflict: "40001",
+    Unauthenticated: "28000",
+    PermissionDenied: "42501",
+    Busy: "53000",
+    Unavailable: "58000",
+    OutcomeUnknown: "58000",
+    DeadlineExceeded: "57014",
+    Corrupt: "XX001",
+    StorageFailed: "58030",
+    NoSpace: "53100",
+    VersionRefused: "55000",
+}
+
+
+def sqlstate(error: DwError) -> str:
+    """Returns the SQLSTATE of any error: that of its field `sqlstate`, else of its code, else of its class."""
+    own = error.fields.get("sqlstate")
+    if isinstance(own, str) and len(own) == len(INTERNAL_STATE) and own.isascii() and own.isalnum():
+        return own
+    of_kind = (_STATE_OF_KIND[kind] for kind in type(error).__mro__ if kind in _STATE_OF_KIND)
+    return _STATE_OF_CODE.get(error.code) or next(of_kind, INTERNAL_STATE)
+
+
+def position(error: DwError) -> int:
+    """Returns the character of the caller's text that an error points at, counted from 1, or 0."""
+    found = error.fields.get("position")
+    return found if isinstance(found, int) and found > 0 else 0

@@ -1,0 +1,82 @@
+"""What the guard takes and gives: the names a dialect adds, and a statement that may run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+
+from dwd.sql.core.catalogue import Table, View
+from dwd.sql.core.statements import Mode, Value
+
+Node: TypeAlias = dict[str, Any]
+"""A node of DuckDB's own syntax tree, as `json_serialize_sql` writes it. Fields that are empty are left out."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Vocabulary:
+    """The names that a dialect adds to those of the catalogue. All are in lower case."""
+
+    qualifiers: frozenset[tuple[str, ...]] = frozenset()
+    """What may stand before a table or view of the catalogue, such as ("public",). The guard takes it away."""
+    relations: frozenset[tuple[str, ...]] = frozenset()
+    """Further tables, in each way that they may be written, such as ("pg_catalog", "pg_class") and ("pg_class",)."""
+    functions: frozenset[str] = frozenset()
+    """Refused functions that the dialect has replaced with harmless ones, such as "current_setting"."""
+    table_functions: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Read:
+    """One call of `read(...)`, with its parameters resolved."""
+
+    name: str
+    """The checked text reads a view of this name in its place."""
+    patterns: tuple[str, ...]
+    options: Mapping[str, Value]
+    """By name in lower case. Whoever binds the files judges names and values."""
+    position: int
+    """Where the call stands in the caller's text, for errors."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Edit:
+    """Puts `text` in the place of the characters from `start` up to `end` of the caller's text."""
+
+    start: int
+    end: int
+    text: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Checked:
+    """One query that only reads, and all that it names."""
+
+    text: str
+    """What DuckDB runs: the caller's own text with `edits`. It is never shown to the caller."""
+    values: Mapping[str, Value] = field(repr=False)
+    """The values that `text` needs, by name. For DESCRIBE, a value that was not given is None."""
+    parameters: tuple[str, ...]
+    """The names of the caller's parameters: numbers in their order, names as they first appear."""
+    explain: Mode | None
+    """EXPLAIN or ANALYZE, if the caller wrote so before the query. `text` is the query alone."""
+    tree: Node
+    """The query as DuckDB has parsed it, before the edits."""
+    tables: tuple[Table, ...]
+    views: tuple[View, ...]
+    reads: tuple[Read, ...]
+    relations: frozenset[tuple[str, ...]]
+    """Those of the vocabulary that it names."""
+    edits: tuple[Edit, ...]
+    """In the order of the text. They do not overlap."""
+
+    def position(self, offset: int) -> int:
+        """Turns a byte offset into `text`, as DuckDB's errors give it, into a position in the caller's text."""
+        index = len(self.text.encode()[:offset].decode(errors="ignore"))
+        for edit in self.edits:
+            if index < edit.start:
+                break
+            if index < edit.start + len(edit.text):
+                return edit.start + 1
+            index += edit.end - edit.start - len(edit.text)
+        return index + 1
