@@ -79,7 +79,10 @@ class Act:
 TEXT_FIELDS = tuple(field.name for field in fields(Act))[1:]
 
 ACT_HEAD = struct.Struct(f">BQ{len(TEXT_FIELDS)}H")
+_MADE_HERE = frozenset({"kind", "outcome", "certificate", "request_id"})
+"""No caller chooses these. An id that looks like a card number by chance must still lead to its lines in the log."""
 _texts = attrgetter(*TEXT_FIELDS)
+_free_texts = attrgetter(*(name for name in TEXT_FIELDS if name not in _MADE_HERE))
 
 
 def encode_act(act: Act) -> bytes:
@@ -88,9 +91,12 @@ def encode_act(act: Act) -> bytes:
     Card numbers are masked, for nothing can ever be taken out of the trail.
     """
     texts = _texts(act)
-    free = f"{act.target}\n{act.purpose}\n{act.before}\n{act.after}\n{act.detail}"
+    free = "\n".join(_free_texts(act))
     if mask_card_numbers(free) != free:
-        texts = tuple(map(mask_card_numbers, texts))
+        texts = tuple(
+            text if name in _MADE_HERE else mask_card_numbers(text)
+            for name, text in zip(TEXT_FIELDS, texts, strict=True)
+        )
     joined = "".join(texts)
     if joined.isascii() and len(joined) <= TEXT_BYTES_MAX:
         return ACT_HEAD.pack(VERSION, act.at_ms, *map(len, texts)) + joined.encode()

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 import structlog
 
-from dwd.base.audit.acts import Act, Kind, Outcome, decode_act, encode_act
+from dwd.base.audit.acts import TEXT_FIELDS, Act, Kind, Outcome, decode_act, encode_act
 from dwd.base.card_numbers import card_numbers, mask_card_numbers
 from dwd.base.classification import DataClass
 from dwd.base.errors import InvalidArgument, NotFound
@@ -115,3 +115,9 @@ def test_detector_fires_on_its_data_and_not_on_a_near_miss(
 ) -> None:
     assert list(detect(sample, whole=True).values()) == [proposed]
     assert not detect(near_miss, whole=True)
+
+
+@pytest.mark.parametrize("field", sorted(set(TEXT_FIELDS[2:]) - {"certificate", "request_id"}))
+def test_trail_masks_a_card_number_in_whichever_field_it_stands_alone(field: str) -> None:
+    act = Act(at_ms=1, kind=Kind.READ, outcome=Outcome.OK, **{"action": "s3:GetObject", field: CARD})
+    assert getattr(decode_act(encode_act(act)), field) == MASKED
