@@ -16,7 +16,6 @@ from dataclasses import dataclass, replace
 from dwd.attestation.core import incidents as rules
 from dwd.attestation.core.incidents import CLOSED, Change, Incident, Moment, Story
 from dwd.attestation.settings import INCIDENT_SILENCE
-from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.clock import Clock
 from dwd.base.compliance import Finding, NotRefused, Scope, State
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound
@@ -54,8 +53,8 @@ class Incidents:
 
     async def open(self, title: str, change: Change, *, began_ms: int, by: str) -> Incident:
         """Raises InvalidArgument, AlreadyExists, Conflict."""
-        rules.check_line(title, "the title", rules.TITLE_CHARACTERS_MAX)
-        title, now_ms = mask_card_numbers(title), self._clock.unix_ms()
+        title = rules.check_line(title, "the title", rules.TITLE_CHARACTERS_MAX)
+        now_ms = self._clock.unix_ms()
         if not title.strip():
             raise InvalidArgument("incident.title", "an incident needs a title", hint="give one, or --alert")
         if not 0 <= began_ms <= now_ms:

@@ -111,7 +111,7 @@ class Reviews:
 
         Raises NotFound, Conflict, InvalidArgument.
         """
-        check_line(note, "the note", NOTE_CHARACTERS_MAX)
+        note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
         head = await self._open_head()
         chosen = _chosen(await self._entries(head), holders, Decision.ATTESTED)
         await self._decide(head, {one.holder: (Decision.ATTESTED, note) for one in chosen}, by=by)
@@ -119,7 +119,7 @@ class Reviews:
 
     async def expire(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
         """Takes the access of the holders away now. Raises SafetyRefused, and what `attest` does."""
-        check_line(note, "the note", NOTE_CHARACTERS_MAX)
+        note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
         if not holders:
             raise InvalidArgument("review.nobody", "no holder is named", hint="name some, like user/alice")
         head = await self._open_head()

@@ -10,6 +10,7 @@ from dwd.base.clock import Clock
 from dwd.base.compliance import CheckId, Framework
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import hex_id
+from dwd.base.remarks import kept_remark
 from dwd.base.units import format_duration
 from dwd.compliance.core.grants import EMERGENCY_SECONDS_MAX, Grant, GrantRole, Holder, Need, Purpose, Review, choose
 from dwd.compliance.core.switches import refusal
@@ -30,7 +31,6 @@ GRANTS_PER_PERSON_MAX = 50
 """In one bucket. Each request of that person looks through them."""
 REVIEWED_KEPT = 300
 """Older uses of emergency access stand in the audit trail only."""
-TEXT_CHARACTERS_MAX = 200
 REASON_CHARACTERS_MIN = 10
 PERSON = declare(
     TextField(
@@ -142,7 +142,7 @@ class Register:
 
     async def review(self, emergency_id: str, *, justified: bool, note: str, by: str) -> Grant:
         """Records what another person makes of it, and ends it. Raises NotFound, PermissionDenied, Conflict."""
-        _check_text(note)
+        note = kept_remark(note, "compliance.bad_text", "a note")
         found, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
         if by in {found.person, found.by}:
             what, hint = "nobody reviews their own emergency access", "ask another admin or an auditor"
@@ -177,7 +177,7 @@ class Register:
     async def _made(self, wish: Grant, seconds: int) -> Grant:
         PERSON.check(wish.person)
         KEY.check(wish.prefix)
-        _check_text(wish.reason)
+        wish = replace(wish, reason=kept_remark(wish.reason, "compliance.bad_text"))
         row = (await self._meta.read(GetBucket(name=wish.bucket), deadline=self._deadline())).bucket
         if row is None:
             message = f"there is no bucket {wish.bucket[:64]!r}"
@@ -208,9 +208,3 @@ def _require_ordinary(purpose: Purpose | None) -> None:
     if purpose is Purpose.EMERGENCY:
         hint = "use `dwctl compliance break-glass open`"
         raise InvalidArgument("compliance.bad_purpose", "an emergency is no standing purpose", hint=hint)
-
-
-def _check_text(text: str) -> None:
-    if len(text) > TEXT_CHARACTERS_MAX or not text.isprintable():
-        message = f"a reason or a note is one line of at most {TEXT_CHARACTERS_MAX} characters"
-        raise InvalidArgument("compliance.bad_text", message, hint="shorten it")

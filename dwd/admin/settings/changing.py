@@ -17,6 +17,7 @@ from dwd.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.admin.versioned import reach
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
+from dwd.base.remarks import kept_remark
 from dwd.base.units import format_time
 from dwd.compliance.floors import require_compliant
 from dwd.doors.current import changed
@@ -32,7 +33,6 @@ from dwd.settings.proposal import Proposal
 ATTEMPTS = 10
 """How often a change is judged anew because others changed other settings meanwhile."""
 CHANGES_TOLD = 5
-REASON_CHARACTERS_MAX = 200
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,9 +109,7 @@ async def carry_out(
     Raises Conflict settings.changed where somebody else changed one of the same values meanwhile, or any value since
     the `expected` version.
     """
-    if len(reason) > REASON_CHARACTERS_MAX or not reason.isprintable():
-        message = f"a reason is one line of at most {REASON_CHARACTERS_MAX} characters"
-        raise InvalidArgument("settings.reason", message, hint="shorten it")
+    reason = kept_remark(reason, "settings.reason")
     await reach(context, table.VERSION)
     for _ in range(ATTEMPTS):
         plan = await planned(context, planner, expected=expected)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.remarks import kept_remark
 from dwd.base.units import first_few
 
 SEVERITIES = ("low", "medium", "high", "critical")
@@ -99,11 +100,9 @@ def with_events(story: Story, events: Iterable[Moment]) -> Story:
     return replace(story, events=kept, more_events=story.more_events or len(known) > EVENTS_MAX)
 
 
-def check_line(text: str, what: str, most: int = TEXT_CHARACTERS_MAX) -> None:
-    """Raises InvalidArgument."""
-    if len(text) > most or not text.isprintable():
-        hint = f"write one line of at most {most} characters"
-        raise InvalidArgument("compliance.text", f"{what} is too long, or has control characters", hint=hint)
+def check_line(text: str, what: str, most: int = TEXT_CHARACTERS_MAX) -> str:
+    """Returns the text as it is kept. Raises InvalidArgument."""
+    return kept_remark(text, "compliance.text", what, most=most)
 
 
 def _check(incident: Incident, story: Story, change: Change) -> None:

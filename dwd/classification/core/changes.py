@@ -9,13 +9,13 @@ from dataclasses import dataclass, replace
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.classification import REGULATED, Classification, DataClass, Hold, Label, Retention, lowers
 from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.remarks import kept_remark
 from dwd.base.units import DAY_SECONDS, format_period
 from dwd.objects.core.names import KEY
 
 LABELS_MAX = 100
 HOLDS_MAX = 100
 RETENTION_YEARS_MAX = 100
-REASON_CHARACTERS_MAX = 200
 TAG_CHARACTERS_MAX = 256
 
 
@@ -112,10 +112,7 @@ def _seconds(classification: Classification, data_class: DataClass) -> int:
 
 def check_reason(reason: str) -> str:
     """Returns it as it is kept. Raises InvalidArgument classification.reason."""
-    if not (0 < len(reason.strip()) <= REASON_CHARACTERS_MAX and reason.isprintable()):
-        message = f"this needs a reason: one line of at most {REASON_CHARACTERS_MAX} characters"
-        raise InvalidArgument("classification.reason", message, hint="say --reason")
-    return mask_card_numbers(reason.strip())
+    return kept_remark(reason, "classification.reason", required=True).strip()
 
 
 def check_hold_name(name: str) -> str:

@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import secrets
 
-from dwd.base.errors import Corrupt, InvalidArgument, NotFound
+from dwd.base.errors import Corrupt, NotFound
+from dwd.base.remarks import kept_remark
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.opening import open_named
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.core.values import Manifest, number_in, numbered
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.repository import Repository
-
-REASON_CHARACTERS_MAX = 200
 
 
 async def legal_hold(repository: Repository, manifest: Manifest) -> str:
@@ -32,9 +31,8 @@ async def set_legal_hold(parts: DrParts, repo: str, backup: str, reason: str | N
 
     Raises NotFound, InvalidArgument, and Busy during a prune.
     """
-    if reason is not None and not (0 < len(reason) <= REASON_CHARACTERS_MAX and reason.isprintable()):
-        message = f"a legal hold needs a reason of up to {REASON_CHARACTERS_MAX} characters"
-        raise InvalidArgument("backup.reason", message, hint="say --reason")
+    if reason is not None:
+        reason = kept_remark(reason, "backup.reason", required=True)
     repository = await open_named(parts, repo, writable=True)
     async with gate.visit(parts, repo, f"hold {secrets.token_hex(8)}"):
         if reason is None:

@@ -15,6 +15,7 @@ from enum import StrEnum
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
+from dwd.base.remarks import kept_remark
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import SettingRow
@@ -94,14 +95,8 @@ def not_leading(topology: Topology, now_ms: int) -> frozenset[NodeId]:
 
 
 def check_reason(reason: str) -> str:
-    """Returns the reason. Raises InvalidArgument."""
-    if len(reason) > REASON_CHARACTERS_MAX or not reason.isprintable():
-        raise InvalidArgument(
-            "node.bad_reason",
-            f"a reason is one line of at most {REASON_CHARACTERS_MAX} characters",
-            hint="name a ticket, and tell the rest there",
-        )
-    return reason
+    """Returns the reason as it is kept. Raises InvalidArgument."""
+    return kept_remark(reason, "node.bad_reason", most=REASON_CHARACTERS_MAX)
 
 
 def key_of(kind: AbsenceKind, node: NodeId) -> str:

@@ -74,3 +74,14 @@ async def test_emergency_access_is_short_has_a_reason_and_is_reviewed_by_another
         await register.review(opened.id, justified=True, note="", by="friend")
     await register.close((await register.break_glass(urgent, 60)).id)
     assert await clinic.refused(by_jane()) == CheckId.PURPOSE
+
+
+async def test_reasons_and_reviews_are_kept_without_card_numbers(clinic: Clinic) -> None:
+    said, register = "she paid with 4111 1111 1111 1111", clinic.register
+    opened = await register.break_glass(wish(reason=said), 60)
+    await register.review(opened.id, justified=True, note=said, by="auditor")
+    (kept,) = register.emergencies.known().values()
+    assert kept.review is not None
+    assert {kept.reason, kept.review.note, (await clinic.grant(reason=said)).reason} == {
+        "she paid with 411111******1111"
+    }

@@ -12,6 +12,7 @@ import grpc
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.audit.messages import PAGE_BYTES_MAX, anchor_message, page_message, query_of, word_of
 from dwd.base.errors import DwError, InvalidArgument, InvariantViolation
+from dwd.base.remarks import kept_remark
 from dwd.custody.anchors.ports import AnchorKind, AnchorRow
 from dwd.custody.exporting import Form, export
 from dwd.custody.history import PAGE_RECORDS
@@ -87,9 +88,8 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         return pb.SealAuditReply(through=through, sealed=sealed, bucket=self._custody.vault.state().bucket)
 
     async def HoldAudit(self, request: pb.HoldAuditRequest, context: Context) -> pb.AuditStatus:
-        if len(request.reason) > REASON_CHARACTERS_MAX or not request.reason.isprintable():
-            raise InvalidArgument("audit.reason", f"a reason is one line of at most {REASON_CHARACTERS_MAX} characters")
-        state = await self._custody.vault.set_hold(request.reason)
+        reason = kept_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX)
+        state = await self._custody.vault.set_hold(reason)
         self._context.workers.wake(self._custody.sealer.name)
         return await self._status(state)
 
