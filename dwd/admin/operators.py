@@ -69,17 +69,19 @@ async def add_operator(
     context: AdminContext, name: str, role: Role, request: bytes, *, added_by: str, buckets: Sequence[str] = ()
 ) -> Issued:
     """Admit an operator and sign its request; one whose certificate ran out is admitted anew. Raises InvalidArgument,
-    AlreadyExists, Conflict, Busy.
+    AlreadyExists, Conflict (also for a key that is in force with another scope), Busy.
     """
     made = _sign(context, name, request, context.operator_life)
     known = await context.meta.read(ListOperators(), deadline=context.deadline())
-    now_ms = context.clock.unix_ms()
-    expired = any(row.name == name and state_of(row, now_ms) == "expired" for row in known.operators)
-    if buckets:
+    old = next((row for row in known.operators if row.name == name), None)
+    expired = old is not None and state_of(old, context.clock.unix_ms()) == "expired"
+    if old is not None and old.standing is Standing.ENABLED and old.key in {b"", made.peer.key}:
+        scopes.require_unchanged(context.meta.view, old, buckets)
+    elif old is None or old.key != made.peer.key:
         await scopes.confine(context, name, made.peer.key, role, buckets)
     await propose(context, _adding(made, role, added_by, replace=expired), deadline=context.deadline())
-    if not buckets:
-        await scopes.forget(context, name, made.peer.key)
+    if old is not None and old.key != made.peer.key:
+        await scopes.forget(context, name, old.key)
     _log.warning("operator added", operator=name, role=role_name(role), by=added_by)
     return await _issued(context, made)
 
@@ -104,14 +106,13 @@ async def revoke_operator(context: AdminContext, name: str, *, by: str) -> Opera
     """Refuse the operator's certificates from now on. Raises NotFound, SafetyRefused (the last admin)."""
     await propose(context, RevokeOperator(name=name), deadline=context.deadline())
     _log.warning("operator revoked", operator=name, by=by)
-    row = await find_operator(context, name)
-    await scopes.forget(context, name, row.key)
-    return row
+    return await find_operator(context, name)
 
 
 async def issue_operator(context: AdminContext, peer: Peer, name: str, role_wanted: str, request: bytes) -> Issued:
     """The way back for an operator whose certificate ran out or was lost: asked for by this node itself, which means
-    by who may read its key. Its former key, if it is another, is out of force from then on.
+    by who may read its key. Its former key, if it is another, is out of force from then on. It keeps its scope,
+    also after a revocation, unless it becomes an admin.
 
     While control has no quorum nothing can be committed: an operator whose key is as it was gets a certificate for a
     day, to bring the cluster back with. Raises PermissionDenied, InvalidArgument, SafetyRefused.
@@ -129,7 +130,7 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
     try:
         deadline = context.deadline(ISSUE_SECONDS)
         scope = scopes.scope_of(context.meta.view, name, old.key) if old is not None and role is not Role.ADMIN else ()
-        if scope:
+        if old is None or old.key != made.peer.key:
             await scopes.confine(context, name, made.peer.key, role, scope)
         await propose(context, _adding(made, role, added_by, replace=True), deadline=deadline)
     except (Unavailable, DeadlineExceeded, OutcomeUnknown):
@@ -138,6 +139,8 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
         _log.warning("operator issued for a day, control does not answer", operator=name, by=added_by)
         made = _sign(context, name, request, min(EMERGENCY, context.operator_life))
         return Issued(row=old, certificate=made.certificate, authority=made.authority, topology=made.topology)
+    if old is not None and (old.key != made.peer.key or role is Role.ADMIN):
+        await scopes.forget(context, name, old.key)
     _log.warning("operator issued on a node", operator=name, role=role_name(role), by=added_by)
     return await _issued(context, made)
 

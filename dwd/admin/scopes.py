@@ -1,7 +1,8 @@
 """Confines operators to some buckets (ADR 0104).
 
 Invariants: a scope is kept before its operator is admitted, and belongs to a name together with a key. So there is no
-moment without it, and a failed attempt to add an operator changes nobody's scope.
+moment without it. The scope of a key that is known is never written again, so a failed attempt to add an operator
+changes nobody's scope. It outlasts a revocation, for `dwd operator-issue` may bring the operator back.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json
 from dwd.doors.request import Effect, Request
-from dwd.meta.core.control.rows import Role
+from dwd.meta.core.control.rows import OperatorRow, Role
 from dwd.meta.records import Records
 from dwd.meta.view import ControlView
 from dwd.security.peers import PeerKind
@@ -73,8 +74,22 @@ def require_scope(view: ControlView, request: Request) -> None:
         raise PermissionDenied("access.scope", message, hint="ask an operator who is not confined to buckets")
 
 
+def require_unchanged(view: ControlView, operator: OperatorRow, buckets: Sequence[str]) -> None:
+    """Raises Conflict operator.scope unless these are the operator's buckets."""
+    if set(scope_of(view, operator.name, operator.key)) != set(buckets):
+        message = f"there is an operator {operator.name} already, who may act on other buckets"
+        hint = f"run `dwctl operator revoke {operator.name}`, and add it again with another --out directory"
+        raise Conflict("operator.scope", message, hint=hint)
+
+
 async def confine(context: AdminContext, name: str, key: bytes, role: Role, buckets: Sequence[str]) -> None:
-    """Raises InvalidArgument, and Conflict while some node runs a daemon that knows no scopes."""
+    """Sets the scope of a key that is about to be admitted. Without buckets it has none, whatever an attempt left.
+
+    Raises InvalidArgument, and Conflict while some node runs a daemon that knows no scopes.
+    """
+    if not buckets:
+        await forget(context, name, key)
+        return
     if role is Role.ADMIN:
         message = "an admin cannot be confined to buckets, because admins admit operators"
         raise InvalidArgument("operator.scope", message, hint="choose another --role")
@@ -89,7 +104,7 @@ async def confine(context: AdminContext, name: str, key: bytes, role: Role, buck
 
 
 async def forget(context: AdminContext, name: str, key: bytes) -> None:
-    """Removes the scope of a key that is in force no more."""
+    """Removes the scope of a key, if it has one."""
     if scope_of(context.meta.view, name, key):
         await _records(context).remove(f"{name}/{key.hex()}")
 

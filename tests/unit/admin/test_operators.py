@@ -14,7 +14,7 @@ from dwd.admin import operators, scopes
 from dwd.base.errors import Conflict, DwError, InvalidArgument, PermissionDenied, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, Stamp, stamp_of
 from dwd.doors.request import Door, Effect, Request
-from dwd.meta.core.control.operator_commands import AddOperator, RenewOperator
+from dwd.meta.core.control.operator_commands import AddOperator, RenewOperator, RevokeOperator
 from dwd.meta.core.control.operators import VERSION
 from dwd.meta.core.control.queries import OperatorsAnswer
 from dwd.meta.core.control.records.commands import SetRecord
@@ -87,7 +87,9 @@ class Control:
             )
         elif isinstance(command, RenewOperator):
             self.rows[command.name] = replace(self.rows[command.name], expires_unix_ms=command.expires_unix_ms)
-        return SimpleNamespace(index=len(self.proposed))
+        elif isinstance(command, RevokeOperator):
+            self.rows[command.name] = replace(self.rows[command.name], standing=Standing.DISABLED)
+        return SimpleNamespace(index=len(self.proposed), existed=False)
 
     ring: Any = field(default_factory=new_keyring)
 
@@ -260,3 +262,29 @@ def test_role_is_one_of_four() -> None:
     assert {operators.parse_role(name) for name in ("admin", "operator", "auditor", "backup")} == set(Role)
     with pytest.raises(InvalidArgument, match="root"):
         operators.parse_role("root")
+
+
+async def confined(context: Any, wanted: KeyRequest, *buckets: str) -> bytes:
+    context.meta.active = scopes.VERSION
+    issued = await operators.add_operator(context, "ann", Role.OPERATOR, wanted.request, added_by="x", buckets=buckets)
+    return issued.row.key
+
+
+@pytest.mark.parametrize(("first", "second"), [(["ours"], ["theirs"]), (["ours"], []), ([], ["theirs"])])
+async def test_adding_an_operator_again_changes_no_scope(context: Any, first: list[str], second: list[str]) -> None:
+    wanted = request_certificate()
+    key = await confined(context, wanted, *first)
+    with pytest.raises(Conflict, match="other buckets"):
+        await confined(context, wanted, *second)
+    await confined(context, wanted, *first)
+    assert scopes.scope_of(context.meta.view, "ann", key) == tuple(first)
+
+
+async def test_revoked_operator_comes_back_with_the_scope_and_an_admin_has_none(context: Any, control: Control) -> None:
+    await confined(context, request_certificate(), "ours")
+    await operators.revoke_operator(context, "ann", by="x")
+    wanted = request_certificate()
+    key = (await operators.issue_operator(context, NODE, "ann", "", wanted.request)).row.key
+    assert scopes.scope_of(context.meta.view, "ann", key) == ("ours",)
+    await operators.issue_operator(context, NODE, "ann", "admin", wanted.request)
+    assert not control.records(scopes.KIND)
