@@ -17,10 +17,11 @@ from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json
 from dwd.doors.request import Effect, Request
+from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import OperatorRow, Role
 from dwd.meta.records import Records
 from dwd.meta.view import ControlView
-from dwd.security.peers import PeerKind
+from dwd.security.peers import Peer, PeerKind
 
 KIND = "operator.scope"
 VERSION = 17
@@ -70,8 +71,19 @@ def require_scope(view: ControlView, request: Request) -> None:
     else:
         on_bucket = request.effect not in {Effect.ADMIN, Effect.INSPECT}
     if not (on_bucket and request.bucket and covers(scope, request.bucket)):
-        message = f"the operator {name} may act only on the buckets {', '.join(scope)} and their objects"
-        raise PermissionDenied("access.scope", message, hint="ask an operator who is not confined to buckets")
+        raise _outside(name, scope)
+
+
+def covers_job(scope: Sequence[str], job: JobRow) -> bool:
+    """Returns whether an operator with this scope could have started the job, and so may look at it."""
+    bucket = next((one.value for one in job.arguments if one.name == "bucket"), "")
+    return not scope or (job.kind in _JOBS and covers(scope, bucket))
+
+
+def require_job_in_scope(view: ControlView, peer: Peer, job: JobRow) -> None:
+    """Is asked once the job is found, because the seam sees only its name. Raises PermissionDenied access.scope."""
+    if not covers_job(scope := scope_of(view, peer.name, peer.key), job):
+        raise _outside(peer.name, scope)
 
 
 def require_unchanged(view: ControlView, operator: OperatorRow, buckets: Sequence[str]) -> None:
@@ -107,6 +119,11 @@ async def forget(context: AdminContext, name: str, key: bytes) -> None:
     """Removes the scope of a key, if it has one."""
     if scope_of(context.meta.view, name, key):
         await _records(context).remove(f"{name}/{key.hex()}")
+
+
+def _outside(name: str, scope: Sequence[str]) -> PermissionDenied:
+    message = f"the operator {name} may act only on the buckets {', '.join(scope)} and their objects"
+    return PermissionDenied("access.scope", message, hint="ask an operator who is not confined to buckets")
 
 
 def _records(context: AdminContext) -> Records[Scope]:

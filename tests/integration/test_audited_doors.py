@@ -93,6 +93,12 @@ def test_confined_operator_works_on_their_buckets_and_on_nothing_else(make_clust
     assert [one["name"] for one in cluster.dwctl("bucket", "list", "--context", ann).good().json["buckets"]] == ["ours"]
     for line in (f"object put theirs k {files}/k", "bucket empty theirs --yes", "user list", "console"):
         assert refused(cluster, ann, *line.split()) == "access.scope"
+    cluster.dwctl("bucket", "empty", "theirs", "--yes").good()
+    jobs = {
+        one["arguments"].get("bucket"): one["job"] for one in cluster.dwctl("job", "list", "--all").good().json["jobs"]
+    }
+    cluster.dwctl("job", "show", jobs["ours"], "--context", ann).good()
+    assert {refused(cluster, ann, "job", verb, jobs["theirs"]) for verb in ("show", "watch")} == {"access.scope"}
     assert cluster.dwctl("operator", "show", "ann").good().json["buckets"] == ["ours"]
 
 

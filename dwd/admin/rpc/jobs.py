@@ -13,6 +13,7 @@ from dwd.admin.context import TRANSFER_SECONDS, AdminContext
 from dwd.admin.job_access import require_job
 from dwd.admin.rpc.events import event_message
 from dwd.admin.rpc.look import look
+from dwd.admin.scopes import require_job_in_scope
 from dwd.admin.why.find import explain
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import JobId, NodeId, hex_id, job_name, parse_job_name, stamp_ms
@@ -89,15 +90,16 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
         return pb.ListJobsReply(jobs=[job_info(self._context, row) for row in page.jobs], more=page.more)
 
     async def GetJob(self, request: pb.GetJobRequest, context: Context) -> pb.JobInfo:
-        return job_info(
-            self._context, await self._context.jobs.get(_job(request.job), deadline=self._context.deadline())
-        )
+        row = await self._context.jobs.get(_job(request.job), deadline=self._context.deadline())
+        require_job_in_scope(self._context.meta.view, peer_of(context), row)
+        return job_info(self._context, row)
 
     async def WatchJob(self, request: pb.WatchJobRequest, context: Context) -> AsyncIterator[pb.JobInfo]:
         peer, job, deadline = peer_of(context), _job(request.job), self._context.deadline(TRANSFER_SECONDS)
         async with aclosing(self._context.jobs.watch(job, deadline=deadline)) as rows:
             async for row in rows:
                 _ = self._context.role_of(peer)  # raises for who was revoked while watching
+                require_job_in_scope(self._context.meta.view, peer, row)
                 yield job_info(self._context, row)
 
     async def SetJob(self, request: pb.SetJobRequest, context: Context) -> pb.JobInfo:
