@@ -5,6 +5,7 @@ Invariant: no answer locks out the last administrator, or a caller without a key
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -97,14 +98,18 @@ class Round:
         return self.lockouts.impose(subject, answer, detector, self.policy.lockout_seconds, self.now_ms)
 
     def _is_last_admin(self, subject: Subject) -> bool:
-        """Users and operators' tokens cannot stand in for each other, so each kind has its last administrator."""
+        """Users and operators' tokens cannot stand in for each other, so each kind has its last administrator.
+
+        Anybody can have a key locked at an address. So that does not shield a key which is itself misused.
+        """
         own = self.directory.credential(subject.credential) if subject.credential else None
         if own is None or not own.admin_since_ms:
             return False
         kind = own.who.partition("/")[0]
-        locked = {one.subject.who for one in self.lockouts.in_force(self.now_ms) if one.answer is Answer.LOCK}
-        others = {one.who for one in self.directory.admins() if one.who.startswith(kind)} - {own.who}
-        return others <= locked
+        held = (one.subject for one in self.lockouts.in_force(self.now_ms) if one.answer is Answer.LOCK)
+        locked = {one.credential for one in held if one.credential and (subject.place or not one.place)}
+        others = Counter(one.who for one in self.directory.admins() if one.who.startswith(kind) and one.who != own.who)
+        return others <= Counter(one.who for one in map(self.directory.credential, locked) if one is not None)
 
 
 def within(detector: Detector) -> str:

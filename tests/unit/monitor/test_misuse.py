@@ -157,3 +157,13 @@ def test_windows_slide_and_forget_the_quietest_subject_when_they_are_full() -> N
         counts.add(str(number), 1, 200_000)
     assert counts.cells <= CELLS_MAX
     assert (counts.total("loud", 200_000), counts.total("a", 200_000)) == (CELLS_MAX, 0)
+
+
+def test_stolen_admin_key_is_locked_although_the_other_admins_were_guessed_at() -> None:
+    watched = Watched()
+    other, stolen = watched.key("bob", admin=True, home=HOME), watched.key("ann", admin=True, home=HOME)
+    watched.guess(other, AWAY, 6)
+    rewrite(watched, stolen, AWAY, range(300), NOISE)
+    assert watched.told()[-1] == "ransomware lock KEY1 of user/ann"
+    rewrite(watched, other, "198.51.100.7", range(300), NOISE)
+    assert watched.told()[-1] == "ransomware slow KEY0 of user/bob"
