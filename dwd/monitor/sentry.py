@@ -72,21 +72,24 @@ class Sentry:
             self._used(request)
 
     def _used(self, request: Request) -> None:
-        who, effect = request.who, request.effect
-        use = self.tally.use(who, who and request.credential, request.address, request.bucket, request.presigned)
+        who, effect, bucket = request.who, request.effect, request.bucket
+        deleted, regranted, scrambled = False, False, 0
+        if not request.code:
+            if effect is _READ and request.size:
+                self._overwrites.read(who, bucket, request.key)
+            elif effect is _WRITE:
+                scrambled = self._overwrites.written(who, bucket, request.key, request.sample)
+            else:
+                deleted, regranted = effect is _DELETE, request.action in REGRANTS
+        harmful = deleted or regranted or scrambled > 0
+        use = self.tally.use(who, who and request.credential, request.address, bucket, request.presigned, harmful)
         use.requests += request.whole is None
-        if effect is _LIST:
+        if harmful:
+            use.deletes += deleted
+            use.scrambled += scrambled
+            use.regranted |= regranted
+        elif effect is _LIST:
             use.listed = True
-        elif request.code:
-            return
-        elif effect is _READ and request.size:
-            self._overwrites.read(who, request.bucket, request.key)
-        elif effect is _WRITE:
-            use.scrambled += self._overwrites.written(who, request.bucket, request.key, request.sample)
-        elif effect is _DELETE:
-            use.deletes += 1
-        elif request.action in REGRANTS:
-            use.regranted = True
 
     def _failed(self, request: Request) -> None:
         """A key that is too new for this node is not one at which somebody guesses, so the door's word counts."""

@@ -10,7 +10,9 @@ from dataclasses import dataclass, field
 from zlib import crc32
 
 USES_MAX = 1_000
-"""Past half of this unsigned requests get no new rows. Past all of it, signed ones lose their address and bucket."""
+"""Past half of this unsigned requests get no new rows. Past all of it, signed ones lose their bucket."""
+_ROOM = {False: (USES_MAX, USES_MAX * 5 // 4), True: (USES_MAX * 3 // 2, USES_MAX * 7 // 4)}
+"""Up to how many rows a signed request keeps its bucket, and its address. Harmful ones have room of their own."""
 ADDRESSES_MAX = 250
 KEYS_MAX = 64
 """Real keys, and also unknown ones, that are told of one address in one report."""
@@ -66,17 +68,19 @@ class Tally:
         """Returns whether it holds anything but plain reads and writes."""
         return bool(self._failures) or any(use.deletes or use.scrambled for use in self._uses.values())
 
-    def use(self, who: str, credential: str, address: str, bucket: str, presigned: bool) -> Use:
-        """Returns the row in which to count a request."""
+    def use(self, who: str, credential: str, address: str, bucket: str, presigned: bool, harmful: bool = False) -> Use:
+        """Returns the row in which to count a request. A `harmful` one has deleted, scrambled or changed access."""
         row = (who, credential, address, bucket, presigned)
         if (found := self._uses.get(row)) is not None:
             return found
-        if len(self._uses) >= (USES_MAX if who else USES_MAX // 2):
-            if who and (address or bucket):
-                return self.use(who, credential, "", "", presigned)
-            if not who or len(self._uses) >= 2 * USES_MAX:
-                self.missed += 1
-                return Use()
+        rows, (with_bucket, with_address) = len(self._uses), _ROOM[harmful]
+        if rows >= (2 * USES_MAX if who else USES_MAX // 2) and not (who and (address or bucket)):
+            self.missed += 1
+            return Use()
+        if bucket and rows >= with_bucket:
+            return self.use(who, credential, address, "", presigned, harmful)
+        if address and rows >= with_address:
+            return self.use(who, credential, "", "", presigned, harmful)
         shown = bucket if bucket.isascii() and bucket.isprintable() else ascii(bucket)
         made = Use(who=who, credential=credential, address=address, bucket=shown[:64], presigned=presigned)
         self._uses[row] = made

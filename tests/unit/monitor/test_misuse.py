@@ -114,7 +114,7 @@ def test_rate_is_found_also_when_it_comes_from_more_addresses_than_a_report_hold
     key = watched.key("ann", home=HOME)
     for number in range(3 * USES_MAX):
         watched.send(key, f"11.0.{number // 200}.{number % 200}", presigned=True)
-    assert len(watched.sentry.tally._uses) == USES_MAX + 1
+    assert len(watched.sentry.tally._uses) == USES_MAX * 5 // 4 + 1
     watched.passes(1)
     assert watched.told() == ["rate alert KEY0 of user/ann"]
 
@@ -167,3 +167,15 @@ def test_stolen_admin_key_is_locked_although_the_other_admins_were_guessed_at() 
     assert watched.told()[-1] == "ransomware lock KEY1 of user/ann"
     rewrite(watched, other, "198.51.100.7", range(300), NOISE)
     assert watched.told()[-1] == "ransomware slow KEY0 of user/bob"
+
+
+def test_invented_buckets_hide_neither_the_network_nor_the_bucket_of_an_attack() -> None:
+    watched = Watched({"rate.limit": str(2 * USES_MAX)})
+    thief, flooder = watched.key("ann", home=HOME), watched.key("bob", home=HOME)
+    for number in range(2 * USES_MAX):
+        watched.send(flooder, AWAY, Effect.READ, bucket=f"invented-{number}")
+    watched.send(thief, AWAY, Effect.POLICY, action="PutBucketPolicy", bucket="ann-1")
+    delete(watched, thief, AWAY, 1_000)
+    stopped = [(one.detector, one.answer) for one in watched.findings if one.lockout]
+    assert stopped == [("rate", "slow"), ("mass_delete", "lock")]
+    assert watched.findings[-1].bucket == "ann-1"
