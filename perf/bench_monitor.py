@@ -40,7 +40,7 @@ ACCOUNTS = Rehearsal("")
 
 def monitor_seconds(effect: Effect) -> float:
     """Returns the time of the three calls that a door makes for one request, as the best of five runs."""
-    sentry = Sentry(Gate(ACCOUNTS, DEFAULTS, CLOCK), ACCOUNTS)
+    sentry = Sentry(Gate(ACCOUNTS, DEFAULTS, CLOCK), ACCOUNTS, b"secret")
     sentry.watching, sample = True, os.urandom(SAMPLE_BYTES)
     request = Request(door=Door.S3, address="10.0.0.1", credential="KEY", who="user/ann", bucket="b", effect=effect)
     request.sample, keys, best = sample, [f"4096/{number}" for number in range(REQUESTS)], float("inf")

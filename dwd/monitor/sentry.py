@@ -34,11 +34,14 @@ _READ, _WRITE, _DELETE, _LIST = Effect.READ, Effect.WRITE, Effect.DELETE, Effect
 
 
 class Sentry:
-    """It counts nothing until `watching` is set. The cluster's own self-tests go to `on_canary` instead."""
+    """It counts nothing until `watching` is set. The cluster's own self-tests go to `on_canary` instead.
 
-    def __init__(self, gate: Gate, directory: Directory) -> None:
+    The `secret` decides which objects are followed for signs of ransomware.
+    """
+
+    def __init__(self, gate: Gate, directory: Directory, secret: bytes) -> None:
         self._gate, self._directory = gate, directory
-        self._overwrites = Overwrites()
+        self._overwrites = Overwrites(secret)
         self.tally = Tally()
         self.watching = False
         self.on_canary: Callable[[Request], None] = lambda _: None

@@ -7,6 +7,7 @@ judged at most once.
 from __future__ import annotations
 
 import math
+import secrets
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -21,6 +22,7 @@ from dwd.meta.core.trail.commands import VERSION
 from dwd.monitor.core.detectors import Answer
 from dwd.monitor.core.judge import Judge
 from dwd.monitor.core.lockouts import Lockouts
+from dwd.monitor.core.overwrites import SECRET_BYTES
 from dwd.monitor.core.places import places_of
 from dwd.monitor.core.rehearsal import Rehearsal
 from dwd.monitor.core.settings import DEFAULTS, policy_of
@@ -67,7 +69,7 @@ class Monitor:
         self._meta, self.leader, self._leaders, self.findings, self._clock = meta, leader, leaders, findings, clock
         self.store, self.policy = MonitorStore(meta, clock), DEFAULTS
         self._gate = Gate(self.store, self.policy, clock)
-        self.sentry = Sentry(self._gate, self.store)
+        self.sentry = Sentry(self._gate, self.store, secrets.token_bytes(SECRET_BYTES))
         self.sentry.on_canary = self._rehearse
         self._judge: Judge | None = None
         self._inbox: list[Report] = []

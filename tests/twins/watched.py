@@ -57,7 +57,7 @@ class Watched:
         """Records that control would have been told to change."""
         self._policy = policy_of(self)
         self._gate = Gate(self, self._policy, self.clock)
-        self.sentry = Sentry(self._gate, self)
+        self.sentry = Sentry(self._gate, self, b"the same in every run")
         self.sentry.watching = True
         self.sentry.plug(self.seam)
 

@@ -1,15 +1,15 @@
 """Recognises what ransomware does to an object: it reads it, and writes bytes that look random in its place.
 
-Only one object in ONE_IN is followed. Its name decides which, so an attacker cannot choose.
+Only one object in ONE_IN is followed. A keyed hash of its name decides which, so an attacker cannot tell.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from zlib import crc32
+from hashlib import blake2b
 
 ONE_IN = 5
-"""It is odd, because the low bits of a CRC alone follow the patterns of numbered names."""
+SECRET_BYTES = 16
 FOLLOWED_MAX = 4_096
 SAMPLE_BYTES_MIN = 128
 RANDOM_SHARE = 0.85
@@ -25,24 +25,30 @@ _PACKED = (
 class Overwrites:
     """Remembers the objects that were read last at one node."""
 
-    def __init__(self) -> None:
+    def __init__(self, secret: bytes) -> None:
+        self._keyed = blake2b(key=secret, digest_size=4)
         self._counted: OrderedDict[int, bool] = OrderedDict()
 
     def read(self, who: str, bucket: str, key: str) -> None:
-        if _is_followed(key):
+        if self._is_followed(key):
             self._counted.setdefault(hash((who, bucket, key)), False)
             if len(self._counted) > FOLLOWED_MAX:
                 self._counted.popitem(last=False)
 
     def written(self, who: str, bucket: str, key: str, sample: bytes) -> int:
         """Returns for how many scrambled objects this write stands. An object counts once, however often it changes."""
-        if not _is_followed(key):
+        if not self._is_followed(key):
             return 0
         mark = hash((who, bucket, key))
         if self._counted.get(mark, True) or not looks_encrypted(sample):
             return 0
         self._counted[mark] = True
         return ONE_IN
+
+    def _is_followed(self, key: str) -> bool:
+        digest = self._keyed.copy()
+        digest.update(key.encode(errors="replace"))
+        return not int.from_bytes(digest.digest()) % ONE_IN
 
 
 def looks_encrypted(sample: bytes) -> bool:
@@ -53,7 +59,3 @@ def looks_encrypted(sample: bytes) -> bool:
     if len(sample) < SAMPLE_BYTES_MIN or sample.startswith(_PACKED) or sample[4:8] == b"ftyp":
         return False
     return len(set(sample)) >= RANDOM_SHARE * 256 * (1 - (255 / 256) ** len(sample))
-
-
-def _is_followed(key: str) -> bool:
-    return not crc32(key.encode(errors="replace")) % ONE_IN

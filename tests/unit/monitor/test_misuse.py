@@ -10,7 +10,7 @@ import pytest
 
 from dwd.doors.request import SAMPLE_BYTES, Effect
 from dwd.monitor.core.familiar import FORGET_MS, NETWORKS_MAX
-from dwd.monitor.core.overwrites import looks_encrypted
+from dwd.monitor.core.overwrites import Overwrites, looks_encrypted
 from dwd.monitor.core.tally import USES_MAX
 from dwd.monitor.core.windows import CELLS_MAX, Counts, Members
 from dwd.monitor.gate import LOCKED_OUT, SLOWED
@@ -179,3 +179,14 @@ def test_invented_buckets_hide_neither_the_network_nor_the_bucket_of_an_attack()
     stopped = [(one.detector, one.answer) for one in watched.findings if one.lockout]
     assert stopped == [("rate", "slow"), ("mass_delete", "lock")]
     assert watched.findings[-1].bucket == "ann-1"
+
+
+def test_names_that_one_node_does_not_follow_are_followed_by_another() -> None:
+    def unseen(secret: bytes, names: list[str]) -> list[str]:
+        overwrites = Overwrites(secret)
+        for name in names:
+            overwrites.read("user/ann", "ann-1", name)
+        return [name for name in names if not overwrites.written("user/ann", "ann-1", name, NOISE)]
+
+    chosen = unseen(b"the attacker's own", [f"{number}.txt" for number in range(1_000)])
+    assert 0.15 < 1 - len(unseen(b"ours", chosen)) / len(chosen) < 0.25
