@@ -85,13 +85,14 @@ class Register:
         if not await self._exists(credential):
             hint = "`dwctl user list` and `dwctl token list` show them"
             raise NotFound("key.not_found", f"there is no access key or token {credential[:64]!r}", hint=hint)
-        async for name, old in self.holders.each(credential):
-            if name == credential and old.person != person:
+
+        def assigned(old: Holder | None) -> Holder:
+            if old is not None and old.person != person:
                 message = f"{credential} belongs to {old.person}, and a key that two people know is shared"
                 raise Conflict("compliance.key_taken", message, hint=f"make a new key for {person}")
-        holder = Holder(person=person, purpose=purpose, by=by, since_ms=self._clock.unix_ms())
-        await self.holders.put(credential, holder)
-        return holder
+            return Holder(person=person, purpose=purpose, by=by, since_ms=self._clock.unix_ms())
+
+        return await self.holders.update(credential, assigned)
 
     async def grant(self, wish: Grant, seconds: int) -> Grant:
         """Gives a grant for so long, or with 0 until it is revoked. Raises InvalidArgument, NotFound, Busy."""
@@ -135,10 +136,8 @@ class Register:
 
     async def close(self, emergency_id: str) -> Grant:
         """Ends emergency access before its time. Raises NotFound."""
-        found = await _find(self.emergencies, emergency_id, "break-glass")
-        closed = replace(found, until_ms=min(found.until_ms, self._clock.unix_ms()))
-        await self.emergencies.put(closed.name, closed)
-        return closed
+        found, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
+        return await self.emergencies.update(found.name, lambda kept: _ended(kept or found, now))
 
     async def review(self, emergency_id: str, *, justified: bool, note: str, by: str) -> Grant:
         """Records what another person makes of it, and ends it. Raises NotFound, PermissionDenied, Conflict."""
@@ -147,13 +146,15 @@ class Register:
         if by in {found.person, found.by}:
             what, hint = "nobody reviews their own emergency access", "ask another admin or an auditor"
             raise refusal(CheckId.BREAK_GLASS, Framework.HIPAA, what, hint=hint)
-        if found.review is not None:
-            message = f"{found.review.by} has reviewed {found.id} already"
-            raise Conflict("compliance.reviewed", message, hint="see `dwctl compliance break-glass list`")
-        review = Review(justified=justified, note=note, by=by, at_ms=now)
-        reviewed = replace(found, until_ms=min(found.until_ms, now), review=review)
-        await self.emergencies.put(reviewed.name, reviewed)
-        return reviewed
+
+        def reviewed(kept: Grant | None) -> Grant:
+            grant = kept or found
+            if grant.review is not None:
+                message = f"{grant.review.by} has reviewed {grant.id} already"
+                raise Conflict("compliance.reviewed", message, hint="see `dwctl compliance break-glass list`")
+            return replace(_ended(grant, now), review=Review(justified=justified, note=note, by=by, at_ms=now))
+
+        return await self.emergencies.update(found.name, reviewed)
 
     async def sweep(self) -> None:
         """Removes the records of keys and buckets that are gone, grants that are over, and the oldest reviews."""
@@ -202,6 +203,10 @@ async def _find(records: SealedRecords[Grant], wanted: str, noun: str) -> Grant:
         return found
     hint = f"`dwctl compliance {noun} list` shows the ids"
     raise NotFound("compliance.no_such_grant", f"there is no {noun} {wanted[:32]!r}", hint=hint)
+
+
+def _ended(emergency: Grant, now_ms: int) -> Grant:
+    return replace(emergency, until_ms=min(emergency.until_ms, now_ms))
 
 
 def _require_ordinary(purpose: Purpose | None) -> None:

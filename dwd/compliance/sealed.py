@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from typing import Generic, TypeVar
 
@@ -11,8 +11,8 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.json_form import from_json, to_json
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.records.commands import ListRecords, RecordRow
-from dwd.meta.records import CALL_SECONDS, Records
+from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow
+from dwd.meta.records import CALL_SECONDS, Records, until_uncontended
 from dwd.security.keyring import Keyring
 from dwd.security.rewrapping import RECORD_PURPOSE
 
@@ -53,10 +53,25 @@ class SealedRecords(Generic[V]):
                 if opened := self._open(row):
                     yield opened
 
-    async def put(self, name: str, value: V) -> None:
+    async def put(self, name: str, value: V, *, expected: int | None = None) -> None:
         """Keeps a value. This node's copy has it on return."""
-        await self._records.put(name, value, secret=hashlib.sha256(to_json(value)).digest())
+        await self._records.put(name, value, expected=expected, secret=hashlib.sha256(to_json(value)).digest())
         await self._records.find(name)
+
+    async def update(self, name: str, change: Callable[[V | None], V]) -> V:
+        """Keeps what `change` makes of the value. It is called again whenever another writer came between."""
+        path = self._folder + name
+
+        async def attempt() -> V:
+            query = ListRecords(prefix=path, limit=1)
+            answer = await self._meta.read(query, deadline=self._clock.monotonic() + CALL_SECONDS)
+            row = next((one for one in answer.records if one.path == path), None)
+            opened = self._open(row) if row else None
+            value = change(opened[1] if opened else None)
+            await self.put(name, value, expected=row.revision if row else ABSENT)
+            return value
+
+        return await until_uncontended(path, attempt)
 
     async def remove(self, name: str) -> None:
         await self._records.remove(name)

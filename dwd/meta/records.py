@@ -5,7 +5,7 @@ Hazard: records outlive the daemon that wrote them. A type may only gain fields,
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -108,17 +108,14 @@ class Records(Generic[V]):
 
     async def update(self, name: str, change: Callable[[V | None], V], *, fence: Fence | None = None) -> V:
         """Keeps what `change` makes of the value. It is called again whenever another writer came between."""
-        for _ in range(UPDATE_ATTEMPTS):
+
+        async def attempt() -> V:
             old = await self.find(name)
             value = change(old.value if old else None)
-            try:
-                await self.put(name, value, expected=old.revision if old else ABSENT, fence=fence)
-            except Conflict as error:
-                if error.code != "meta.record_changed":
-                    raise
-            else:
-                return value
-        raise Busy("meta.record_contended", f"others keep changing {self._folder}{name}", hint="try again")
+            await self.put(name, value, expected=old.revision if old else ABSENT, fence=fence)
+            return value
+
+        return await until_uncontended(self._folder + name, attempt)
 
     async def remove(self, name: str, *, expected: int | None = None, fence: Fence | None = None) -> bool:
         """Returns whether there was such a record. Raises Conflict as `put` does."""
@@ -159,6 +156,17 @@ class Records(Generic[V]):
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
+
+
+async def until_uncontended(path: str, attempt: Callable[[], Awaitable[V]]) -> V:
+    """Repeats a read and its conditional write while other writers come between. Raises Busy in the end."""
+    for _ in range(UPDATE_ATTEMPTS):
+        try:
+            return await attempt()
+        except Conflict as error:
+            if error.code != "meta.record_changed":
+                raise
+    raise Busy("meta.record_contended", f"others keep changing {path}", hint="try again")
 
 
 def numbered(number: int) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 
 import pytest
@@ -77,11 +78,28 @@ async def test_emergency_access_is_short_has_a_reason_and_is_reviewed_by_another
 
 
 async def test_reasons_and_reviews_are_kept_without_card_numbers(clinic: Clinic) -> None:
-    said, register = "she paid with 4111 1111 1111 1111", clinic.register
+    said, register = "card 4111 1111 1111 1111", clinic.register
     opened = await register.break_glass(wish(reason=said), 60)
     await register.review(opened.id, justified=True, note=said, by="auditor")
     (kept,) = register.emergencies.known().values()
     assert kept.review is not None
-    assert {kept.reason, kept.review.note, (await clinic.grant(reason=said)).reason} == {
-        "she paid with 411111******1111"
-    }
+    assert {kept.reason, kept.review.note, (await clinic.grant(reason=said)).reason} == {"card 411111******1111"}
+
+
+async def test_only_one_of_two_people_gets_a_key_when_both_ask_at_once(clinic: Clinic) -> None:
+    key = new_access_key()
+    command = CreateAccessKey(access_key=key.id, user=OWNER.user, sealed_secret=seal_secret(clinic.dr.ring, key))
+    await clinic.meta.control(command, deadline=soon())
+    asked = (clinic.register.assign(key.id, person, None, by="op") for person in ("joe", "jane"))
+    answers = await asyncio.gather(*asked, return_exceptions=True)
+    assert sum(isinstance(one, Conflict) for one in answers) == 1
+    assert clinic.register.holders.known()[key.id] in answers
+
+
+async def test_review_is_not_overwritten_by_a_review_or_an_end_at_the_same_moment(clinic: Clinic) -> None:
+    register = clinic.register
+    opened = await register.break_glass(wish(reason=REASON), 60)
+    reviews = (register.review(opened.id, justified=by == "friend", note="", by=by) for by in ("auditor", "friend"))
+    *answers, _ = await asyncio.gather(*reviews, register.close(opened.id), return_exceptions=True)
+    assert sum(isinstance(one, Conflict) for one in answers) == 1
+    assert register.emergencies.known()[opened.name] in answers
