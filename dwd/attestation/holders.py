@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -22,7 +22,7 @@ from dwd.meta.core.control.api_token_rows import ApiTokenRow
 from dwd.meta.core.control.commands import ControlCommand, SetUserState
 from dwd.meta.core.control.operator_commands import RevokeOperator
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListOperators, ListUsers
-from dwd.meta.core.control.rows import Role, Standing, UserRow
+from dwd.meta.core.control.rows import OperatorRow, Role, Standing, UserRow
 from dwd.meta.records import CALL_SECONDS
 from dwd.runtime.turns import in_turns
 
@@ -34,22 +34,22 @@ RIGHT_CHARACTERS_MAX = 200
 
 
 class Holders:
-    """It holds no state. Every method raises what reading and changing control raises."""
+    """It holds no state. Every method raises what reading and changing control raises.
 
-    def __init__(self, meta: MetaClient, clock: Clock, register: Register) -> None:
-        self._meta, self._clock, self._register = meta, clock, register
+    `scope_of` tells the buckets to which an operator's name and key are confined.
+    """
+
+    def __init__(
+        self, meta: MetaClient, clock: Clock, register: Register, scope_of: Callable[[str, bytes], Sequence[str]]
+    ) -> None:
+        self._meta, self._clock, self._register, self._scope_of = meta, clock, register, scope_of
 
     async def accounts(self) -> list[Entry]:
         """Returns the operators, users and tokens that are in force, with their roles."""
         now_ms = self._clock.unix_ms()
         operators = (await self._meta.read(ListOperators(), deadline=self._deadline())).operators
         found = [
-            Entry(
-                holder=f"operator/{row.name}",
-                created=row.created,
-                admin=row.role is Role.ADMIN,
-                rights=(f"role {row.role.name.lower()}",),
-            )
+            _of_operator(row, self._scope_of(row.name, row.key))
             for row in operators
             if row.standing is Standing.ENABLED and not 0 < row.expires_unix_ms <= now_ms
         ]
@@ -122,6 +122,11 @@ class Holders:
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
+
+
+def _of_operator(row: OperatorRow, scope: Sequence[str]) -> Entry:
+    rights = (f"role {row.role.name.lower()}", *(f"confined to {bucket}" for bucket in scope))
+    return Entry(holder=f"operator/{row.name}", created=row.created, admin=row.role is Role.ADMIN, rights=rights)
 
 
 def _of_user(row: UserRow) -> Entry:

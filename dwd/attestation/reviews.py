@@ -30,7 +30,6 @@ from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_SECONDS, counted, first_few, format_time
-from dwd.compliance.register import Register
 from dwd.meta import events
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
@@ -61,11 +60,11 @@ class _Page:
 class Reviews:
     """It holds no state. Every method raises what reading and changing control raises."""
 
-    def __init__(self, meta: MetaClient, clock: Clock, trail: Trail, register: Register) -> None:
+    def __init__(self, meta: MetaClient, clock: Clock, trail: Trail, holders: Holders) -> None:
         self._meta, self._clock, self._trail = meta, clock, trail
         self._heads = Records("review.head", _Head, meta=meta, clock=clock)
         self._pages = Records("review.page", _Page, meta=meta, clock=clock)
-        self.holders = Holders(meta, clock, register)
+        self.holders = holders
 
     def known(self) -> list[Review]:
         """Returns all reviews by this node's copy, oldest first."""

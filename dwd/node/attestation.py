@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from dwd.admin.scopes import scope_of
+from dwd.attestation.holders import Holders
 from dwd.attestation.incidents import Incidents
 from dwd.attestation.review_watch import ReviewWatch
 from dwd.attestation.reviews import Reviews
@@ -11,13 +15,14 @@ from dwd.node.background import Background
 
 
 def reviews_of(background: Background, register: Register) -> Reviews:
-    metadata = background.metadata
-    return Reviews(metadata.client, background.essentials.clock, metadata.trail, register)
+    meta, clock = background.metadata.client, background.essentials.clock
+    holders = Holders(meta, clock, register, partial(scope_of, meta.view))
+    return Reviews(meta, clock, background.metadata.trail, holders)
 
 
-def reviewing(background: Background, register: Register) -> dict[CheckId, Check]:
+def reviewing(background: Background, reviews: Reviews) -> dict[CheckId, Check]:
     """Adds the worker, and returns the checks."""
     meta, essentials = background.metadata.client, background.essentials
-    watch = ReviewWatch(reviews_of(background, register), meta, essentials.clock, essentials.identity.cluster_id)
+    watch = ReviewWatch(reviews, meta, essentials.clock, essentials.identity.cluster_id)
     background.workers.add(watch)
     return {CheckId.ACCESS_REVIEW: watch, CheckId.INCIDENTS: Incidents(meta, essentials.clock)}

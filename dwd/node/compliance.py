@@ -11,6 +11,7 @@ from pathlib import Path
 
 from dwd.admin.rpc.compliance.door import CanaryDoor
 from dwd.admin.settings.catalogue import CATALOGUE
+from dwd.attestation.reviews import Reviews
 from dwd.base.compliance import Check, CheckId
 from dwd.classification.crypto import KeyAges
 from dwd.compliance.assessor import Assessor
@@ -32,11 +33,11 @@ from dwd.compliance.sessions import Sessions
 from dwd.compliance.settings_watch import SettingsWatch
 from dwd.config.values import Address
 from dwd.monitor.worker import Monitor
-from dwd.node.attestation import reviewing
+from dwd.node.attestation import reviewing, reviews_of
 from dwd.node.background import Background
 
 
-def enforcing(background: Background, monitor: Monitor) -> ComplianceParts:
+def enforcing(background: Background, monitor: Monitor) -> tuple[ComplianceParts, Reviews]:
     """Plugs the enforcer in. Call it before the listeners start."""
     essentials, metadata = background.essentials, background.metadata
     meta, clock, ring, seam = metadata.client, essentials.clock, essentials.keyring, essentials.seam
@@ -58,9 +59,11 @@ def enforcing(background: Background, monitor: Monitor) -> ComplianceParts:
         ContinuityChecks(dr=background.dr, clock=clock, canary=canary, safeguards=safeguards),
     )
     checks |= class_checks(ClassChecks(view=view, objects=background.dr.objects), _crypto(background))
-    checks |= reviewing(background, register)
+    reviews = reviews_of(background, register)
+    checks |= reviewing(background, reviews)
     assessor = Assessor(checks, meta=meta, clock=clock, trail=trail)
-    return ComplianceParts(assessor=assessor, canary=canary, register=register, sessions=sessions, watch=watch)
+    parts = ComplianceParts(assessor=assessor, canary=canary, register=register, sessions=sessions, watch=watch)
+    return parts, reviews
 
 
 def _crypto(background: Background) -> CryptoChecks:

@@ -27,7 +27,6 @@ from dwd.gateway.server import S3Server, s3_sockets
 from dwd.meta.core.control.rows import NodeAddresses, Role
 from dwd.node.advisories import cluster_scans
 from dwd.node.alerting import alerting
-from dwd.node.attestation import reviews_of
 from dwd.node.background import Background
 from dwd.node.compliance import assessing, enforcing
 from dwd.node.console import mount_console
@@ -179,7 +178,7 @@ async def _admin_context(
     """Also starts the parts that nothing else needs before. They end with `stack`."""
     essentials, network, metadata = background.essentials, background.network, background.metadata
     monitor = stack.enter_context(monitoring(background))
-    compliance = enforcing(background, monitor)
+    compliance, reviews = enforcing(background, monitor)
     return AdminContext(
         node=essentials.identity.node_id,
         cluster=essentials.identity.cluster_id,
@@ -207,7 +206,7 @@ async def _admin_context(
         trail_standing=metadata.trail_parts.recorder.standing,
         monitor=monitor,
         compliance=compliance,
-        reviews=reviews_of(background, compliance.register),
+        reviews=reviews,
         channels=network.channels,
         workers=background.workers,
         gateway_workers=crew.status,

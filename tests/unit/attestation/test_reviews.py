@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import json
+from functools import partial
 from typing import Any
 
 import pytest
 
 from dwd.access.keeping import POLICY
+from dwd.admin import scopes
 from dwd.attestation import reviews as keeping
 from dwd.attestation.core.reviews import Stage
+from dwd.attestation.holders import Holders
 from dwd.attestation.review_watch import ReviewWatch
 from dwd.attestation.reviews import Reviews
 from dwd.base.compliance import Framework, NotRefused, Scope, State
@@ -39,7 +42,8 @@ class Desk:
     def __init__(self, meta: MetaClient, clock: ManualClock) -> None:
         self.meta, self.clock, self.trail = meta, clock, MemoryTrail()
         self.register = Register(meta=meta, clock=clock, ring=new_keyring())
-        self.reviews = Reviews(meta, clock, self.trail, self.register)
+        holders = Holders(meta, clock, self.register, partial(scopes.scope_of, meta.view))
+        self.reviews = Reviews(meta, clock, self.trail, holders)
         self.watch = ReviewWatch(self.reviews, meta, clock, CLUSTER)
 
     async def do(self, *commands: Any) -> None:
@@ -213,6 +217,15 @@ async def test_list_tells_what_buckets_allow_whom(desk: Desk) -> None:
         "key K1",
     )
     assert rights["everyone"] == ("charts: s3:GetObject by its policy",)
+
+
+async def test_list_tells_the_buckets_to_which_an_operator_is_confined(desk: Desk) -> None:
+    key = b"k" * 32
+    kept = Records(scopes.KIND, scopes.Scope, meta=desk.meta, clock=desk.clock)
+    await kept.put(f"tom/{key.hex()}", scopes.Scope(buckets=("charts", "team-*")))
+    await desk.do(AddOperator(name="tom", role=Role.OPERATOR, key=key, expires_unix_ms=0, added_by="x"))
+    rights = {one.holder: one.rights for one in await desk.reviews.holders.with_rights()}
+    assert rights["operator/tom"] == ("role operator", "confined to charts", "confined to team-*")
 
 
 async def test_self_test_lets_a_canary_expire_and_leaves_nothing(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
