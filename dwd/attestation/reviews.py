@@ -9,7 +9,7 @@ attestation and an expiry never both succeed.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from dwd.attestation.core.incidents import check_line
@@ -57,6 +57,10 @@ class _Page:
     entries: tuple[Entry, ...]
 
 
+_Pages = dict[str, _Page]
+"""By the names of their records."""
+
+
 class Reviews:
     """It holds no state. Every method raises what reading and changing control raises."""
 
@@ -80,7 +84,7 @@ class Reviews:
         if head is None:
             hint = "see `dwctl compliance review history`"
             raise NotFound("review.not_found", f"there is no access review {name[:32]!r}", hint=hint)
-        return head.value.review, await self._entries(head)
+        return head.value.review, _entries(await self._pages_of(head))
 
     async def open(self, due_seconds: int, *, by: str) -> Review:
         """Lists who has which access now. Raises InvalidArgument, AlreadyExists, Conflict."""
@@ -112,9 +116,10 @@ class Reviews:
         """
         note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
         head = await self._open_head()
-        chosen = _chosen(await self._entries(head), holders, Decision.ATTESTED)
-        await self._decide(head, {one.holder: (Decision.ATTESTED, note) for one in chosen}, by=by)
-        return await self._settle(head, {*holders, *(one.holder for one in chosen)})
+        pages = await self._pages_of(head)
+        chosen = _chosen(_entries(pages), holders, Decision.ATTESTED)
+        pages = await self._decide(pages, {one.holder: (Decision.ATTESTED, note) for one in chosen}, by=by)
+        return await self._settle(head, pages, {*holders, *(one.holder for one in chosen)})
 
     async def expire(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
         """Takes the access of the holders away now. Raises SafetyRefused, and what `attest` does."""
@@ -122,14 +127,15 @@ class Reviews:
         if not holders:
             raise InvalidArgument("review.nobody", "no holder is named", hint="name some, like user/alice")
         head = await self._open_head()
-        chosen = _chosen(await self._entries(head), holders, Decision.EXPIRING, Decision.EXPIRED, Decision.GONE)
+        pages = await self._pages_of(head)
+        chosen = _chosen(_entries(pages), holders, Decision.EXPIRING, Decision.EXPIRED, Decision.GONE)
         staying = [one for one in await self.holders.accounts() if one.holder not in holders]
         for entry in chosen:
             if why := reason_to_spare(entry, staying):
                 hint = "attest it, or see to that first"
                 raise SafetyRefused("review.spared", f"the access of {entry.holder} cannot expire: {why}", hint=hint)
-        await self._decide(head, {one.holder: (Decision.EXPIRING, note) for one in chosen}, by=by)
-        return await self._settle(head, holders)
+        pages = await self._decide(pages, {one.holder: (Decision.EXPIRING, note) for one in chosen}, by=by)
+        return await self._settle(head, pages, holders)
 
     async def cancel(self, *, by: str) -> Review:
         """Ends the open review, so that nothing more expires. It does not count as held. Raises NotFound."""
@@ -140,28 +146,31 @@ class Reviews:
         head = await self._open_head()
         if self._clock.unix_ms() < head.value.review.due_unix_ms:
             return
-        decisions = decisions_when_due(await self._entries(head), await self.holders.accounts())
-        await self._decide(head, decisions, by=CLUSTER)
-        await self._settle(head, ())
+        pages = await self._pages_of(head)
+        decisions = decisions_when_due(_entries(pages), await self.holders.accounts())
+        await self._settle(head, await self._decide(pages, decisions, by=CLUSTER), ())
 
-    async def _decide(self, head: Kept[_Head], decisions: dict[str, tuple[Decision, str]], *, by: str) -> None:
-        now_ms = self._clock.unix_ms()
-        async for page in self._each_page(head):
+    async def _decide(self, pages: _Pages, decisions: dict[str, tuple[Decision, str]], *, by: str) -> _Pages:
+        """Returns the pages as they are afterwards."""
+        now_ms, written = self._clock.unix_ms(), {}
+        for name, page in pages.items():
             decided = {}
-            for one in page.value.entries:
+            for one in page.entries:
                 decision, note = decisions.get(one.holder, (one.decision, ""))
                 if decision is not one.decision:
                     decided[one.holder] = replace(one, decision=decision, note=note, by=by, decided_unix_ms=now_ms)
-            await self._rewrite(page, decided, while_in=UNDECIDED)
+            written[name] = await self._rewrite(name, page, decided, while_in=UNDECIDED)
+        return written
 
-    async def _settle(self, head: Kept[_Head], shown: Collection[str]) -> tuple[Review, list[Entry]]:
+    async def _settle(self, head: Kept[_Head], pages: _Pages, shown: Collection[str]) -> tuple[Review, list[Entry]]:
         """Takes away what is expiring, and finishes the review if nothing is left to decide."""
         in_force = {(one.holder, one.created) for one in await self.holders.accounts()}
-        async for page in self._each_page(head):
-            expiring = (one for one in page.value.entries if one.decision is Decision.EXPIRING)
+        for name, page in pages.items():
+            expiring = (one for one in page.entries if one.decision is Decision.EXPIRING)
             ended = {one.holder: await self._take_away(head.value.review, one, in_force) for one in expiring}
-            await self._rewrite(page, ended, while_in={Decision.EXPIRING})
-        entries, review = await self._entries(head), head.value.review
+            await self._rewrite(name, page, ended, while_in={Decision.EXPIRING})
+        # They are read anew, because somebody else may have decided on the last of the others meanwhile.
+        entries, review = _entries(await self._pages_of(head)), head.value.review
         if not any(one.decision in UNSETTLED for one in entries):
             expired = sum(one.decision is Decision.EXPIRED for one in entries)
             remark = f": of {counted(len(entries), 'holder')}, {expired} expired"
@@ -189,15 +198,14 @@ class Reviews:
         )
         return replace(entry, decision=Decision.EXPIRED)
 
-    async def _rewrite(self, page: Kept[_Page], new: dict[str, Entry], *, while_in: Collection[Decision]) -> None:
+    async def _rewrite(self, name: str, page: _Page, new: dict[str, Entry], *, while_in: Collection[Decision]) -> _Page:
         """Replaces entries, but none on which somebody else has decided in the meantime."""
 
         def rewritten(now: _Page | None) -> _Page:
-            entries = (now or page.value).entries
+            entries = (now or page).entries
             return _Page(tuple(new.get(one.holder, one) if one.decision in while_in else one for one in entries))
 
-        if new:
-            await self._pages.update(page.name, rewritten)
+        return await self._pages.update(name, rewritten) if new else page
 
     async def _end(self, head: Kept[_Head], stage: Stage, *, by: str = "", remark: str = "") -> Review:
         def ended(now: _Head | None) -> _Head:
@@ -220,11 +228,12 @@ class Reviews:
                 return head
         raise NotFound("review.none_open", "no access review is open", hint="`dwctl compliance review open` begins one")
 
-    def _each_page(self, head: Kept[_Head]) -> AsyncIterator[Kept[_Page]]:
-        return self._pages.each(f"{head.name}/{head.value.draft}/")
+    async def _pages_of(self, head: Kept[_Head]) -> _Pages:
+        return {kept.name: kept.value async for kept in self._pages.each(f"{head.name}/{head.value.draft}/")}
 
-    async def _entries(self, head: Kept[_Head]) -> list[Entry]:
-        return [entry async for page in self._each_page(head) for entry in page.value.entries]
+
+def _entries(pages: _Pages) -> list[Entry]:
+    return [entry for page in pages.values() for entry in page.entries]
 
 
 def _chosen(entries: Sequence[Entry], holders: Collection[str], *repeated: Decision) -> list[Entry]:
