@@ -56,6 +56,15 @@ def resident_bytes(process: int) -> int:
         return 0
 
 
+def anonymous_bytes(process: int) -> int:
+    """Returns how much of a process's memory no file backs, or 0 once it is gone."""
+    try:
+        _, resident, shared, *_ = Path(f"/proc/{process}/statm").read_text().split()
+    except OSError:
+        return 0
+    return (int(resident) - int(shared)) * mmap.PAGESIZE
+
+
 def die_with_parent() -> None:
     """Has the kernel kill this process when its parent ends, even while it is stopped or hangs. Source: prctl(2)."""
     ctypes.CDLL(None).prctl(_SET_PARENT_DEATH_SIGNAL, ctypes.c_ulong(signal.SIGKILL))

@@ -79,10 +79,9 @@ class Engine(Protocol):
         sources: Sources,
         limits: Limits,
         *,
-        owner: str,
         judge: Callable[[tuple[Finding, ...]], None],
     ) -> Answer:
-        """Runs a statement. A process never serves two owners.
+        """Runs a statement. No process ever runs a second one.
 
         `judge` is told what the watch found, before anything is read. It raises to refuse the statement.
         """

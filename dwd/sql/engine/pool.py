@@ -1,0 +1,133 @@
+"""The `Engine` of a node. Every query gets a fresh process, and one is kept ready for the next (ADR 0124).
+
+Invariant: a node that runs no queries has no process for them, and no timer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.runtime.tasks import Tasks
+from dwd.sql.core.answers import Part
+from dwd.sql.core.errors import Failure
+from dwd.sql.core.frames import Order, Protection
+from dwd.sql.core.statements import Limits, Statement
+from dwd.sql.engine.run import Judge, Run, not_started
+from dwd.sql.engine.supply import Supply
+from dwd.sql.engine.template import Template, Worker
+from dwd.sql.ports import Sources
+
+IDLE_SECONDS = 300.0
+
+_log = structlog.get_logger("dwd.sql")
+
+
+class WorkerPool:
+    """It runs as many queries at once as it is given: the slots are its caller's affair.
+
+    `directory` is its own, for what queries spill. With `yielding`, workers give way to every other process.
+    """
+
+    def __init__(
+        self, directory: Path, clock: Clock, *, yielding: bool = True, idle_seconds: float = IDLE_SECONDS
+    ) -> None:
+        self.protections: frozenset[Protection] = frozenset()
+        """Those that took hold in the last worker."""
+        self._directory = directory
+        self._clock = clock
+        self._yielding = yielding
+        self._idle_seconds = idle_seconds
+        self._template: Template | None = None
+        self._spare: Worker | None = None
+        self._runs: set[Run] = set()
+        self._idle: asyncio.TimerHandle | None = None
+        self._retiring: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks("sql.engine", lambda name, error: _log.error("a task failed", task=name, exc_info=error))
+        self._closed = False
+
+    @asynccontextmanager
+    async def run(
+        self, statement: Statement, sources: Sources, limits: Limits, *, judge: Judge
+    ) -> AsyncIterator[AsyncIterator[Part]]:
+        """See `dwd.sql.ports.Engine`."""
+        order = Order(
+            statement=replace(statement, parameters=dict(statement.parameters)),
+            catalogue=sources.catalogue,
+            limits=replace(limits, seconds=min(limits.seconds, statement.timeout_seconds or limits.seconds)),
+        )
+        async with AsyncExitStack() as stack:
+            stack.callback(self._rest)
+            template, worker = self._take()
+            stack.callback(template.discard, worker)
+            run = Run(worker, order, Supply(sources, limits.scanned_bytes), self._clock, partial(template.end, worker))
+            self._runs.add(run)
+            stack.callback(self._forget, run)
+            stack.push_async_callback(run.close)
+            run.start(judge)
+            yield await stack.enter_async_context(aclosing(run.parts()))
+
+    async def close(self) -> None:
+        """Ends all queries and all processes."""
+        self._closed = True
+        for run in self._runs:
+            run.end(Failure.WORKER_LOST.error("the node is shutting down", hint="try another node"))
+        self._retire()
+        if self._retiring:
+            await asyncio.wait(self._retiring)
+        await self._tasks.close()
+
+    def _take(self) -> tuple[Template, Worker]:
+        if self._closed:
+            raise Failure.WORKER_LOST.error("the node is shutting down", hint="try another node")
+        if self._idle is not None:
+            self._idle.cancel()
+        if self._template is not None and not self._template.alive:
+            self._retire()
+        try:
+            template = self._template = self._template or Template(self._directory, yielding=self._yielding)
+            worker, self._spare = self._spare, None
+            if worker is not None and worker.line.hung_up:
+                template.discard(worker)
+                worker = None
+            worker = worker or template.fork()
+        except OSError as error:
+            _log.error("no process for a query can be started", reason=error.strerror)
+            raise not_started() from None
+        with suppress(OSError):  # the next query forks for itself, and reports it
+            self._spare = template.fork()
+        return template, worker
+
+    def _forget(self, run: Run) -> None:
+        self._runs.remove(run)
+        if run.ready is not None and run.ready.protections != self.protections:
+            self.protections = run.ready.protections
+            missing = set(Protection) - self.protections
+            _log.info(
+                "queries run in a sandbox", has=" ".join(sorted(self.protections)), lacks=" ".join(sorted(missing))
+            )
+
+    def _rest(self) -> None:
+        if not self._runs and self._template is not None:
+            self._idle = asyncio.get_running_loop().call_later(self._idle_seconds, self._retire)
+
+    def _retire(self) -> None:
+        if self._idle is not None:
+            self._idle.cancel()
+        template, spare = self._template, self._spare
+        self._template = self._spare = None
+        if template is None:
+            return
+        if spare is not None:
+            template.discard(spare)
+        template.hang_up()
+        closing = self._tasks.spawn(template.close(), name="retire")
+        self._retiring.add(closing)
+        closing.add_done_callback(self._retiring.discard)

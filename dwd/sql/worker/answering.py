@@ -1,0 +1,103 @@
+"""Runs a query that was checked and bound, and tells the daemon its columns, its rows or its plan."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+import pyarrow as pa
+from duckdb import DuckDBPyRelation
+
+from dwd.base.json_form import to_json
+from dwd.base.units import MIB
+from dwd.sql.core.answers import Column, Head
+from dwd.sql.core.errors import Failure
+from dwd.sql.core.frames import FRACTION_WHOLE, Kind
+from dwd.sql.core.statements import Mode, Value
+from dwd.sql.worker.encoders.choice import encoder_for
+from dwd.sql.worker.query import Query
+
+BATCH_ROWS = 2048
+BATCH_BYTES = MIB
+FRACTION_SECONDS = 0.2
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Compiled:
+    """What DuckDB is given."""
+
+    text: str
+    values: Mapping[str, Value] = field(repr=False)
+    parameters: tuple[str, ...] = ()
+    """The names of the caller's parameters."""
+    explain: Mode | None = None
+    """Set if the caller wrote EXPLAIN. The lines of the plan are then the rows."""
+
+
+def answer(query: Query, compiled: Compiled) -> None:
+    mode, plan = query.statement.mode, ""
+    with _telling_fractions(query):
+        relation = query.connection.sql(compiled.text, params=dict(compiled.values))
+        if relation is None:
+            raise Failure.READ_ONLY.error("the statement is not a query")
+        if mode in {Mode.EXPLAIN, Mode.ANALYZE}:
+            _tell_head(query, compiled, relation)
+            plan = _plan(query, compiled, mode)
+        else:
+            if compiled.explain is not None:
+                lines = _plan(query, compiled, compiled.explain).splitlines() if mode is Mode.RUN else []
+                relation = query.connection.sql('SELECT unnest(?::VARCHAR[]) AS "QUERY PLAN"', params=[lines])
+            _tell_head(query, compiled, relation)
+            if mode is Mode.RUN:
+                _tell_rows(query, relation)
+    query.daemon.tell(Kind.DONE, plan.encode())
+
+
+def _tell_head(query: Query, compiled: Compiled, relation: DuckDBPyRelation) -> None:
+    kinds = ("NULL" if kind.id == "null" else str(kind) for kind in relation.types)
+    columns = tuple(Column(name=name, type=kind) for name, kind in zip(relation.columns, kinds, strict=True))
+    parameters = tuple(Column(name=name, type="") for name in compiled.parameters)
+    query.daemon.tell(Kind.HEAD, to_json(Head(columns=columns, parameters=parameters)))
+
+
+def _tell_rows(query: Query, relation: DuckDBPyRelation) -> None:
+    encoder = encoder_for(query.statement)
+    for batch in encoder.select(relation).to_arrow_reader(BATCH_ROWS):
+        for piece in _pieces(batch):
+            query.daemon.tell(Kind.BATCH, encoder.encode(piece), piece.num_rows)
+    if rest := encoder.finish():
+        query.daemon.tell(Kind.BATCH, rest)
+
+
+def _pieces(batch: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
+    if batch.num_rows > 1 and batch.nbytes > BATCH_BYTES:
+        yield from _pieces(batch.slice(0, batch.num_rows // 2))
+        yield from _pieces(batch.slice(batch.num_rows // 2))
+    elif batch.num_rows:
+        yield batch
+
+
+def _plan(query: Query, compiled: Compiled, mode: Mode) -> str:
+    verb = "EXPLAIN ANALYZE " if mode is Mode.ANALYZE else "EXPLAIN "
+    rows = query.connection.execute(verb + compiled.text, dict(compiled.values)).fetchall()
+    return "\n".join(plan for _, plan in rows)
+
+
+@contextmanager
+def _telling_fractions(query: Query) -> Iterator[None]:
+    over = threading.Event()
+
+    def tell() -> None:
+        while not over.wait(FRACTION_SECONDS):
+            if (percent := query.connection.query_progress()) >= 0:
+                query.daemon.tell(Kind.FRACTION, number=int(min(percent, 100) / 100 * FRACTION_WHOLE))
+
+    thread = threading.Thread(target=tell, name="fractions", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        over.set()
+        thread.join()

@@ -1,0 +1,56 @@
+"""DuckDB, set up so that a query reaches nothing but what is bound for it.
+
+Source: duckdb.org, "Securing DuckDB".
+"""
+
+from __future__ import annotations
+
+import duckdb
+
+from dwd.sql.core.frames import LANES
+from dwd.sql.core.statements import Limits
+
+SCHEME = "dwd"
+"""DuckDB may open only paths that begin with `dwd://`."""
+ACCOUNTED_SHARE = 0.7
+"""The share of a query's memory at which DuckDB spills. The rest is for what DuckDB does not count."""
+_SPILLS = "spills"
+
+
+def connect() -> duckdb.DuckDBPyConnection:
+    """Returns an empty database that has no threads yet."""
+    connection = duckdb.connect(
+        config={
+            "threads": 1,
+            "async_threads": 0,
+            "pin_threads": "off",
+            "autoinstall_known_extensions": False,
+            "autoload_known_extensions": False,
+            "allow_community_extensions": False,
+            "allow_persistent_secrets": False,
+            "python_enable_replacements": False,
+            "temp_directory": _SPILLS,
+            "temp_file_encryption": True,
+        }
+    )
+    connection.execute("SET allowed_directories = ?", [[f"{SCHEME}://"]])
+    connection.execute(
+        """
+        SET enable_external_access = false;
+        SET GLOBAL TimeZone = 'UTC';
+        SET errors_as_json = true;
+        SET enable_progress_bar = true;
+        SET enable_progress_bar_print = false;
+        SET progress_bar_time = 0;
+        """
+    )
+    return connection
+
+
+def lock(connection: duckdb.DuckDBPyConnection, limits: Limits) -> None:
+    """Sets the limits of one query. No setting can be changed afterwards."""
+    connection.execute("SET memory_limit = ?", [f"{int(limits.memory_bytes * ACCOUNTED_SHARE)}B"])
+    connection.execute("SET max_temp_directory_size = ?", [f"{limits.temporary_bytes}B"])
+    connection.execute("SET threads = ?", [limits.threads])
+    connection.execute("SET async_threads = ?", [min(limits.threads, LANES)])
+    connection.execute("SET lock_configuration = true")

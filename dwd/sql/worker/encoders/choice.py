@@ -1,0 +1,21 @@
+"""Picks the encoder that a statement asks for."""
+
+from __future__ import annotations
+
+from dwd.sql.core.errors import Failure
+from dwd.sql.core.statements import Encoding, Statement
+from dwd.sql.worker.encoders.arrow import ArrowEncoder
+from dwd.sql.worker.encoders.base import Encoder
+from dwd.sql.worker.encoders.lines import CsvEncoder, JsonEncoder
+
+
+def encoder_for(statement: Statement) -> Encoder:
+    match statement.encoding:
+        case Encoding.JSON:
+            return JsonEncoder()
+        case Encoding.CSV:
+            return CsvEncoder()
+        case Encoding.ARROW:
+            return ArrowEncoder()
+        case Encoding.POSTGRES:
+            raise Failure.NOT_SUPPORTED.error("rows cannot be written for PostgreSQL's clients")

@@ -1,0 +1,101 @@
+"""Turns whatever ends a query in a worker into an error of `dwd.sql.core.errors`, without internals."""
+
+from __future__ import annotations
+
+import json
+import re
+import traceback
+from contextlib import suppress
+from pathlib import Path
+
+import duckdb
+import pyarrow as pa
+
+from dwd.base.errors import KINDS, DwError
+from dwd.base.units import format_bytes
+from dwd.sql.core.errors import Failure
+from dwd.sql.core.statements import Limits
+from dwd.sql.worker.database import SCHEME
+
+ORIGIN_FRAMES = 8
+_REPORT = re.compile(r"(?P<kind>[A-Za-z ]{2,30}) Error: (?P<text>.*)", re.DOTALL)
+_INTERNALS = re.compile(
+    r"\s*(\nLINE \d+:|\nStack Trace:|\nAt:\n|Possible (fixes|solutions?):).*", re.DOTALL | re.IGNORECASE
+)
+_BY_KIND = {
+    "parser": Failure.SYNTAX,
+    "syntax": Failure.SYNTAX,
+    "binder": Failure.INVALID_QUERY,
+    "catalog": Failure.INVALID_QUERY,
+    "mismatch type": Failure.INVALID_QUERY,
+    "invalid type": Failure.INVALID_QUERY,
+    "parameter not resolved": Failure.INVALID_PARAMETER,
+    "parameter not allowed": Failure.INVALID_PARAMETER,
+    "conversion": Failure.CONVERSION,
+    "out of range": Failure.OUT_OF_RANGE,
+    "decimal": Failure.OUT_OF_RANGE,
+    "divide by zero": Failure.INVALID_DATA,
+    "invalid input": Failure.INVALID_DATA,
+    "invalid": Failure.INVALID_DATA,
+    "io": Failure.INVALID_FILE,
+    "serialization": Failure.INVALID_FILE,
+    "not implemented": Failure.NOT_SUPPORTED,
+}
+_BY_WORDS = (
+    (re.compile(r"Referenced column .* not found|does not have a column named"), Failure.NO_SUCH_COLUMN),
+    (re.compile(r"^Table with name|^Referenced table"), Failure.NO_SUCH_TABLE),
+    (re.compile(r"Function with name|^No function matches|^Could not choose a best"), Failure.NO_SUCH_FUNCTION),
+)
+_LOCKED = frozenset({"permission", "extension autoloading", "missing extension", "invalid configuration"})
+_OWN_MISTAKES = (ImportError, AttributeError, NameError)
+"""Their messages speak of code. Those of other exceptions may quote data."""
+
+
+def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
+    """Returns the error for the caller and, if it is a bug, its origin for the log."""
+    if isinstance(error, DwError) and type(error).__name__ in KINDS:
+        return error, ""
+    if isinstance(error, MemoryError):
+        return _out_of_memory(limits), ""
+    if isinstance(error, RecursionError):
+        return Failure.TOO_COMPLEX.error("the query or its data is nested too deeply"), ""
+    # An error in mid-result comes through Arrow, which keeps only its text.
+    report = _REPORT.match(str(error)) if isinstance(error, duckdb.Error | pa.ArrowException | OSError) else None
+    if report and (known := _of_duckdb(report["kind"].lower(), _sentences(report["text"]), limits)):
+        return known, ""
+    return Failure.INTERNAL.error("the query met a bug"), _origin(error, report["kind"] if report else "")
+
+
+def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
+    if kind == "out of memory" and "max_temp_directory_size" in text:
+        space = format_bytes(limits.temporary_bytes)
+        return Failure.TEMPORARY_SPACE.error(f"the query needs more than {space} of temporary space")
+    if kind == "out of memory" or (kind == "invalid" and "bad_alloc" in text):
+        return _out_of_memory(limits)
+    if kind == "io" and "duckdb_temp_" in text:
+        return Failure.TEMPORARY_SPACE.error("the node has no room for the query's temporary data")
+    if kind in _LOCKED or "configuration has been locked" in text:
+        return Failure.FORBIDDEN_FUNCTION.error("a query can reach no local file, extension or setting")
+    failure = _BY_KIND.get(kind)
+    if failure is Failure.INVALID_QUERY:
+        failure = next((finer for words, finer in _BY_WORDS if words.search(text)), failure)
+    return None if failure is None else failure.error(text)
+
+
+def _sentences(text: str) -> str:
+    """Returns DuckDB's message without the rewritten query, stack traces, and advice on settings."""
+    with suppress(ValueError, KeyError, TypeError):
+        text = str(json.JSONDecoder().raw_decode(text)[0]["exception_message"])
+    if "max_temp_directory_size" in text:
+        return text
+    return _INTERNALS.sub("", text).replace(f"{SCHEME}://", "").strip()
+
+
+def _out_of_memory(limits: Limits) -> DwError:
+    return Failure.OUT_OF_MEMORY.error(f"the query needs more than {format_bytes(limits.memory_bytes)}")
+
+
+def _origin(error: Exception, kind: str) -> str:
+    frames = list(traceback.walk_tb(error.__traceback__))[-ORIGIN_FRAMES:]
+    places = " < ".join(f"{Path(frame.f_code.co_filename).name}:{line}" for frame, line in reversed(frames))
+    return f"{type(error).__name__}({error if isinstance(error, _OWN_MISTAKES) else kind}) at {places}"

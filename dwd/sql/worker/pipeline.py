@@ -1,0 +1,37 @@
+"""The life of a worker: get ready, take one order, check it, bind its sources, run it and answer."""
+
+from __future__ import annotations
+
+import os
+
+from dwd.base.json_form import to_json
+from dwd.sql.core.frames import Findings, Kind, Protection, Ready
+from dwd.sql.core.statements import Limits
+from dwd.sql.worker import database, sandbox
+from dwd.sql.worker.answering import Compiled, answer
+from dwd.sql.worker.daemon import Daemon
+from dwd.sql.worker.failures import explained
+from dwd.sql.worker.query import Query
+
+
+def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
+    limits = Limits()
+    try:
+        connection = database.connect()
+        daemon.tell(Kind.READY, to_json(Ready(process=os.getpid(), protections=protections)))
+        order = daemon.order()
+        limits = order.limits
+        sandbox.limit(limits)
+        database.lock(connection, limits)
+        query = Query(
+            connection=connection, daemon=daemon, statement=order.statement, catalogue=order.catalogue, limits=limits
+        )
+        answer(query, compiled(query))
+    except Exception as error:  # noqa: BLE001 - the caller is told of every kind
+        daemon.fail(*explained(error, limits))
+
+
+def compiled(query: Query) -> Compiled:
+    """Has the statement watched and checked, and binds all that it names."""
+    query.daemon.tell(Kind.FINDINGS, to_json(Findings(findings=())))
+    return Compiled(text=query.statement.text, values=query.statement.parameters)

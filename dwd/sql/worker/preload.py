@@ -1,0 +1,60 @@
+"""Does once, in the template, what libraries do at their first use. A worker could not: it can import nothing.
+
+Hazard: nothing here may leave a thread or an open database behind, because the template forks.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import gc
+import importlib
+import socket
+from decimal import Decimal
+
+from dwd.base.json_form import to_json
+from dwd.sql.core.catalogue import Catalogue
+from dwd.sql.core.frames import Failed, Found, Ready
+from dwd.sql.core.statements import Encoding, Limits, Statement
+from dwd.sql.worker import database
+from dwd.sql.worker.answering import answer
+from dwd.sql.worker.daemon import Daemon
+from dwd.sql.worker.pipeline import compiled
+from dwd.sql.worker.query import Query
+
+_IMPORTED_LATE = (
+    "encodings.latin_1",
+    "encodings.utf_16",
+    "encodings.unicode_escape",
+    "pyarrow.dataset",
+    "uuid",
+    "zoneinfo",
+)
+_VALUES = (Decimal(1), dt.datetime(2000, 1, 1, tzinfo=dt.UTC), dt.time(), dt.timedelta(), b"", 1.0, "", None, (1,))
+
+
+def preload() -> None:
+    for module in _IMPORTED_LATE:
+        importlib.import_module(module)
+    to_json(Ready(process=0, protections=frozenset()))
+    to_json(Found(files=()))
+    to_json(Failed(kind="", code="", message="", hint="", fields={}))
+    _rehearse()
+    gc.collect()
+    gc.freeze()  # a collection in a worker would copy every page that holds an object
+
+
+def _rehearse() -> None:
+    """Runs a query in each encoding. Its answers stay in a socket that nobody reads."""
+    line, unread = socket.socketpair()
+    with line, unread, database.connect() as connection:
+        for encoding in (Encoding.JSON, Encoding.CSV, Encoding.ARROW):
+            statement = Statement(
+                text="SELECT ?, ?, ?, ?, ?, ?, ?, ?, ?",
+                parameters={str(number): value for number, value in enumerate(_VALUES, 1)},
+                encoding=encoding,
+            )
+            daemon = Daemon(line, ())
+            query = Query(
+                connection=connection, daemon=daemon, statement=statement, catalogue=Catalogue(), limits=Limits()
+            )
+            answer(query, compiled(query))
