@@ -25,7 +25,7 @@ from dwd.objects.core.names import NEW_KEY
 from dwd.objects.encryption import NOT_ENCRYPTED
 from dwd.objects.judging import judged
 from dwd.objects.upload import Target, Upload
-from dwd.objects.values import as_copied
+from dwd.objects.values import ObjectHeaders, as_copied
 from dwd.observability.metrics import Audience, counter
 
 _RESOLVED = counter(
@@ -74,7 +74,7 @@ class Case:
         if inline is not None:
             sealer = self.context.keys.bucket(self.row).inline
             inline = sealer.seal(sealer.open(inline, context=owner_of(bucket, lost.key)), context=owner_of(bucket, key))
-        await self._close(replace(self._command(Keep.BOTH), suffix=suffix, inline=inline, sealing=sealing), deadline)
+        await self._close(replace(self._command(Keep.BOTH, suffix=suffix), inline=inline, sealing=sealing), deadline)
 
     async def keep_merged(self, data: bytes, like: ObjectRow, *, deadline: float) -> None:
         """Replaces both sides with at most one block of bytes, described and encrypted `like` one of them."""
@@ -88,10 +88,12 @@ class Case:
         inline, sealing = protection.seal(stored.inline)
         (block,) = stored.blocks or (None,)
         merged = MergedObject(size=stored.size, etag=stored.etag, headers=encode_headers(headers), block=block)
-        command = replace(self._command(Keep.MERGED), merged=merged, inline=inline, sealing=sealing)
+        command = replace(self._command(Keep.MERGED, headers=headers), merged=merged, inline=inline, sealing=sealing)
         await upload.named_by(self._close(command, deadline))
 
-    def _command(self, keep: Keep) -> CloseConflict:
+    def _command(self, keep: Keep, *, suffix: str = "", headers: ObjectHeaders | None = None) -> CloseConflict:
+        """The lock is that of the version which is written. That has the loser's headers, unless others are given."""
+        tags = (headers or decode_headers(self.record.loser_row.headers)).tags
         return CloseConflict(
             bucket=self.row.name,
             key=self.record.key,
@@ -100,9 +102,10 @@ class Case:
             dot=self.record.loser.dot,
             seen=self.record.seen,
             keep=keep,
+            suffix=suffix,
             who=self.who,
             automatic=self.automatic,
-            lock=lock_for(self.context, self.row, self.record.key, DEFAULT),
+            lock=lock_for(self.context, self.row, self.record.key + suffix, replace(DEFAULT, tags=tags)),
         )
 
     async def _close(self, command: CloseConflict, deadline: float) -> Receipt:

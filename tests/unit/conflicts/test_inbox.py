@@ -6,9 +6,12 @@ import os
 
 import pytest
 
+from dwd.base.classification import DataClass, Retention
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from dwd.base.limits import BLOCK_BYTES
-from dwd.base.versions import Versioning
+from dwd.base.versions import LockMode, Versioning
+from dwd.classification.classifying import Classifier
+from dwd.classification.core.changes import Selector
 from dwd.conflicts import inbox
 from dwd.conflicts.deciding import Case
 from dwd.meta.core.control.rows import Role
@@ -89,6 +92,16 @@ async def test_keeping_both_overwrites_nothing(world: World, monkeypatch: pytest
     await world.converge()
     assert {key: await everywhere(world, moved[key]) for key in lost} == lost
     assert [await everywhere(world, key) for key in ("a", "b", "a.old")] == [b"won", b"won", b"other"]
+
+
+async def test_version_that_a_decision_writes_is_retained_as_its_tags_ask(world: World) -> None:
+    eu, us = world.sites
+    await clash(world, (eu, "k", b"lost"), (us, "k", b"won"), headers=ObjectHeaders(tags={"kind": "chart"}))
+    classifier = Classifier(us.parts.objects)
+    await classifier.label(BUCKET, Selector(tag=("kind", "chart")), DataClass.INTERNAL, lower=False)
+    await classifier.retain(BUCKET, Retention(data_class=DataClass.INTERNAL, seconds=86_400), shorten=False)
+    moved = (await call(us, "ResolveConflict", key="k", keep="both")).new_key
+    assert (await us.objects.head(USER, BUCKET, moved, deadline=soon())).lock.mode is LockMode.COMPLIANCE
 
 
 async def test_deleted_bucket_returns_for_a_record_that_its_deleter_had_not_seen(world: World) -> None:
