@@ -63,7 +63,8 @@ class Enforcer:
             return None
         guard = switches.guard(request.bucket)
         waiting = None if request.door is Door.S3 else self._session(request, guard, switches)
-        if waiting is None and guard and request.effect is Effect.WRITE and self._view.bucket(request.bucket) is None:
+        writes = request.effect is Effect.WRITE and request.who  # a stranger is refused whatever control says
+        if waiting is None and guard and writes and self._view.bucket(request.bucket) is None:
             waiting = self._learn_of(request.bucket)
         if waiting is not None:
             return self._later(waiting, request, guard, switches)

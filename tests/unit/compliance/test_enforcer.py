@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from dwd.base.compliance import CheckId, Framework, Scope
 from dwd.compliance.core.grants import GrantRole, Holder, Purpose
 from dwd.doors.request import Door, Effect
@@ -59,3 +61,11 @@ async def test_write_needs_encryption_and_a_checksum_and_no_bucket_opts_out(clin
     assert await clinic.refused(by_jane(Effect.WRITE, action="PutObject", headers=unsigned)) == CheckId.VALIDATION
     for said in ({"content-md5": "x"}, {"x-amz-trailer": "x-amz-checksum-crc32"}, {"x-amz-content-sha256": "ab"}):
         assert not await clinic.refused(by_jane(Effect.WRITE, action="PutObject", headers=unsigned | said))
+
+
+async def test_stranger_who_writes_to_invented_buckets_asks_nothing_of_control(
+    clinic: Clinic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await clinic.enable(Scope(framework=Framework.HIPAA))
+    monkeypatch.setattr(clinic.meta, "read", None)
+    assert await clinic.refused(by_jane(Effect.WRITE, who="", credential="", bucket="invented")) == CheckId.ANONYMOUS
