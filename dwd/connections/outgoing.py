@@ -74,6 +74,10 @@ class Reach:
         return socket.socket(family, kind, protocol)
 
 
+ANYWHERE = Reach(networks=_networks("0.0.0.0/0", "::/0"))
+"""Permits whatever a site may route, and so refuses only what no `Reach` permits."""
+
+
 class AddressRefused(PermissionError):
     """Is an OSError, so that aiohttp goes on to the next address of the name."""
 

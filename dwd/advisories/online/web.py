@@ -1,7 +1,7 @@
 """Fetches documents from the services of advisories.
 
 Their addresses come from a node's own file or from dwctl's command line, never from a call. So they may be private
-ones, and the proxy of the environment is used, as pip-audit uses it.
+ones, and the proxy of the environment is used, as pip-audit uses it. The guard of addresses then sees the proxy's.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ import aiohttp
 
 from dwd.base.errors import Unavailable
 from dwd.base.units import KIB, MIB
-from dwd.connections.outgoing import failure_of
+from dwd.connections.outgoing import ANYWHERE, failure_of
+from dwd.connections.tls import client_context
 
 ANSWER_BYTES_MAX = 16 * MIB
 ATTEMPTS = 4
@@ -47,9 +48,11 @@ async def fetch(url: str, query: Mapping[str, str], patience: Patience) -> bytes
 async def _get(url: str, query: Mapping[str, str], seconds: float) -> tuple[int, bytes]:
     body = bytearray()
     try:
+        tls = await asyncio.to_thread(client_context)
+        connector = aiohttp.TCPConnector(ssl=tls, socket_factory=ANYWHERE.open_socket)
         async with (
             asyncio.timeout(seconds),
-            aiohttp.ClientSession(trust_env=True) as session,
+            aiohttp.ClientSession(connector=connector, trust_env=True) as session,
             session.get(url, params=query, allow_redirects=False) as answer,
         ):
             async for piece in answer.content.iter_chunked(64 * KIB):

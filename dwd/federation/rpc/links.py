@@ -6,6 +6,7 @@ operators may do is served here. A channel to a region trusts that region's auth
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -14,9 +15,10 @@ import grpc
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError, Unavailable
+from dwd.base.errors import DwError, PermissionDenied, Unavailable
 from dwd.base.numbers import parse_number
 from dwd.base.regions import Federation, Region
+from dwd.connections.outgoing import ANYWHERE, permitted_addresses
 from dwd.federation.admission import APPLY, SERVICE, RegionAdmission
 from dwd.federation.messages import Application, CharterNews, Greeting
 from dwd.federation.ports import A, Ask, R
@@ -132,20 +134,23 @@ class GrpcLinks:
         metadata = ((EPOCH, str(0 if federation is None else federation.own.epoch)),)
         trouble = ""
         for address in self._in_turn(self._addresses(region)):
-            channel = self._channel(_Way(region.authorities, address, request.bulk))
-            method: Any = channel.unary_unary(f"/{SERVICE}/{type(request).__name__}")
-            seconds = deadline - self._clock.monotonic()
-            try:
-                answer = await call(method, encoded, seconds=seconds, mutation=False, metadata=metadata)
-            except DwError as error:
-                if not (error.retryable and error.code.startswith("rpc.")):
-                    raise
-                if seconds > 0:
-                    self._shunned[address] = self._clock.monotonic() + SHUNNED_SECONDS
-                trouble = trouble or f"{address}: {error.code.removeprefix('rpc.')}"
-            else:
-                found: A = decode_value(answer_of(type(request)), answer)
-                return found
+            way, had_seconds = _Way(region.authorities, address, request.bulk), deadline - self._clock.monotonic()
+            why = "" if way in self._channels else await _hindrance(address, had_seconds)
+            if not why:
+                method: Any = self._channel(way).unary_unary(f"/{SERVICE}/{type(request).__name__}")
+                seconds = deadline - self._clock.monotonic()
+                try:
+                    answer = await call(method, encoded, seconds=seconds, mutation=False, metadata=metadata)
+                except DwError as error:
+                    if not (error.retryable and error.code.startswith("rpc.")):
+                        raise
+                    why = error.code.removeprefix("rpc.")
+                else:
+                    found: A = decode_value(answer_of(type(request)), answer)
+                    return found
+            if had_seconds > 0:
+                self._shunned[address] = self._clock.monotonic() + SHUNNED_SECONDS
+            trouble = trouble or f"{address}: {why}"
         raise Unavailable(
             "federation.unreachable",
             f"region {region.name} does not answer ({trouble})",
@@ -157,6 +162,8 @@ class GrpcLinks:
 
         TLS shows the cluster. Only that listener refuses one of its own nodes with the codes of `RegionAdmission`.
         """
+        if why := await _hindrance(address, KNOCK_SECONDS):
+            return why
         code = ""
         async with _dial(address, self._credential) as channel:
             method: Any = channel.unary_unary(f"/{SERVICE}/{Greeting.__name__}")
@@ -196,6 +203,9 @@ async def apply_with(token: JoinToken, application: Application, clock: Clock, *
     """Takes up an invitation at the region that made it. Raises what that answers, or Unavailable."""
     trouble: DwError = Unavailable("federation.unreachable", "the token names no address")
     for address in token.addresses:
+        if why := await _hindrance(address, deadline - clock.monotonic()):
+            trouble = _inviter_silent(address, why)
+            continue
         async with _dial(address, token.credential) as channel:
             method: Any = channel.unary_unary(APPLY)
             try:
@@ -204,16 +214,33 @@ async def apply_with(token: JoinToken, application: Application, clock: Clock, *
                     CharterNews, await call(method, encode_value(application), seconds=seconds, mutation=False)
                 )
             except Unavailable as error:
-                trouble = _inviter_silent(address, error) if error.code.startswith("rpc.") else error
+                silent = error.code.startswith("rpc.")
+                trouble = _inviter_silent(address, error.code.removeprefix("rpc.")) if silent else error
     raise trouble
 
 
-def _inviter_silent(address: str, error: DwError) -> Unavailable:
+def _inviter_silent(address: str, why: str) -> Unavailable:
     return Unavailable(
         "federation.unreachable",
-        f"the inviting region does not answer ({address}: {error.code.removeprefix('rpc.')})",
+        f"the inviting region does not answer ({address}: {why})",
         hint="see that `regions` in its section [listen] leads there; after a change of its endpoints, invite anew",
     )
+
+
+async def _hindrance(address: str, seconds: float) -> str:
+    """Returns why an address is not to be dialled, or nothing.
+
+    gRPC resolves a name once more. Whoever answers otherwise then gets a TLS handshake, and no request.
+    """
+    host, _, port = address.rpartition(":")
+    try:
+        async with asyncio.timeout(seconds):
+            await permitted_addresses(host.strip("[]"), parse_number(port) or 0, ANYWHERE)
+    except (PermissionDenied, Unavailable) as error:
+        return error.message
+    except TimeoutError:
+        return "deadline"
+    return ""
 
 
 def _dial(address: str, credential: Credential) -> grpc.aio.Channel:

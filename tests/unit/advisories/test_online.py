@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 import os
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ from dwd.advisories.core.values import Component, Scan
 from dwd.advisories.online import web
 from dwd.advisories.online.asking import Online, ask
 from dwd.base.advisories import Severity
+from dwd.base.errors import Unavailable
 from tests.twins.advisory_sources import CRITICAL, LOW, Sources, cve, osv, serving
 from tests.twins.waiting import until
 
@@ -102,6 +104,12 @@ async def test_scan_is_unknown_when_pip_audit_misbehaves(
 ) -> None:
     found = await scanned(sources, programs(tmp_path, audit), KIT)
     assert (found.verdict, found.doubts) == ("unknown", (f"asking OSV through pip-audit failed: {said}",))
+
+
+async def test_source_at_a_forbidden_address_is_never_called(sources: Sources, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("no_proxy", "*")
+    with pytest.raises(Unavailable, match=os.strerror(errno.EACCES).lower()):  # Linux would take it for this machine
+        await web.fetch(f"{sources.url.replace('127.0.0.1', '0.0.0.0')}/nvd", {}, web.Patience())
 
 
 async def test_name_that_is_an_option_never_reaches_pip(sources: Sources, tmp_path: Path) -> None:

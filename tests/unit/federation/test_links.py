@@ -129,6 +129,14 @@ async def test_next_endpoint_is_asked_when_one_is_dead(eu: Listening) -> None:
         assert (await eu.asked(node_of(US), HELLO, also=(f"127.0.0.1:{dead.getsockname()[1]}",))).revision == 2
 
 
+async def test_endpoint_at_a_forbidden_address_is_never_dialled(eu: Listening) -> None:
+    allowed, eu.address = eu.address, eu.address.replace("127.0.0.1", "0.0.0.0")
+    with pytest.raises(Unavailable, match="is not allowed"):
+        await eu.asked(node_of(US), HELLO)
+    assert "is not allowed" in await eu.links.knock(eu.address)
+    assert (await eu.asked(node_of(US), HELLO, also=(allowed,))).revision == 2
+
+
 async def test_an_endpoint_passes_only_when_it_leads_to_the_own_cluster(
     eu: Listening, monkeypatch: pytest.MonkeyPatch
 ) -> None:
