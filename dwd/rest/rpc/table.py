@@ -150,7 +150,8 @@ def _handler(method: MethodDescriptor, behaviour: Callable[[Any, Any], Any]) -> 
         await exchange.means.seam.admit(exchange.request)
         if method.server_streaming:
             lines = _lines(exchange, behaviour(request, None))
-            await anext(lines)
+            with serving(exchange.means.seam, exchange.request):
+                await anext(lines)
             return Reply(headers={"Content-Type": JSON_LINES}, stream=lines)
         with calling(exchange.bearer.peer), serving(exchange.means.seam, exchange.request):
             answer = await behaviour(request, None)

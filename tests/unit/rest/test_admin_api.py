@@ -16,6 +16,9 @@ from dwd.admin import bucket_rules
 from dwd.admin.access import METHODS, PREFIX
 from dwd.admin.rpc.validation import ValidationServicer
 from dwd.base.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
+from dwd.doors.current import changed
+from dwd.doors.request import Request
+from dwd.doors.seam import Seam
 from dwd.meta.core.control.api_token_rows import TokenRole
 from dwd.node.servicers import servicers
 from dwd.objects.core.content_judge import DOCUMENT_BYTES_MAX
@@ -73,6 +76,7 @@ class JobsServicer:  # methods are named as gRPC names them
         raise Unavailable("meta.unavailable", f"node n3 does not answer for {request.job}", hint="start n3")
 
     async def WatchJob(self, request: pb.WatchJobRequest, _context: Any) -> AsyncIterator[pb.JobInfo]:  # noqa: N802
+        changed("watched", "", request.job)
         try:
             for one in self.told:
                 if isinstance(one, Exception):
@@ -228,6 +232,14 @@ async def test_stream_is_a_line_for_each_answer_and_says_why_it_ended(api: Rest,
     assert (last["error"]["code"], last["error"]["status"]) == ("job.fenced", 409)
     jobs.told = [NotFound("job.not_found", "no such job")]
     assert (await api.call("GET", "/api/v1/jobs/j1:watch")).status == 404
+
+
+async def test_method_that_streams_adds_to_the_record_of_its_request(jobs: JobsServicer) -> None:
+    seam, seen, jobs.told = Seam(), list[Request](), ["running", Conflict("job.fenced", "another runner took it")]
+    seam.observers.append(seen.append)
+    async with rest(more=admin_endpoints([jobs]), seam=seam) as api:
+        await api.call("GET", "/api/v1/jobs/j1:watch", token=api.tokens.add(TokenRole.ADMIN))
+    assert [one.after for one in seen] == ["watched=j1"]
 
 
 async def test_stream_ends_when_its_client_is_gone(api: Rest, jobs: JobsServicer) -> None:
