@@ -22,9 +22,12 @@ from dwd.custody.exporting import export
 
 
 async def package(
-    context: AdminContext, frameworks: Sequence[Framework], period: Period, origin: Origin
+    context: AdminContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncGenerator[bytes, None]:
-    """Yields the zip file. A source that fails ends the stream, so a package is whole or has no seal."""
+    """Yields the zip file. A source that fails ends the stream, so a package is whole or has no seal.
+
+    `reporting` is held while a report is made, and not while the client takes it.
+    """
     reader, books = context.custody.history.reader, await asyncio.to_thread(library)
     heading = {
         "notice": NOTICE,
@@ -37,23 +40,25 @@ async def package(
             "reports/": "The reports of the frameworks.",
         },
     }
-    members = _members(context, frameworks, period, origin)
+    members = _members(context, frameworks, period, origin, reporting)
     async with aclosing(packed(members, heading, reader.sign, unix_ms=origin.made_unix_ms)) as pieces:
         async for piece in pieces:
             yield piece
 
 
 async def _members(
-    context: AdminContext, frameworks: Sequence[Framework], period: Period, origin: Origin
+    context: AdminContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncIterator[Member]:
     yield Member(name=TRAIL, content=partial(_trail, context, period))
     for name, source in SOURCES.items():
         async for member in source(context, period, library().evidence[name].path):
             yield member
     for framework in frameworks:
-        made = await reports.report(context, Scope(framework=framework), period, origin)
-        for form in FORMS:
-            yield holding(f"reports/{framework}.{form}", await reports.signed_file(context, made, form))
+        async with reporting:
+            made = await reports.report(context, Scope(framework=framework), period, origin)
+            files = {form: await reports.signed_file(context, made, form) for form in FORMS}
+        for form, content in files.items():
+            yield holding(f"reports/{framework}.{form}", content)
 
 
 async def _trail(context: AdminContext, period: Period) -> AsyncGenerator[bytes, None]:

@@ -68,7 +68,7 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
         origin = self._origin(context)
         period = period_of(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
         with self._packing():
-            async with aclosing(package(self._context, frameworks, period, origin)) as pieces:
+            async with aclosing(package(self._context, frameworks, period, origin, self._reporting)) as pieces:
                 async for piece in pieces:
                     yield pb.EvidencePiece(data=piece)
 
