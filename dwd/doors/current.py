@@ -24,6 +24,11 @@ def serving(seam: Seam, request: Request) -> Iterator[None]:
         _current.reset(before)
 
 
+def is_serving() -> bool:
+    """Returns whether `changed` is heard. Where it is not, nobody needs to find out what was there before."""
+    return _current.get(None) is not None
+
+
 def changed(name: str, before: object, after: object) -> None:
     """Notes that the request has changed a setting or a policy. Neither value may hold a secret."""
     if (current := _current.get(None)) is None:

@@ -14,7 +14,7 @@ from dwd.base.pacts import not_offered
 from dwd.base.redaction import redact_text
 from dwd.base.replication import REPLICATION
 from dwd.base.versions import Versioning
-from dwd.doors.current import changed
+from dwd.doors.current import changed, is_serving
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_VERSION, SUSPENDED, VERSIONING
 from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
@@ -89,11 +89,14 @@ async def keep_document(
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
     if federation and pact and (what := hindrance(federation.charter, pact, {kind: document})):
         raise not_offered(bucket, what)
-    before = await kept_document(context, bucket, kind, deadline=deadline)
+    before = replaces
+    if before is None and is_serving():
+        before = await kept_document(context, bucket, kind, deadline=deadline)
     await context.meta.set_bucket_document(
         bucket, kind, document, fenced=kind in FENCED, replaces=replaces, deadline=deadline
     )
-    changed(kind, _told(kind, before), _told(kind, document))
+    if before is not None:
+        changed(kind, _told(kind, before), _told(kind, document))
     await fresh_bucket(context, bucket, deadline=deadline)
 
 

@@ -10,7 +10,7 @@ from dwd.access.facts import NOTHING_SAID, Said, hold_said, retention_said
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.versions import CURRENT, LATEST, Lock, Versioning
-from dwd.doors.current import changed
+from dwd.doors.current import changed, is_serving
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
@@ -178,7 +178,8 @@ async def lock_version(
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
     name = wanted_version(at.row, version)
     majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
-    old = (await context.meta.read(HeadObject(bucket=bucket, key=key, version=name), deadline=deadline)).object
+    query = HeadObject(bucket=bucket, key=key, version=name)
+    old = (await context.meta.read(query, deadline=deadline)).object if is_serving() else None
     receipt = await propose(
         context,
         at.row,
