@@ -24,7 +24,7 @@ from dwd.compliance.checks.data import DataChecks
 from dwd.compliance.checks.table import class_checks, own_checks
 from dwd.compliance.checks.trail import TrailChecks
 from dwd.compliance.enforcer import Enforcer
-from dwd.compliance.guards import is_under_a_framework
+from dwd.compliance.guards import switches_of
 from dwd.compliance.parts import ComplianceParts
 from dwd.compliance.register import Register
 from dwd.compliance.rounds import Rounds
@@ -71,7 +71,7 @@ def _crypto(background: Background) -> CryptoChecks:
     essentials, meta = background.essentials, background.metadata.client
     ages = KeyAges(meta, essentials.clock, lambda: background.network.certificate.standing().life)
     essentials.seam.checks.append(
-        lambda request: ages.check(request) if is_under_a_framework(meta.view, request.bucket) else None
+        lambda request: ages.check(request) if CheckId.KEY_AGE in switches_of(meta.view).guard(request.bucket) else None
     )
     return CryptoChecks(
         ages=ages,
