@@ -58,7 +58,10 @@ class Api:
             return await calls.unary(self._seam, call, _request(method, fields), behaviour)
 
     async def look(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
-        """Does what `call` does, for a method that changes nothing and answers all of one role alike."""
+        """Calls a method that changes nothing. Raises as `call` does.
+
+        A look at the cluster's state passes no check of the seam, and all viewers of one role share its answer.
+        """
         if calls.effect_of(method) is not Effect.LOOK:  # each look at objects is checked and recorded by itself
             return await self.call(peer, role, method, fields)
         key = role, method, _request(method, fields).SerializeToString(deterministic=True)
