@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 
 from dwd.sql.core.catalogue import Table, View
 from dwd.sql.core.statements import Mode, Value
+from dwd.sql.guard.edits import Edit, origin
 
 Node: TypeAlias = dict[str, Any]
 """A node of DuckDB's own syntax tree, as `json_serialize_sql` writes it. Fields that are empty are left out."""
@@ -18,11 +19,11 @@ class Vocabulary:
     """The names that a dialect adds to those of the catalogue. All are in lower case."""
 
     qualifiers: frozenset[tuple[str, ...]] = frozenset()
-    """What may stand before a table or view of the catalogue, such as ("public",). The guard takes it away."""
+    """What may stand before a table or view of the catalogue, such as ("public",). The guard makes it "main"."""
     relations: frozenset[tuple[str, ...]] = frozenset()
     """Further tables, in each way that they may be written, such as ("pg_catalog", "pg_class") and ("pg_class",)."""
     functions: frozenset[str] = frozenset()
-    """Refused functions that the dialect has replaced with harmless ones, such as "current_setting"."""
+    """Refused functions that the dialect has replaced with harmless ones. They are allowed without a qualifier."""
     table_functions: frozenset[str] = frozenset()
 
 
@@ -37,15 +38,6 @@ class Read:
     """By name in lower case. Whoever binds the files judges names and values."""
     position: int
     """Where the call stands in the caller's text, for errors."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Edit:
-    """Puts `text` in the place of the characters from `start` up to `end` of the caller's text."""
-
-    start: int
-    end: int
-    text: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,11 +64,4 @@ class Checked:
 
     def position(self, offset: int) -> int:
         """Turns a byte offset into `text`, as DuckDB's errors give it, into a position in the caller's text."""
-        index = len(self.text.encode()[:offset].decode(errors="ignore"))
-        for edit in self.edits:
-            if index < edit.start:
-                break
-            if index < edit.start + len(edit.text):
-                return edit.start + 1
-            index += edit.end - edit.start - len(edit.text)
-        return index + 1
+        return origin(self.text, self.edits, offset) + 1

@@ -1,0 +1,113 @@
+"""Cuts text into tokens by DuckDB's rules, in linear time. It never fails, so it also serves for hostile fragments.
+
+Hazard: the guard does not rest on this agreeing with DuckDB. DuckDB's own parser has the last word on what runs.
+"""
+
+from __future__ import annotations
+
+import re
+import string
+from collections.abc import Iterator
+from enum import Enum, auto
+from typing import NamedTuple
+
+
+class Kind(Enum):
+    """The kinds of tokens. White space is none."""
+
+    WORD = auto()
+    QUOTED = auto()
+    STRING = auto()
+    NUMBER = auto()
+    PARAMETER = auto()
+    COMMENT = auto()
+    SIGN = auto()
+
+
+class Token(NamedTuple):
+    """The characters of a text from `start` up to `end`."""
+
+    kind: Kind
+    text: str
+    start: int
+    end: int
+    closed: bool = True
+    """False for a string, a quoted name or a block comment that the text ends in."""
+
+    @property
+    def word(self) -> str:
+        """A word in lower case, or a sign. It is empty for all other tokens."""
+        return fold(self.text) if self.kind is Kind.WORD or self.kind is Kind.SIGN else ""
+
+    @property
+    def name(self) -> str:
+        """The name that a word or a quoted name stands for, in lower case."""
+        if self.kind is Kind.QUOTED:
+            return fold(self.text[1:-1].replace(self.text[0] * 2, self.text[0]))
+        return fold(self.text) if self.kind is Kind.WORD else ""
+
+
+_SPACES = r" \t-\r\u00a0\u2000-\u200f\u202f\u205f\u2060\u3000\ufeff"
+_LETTER = rf"(?:[A-Za-z_]|[^\x00-\x7f{_SPACES}])"
+_TOKEN = re.compile(
+    rf"""[{_SPACES}]*+(?:
+      (?P<line>--[^\r\n]*+)
+    | (?P<block>/\*)
+    | (?P<escaped>[eE]'(?:[^'\\]++|\\.?|'')*+(?P<escaped_end>')?)
+    | (?P<string>[xXbBnN]?'(?:[^']++|'')*+(?P<string_end>')?)
+    | (?P<quoted>"(?:[^"]++|"")*+(?P<quoted_end>")?)
+    | (?P<ticked>`(?:[^`]++|``)*+(?P<ticked_end>`)?)
+    | (?P<dollars>\$(?:{_LETTER}(?:{_LETTER}|[0-9])*+)?\$)
+    | (?P<parameter>\?[0-9]*+|\$(?:[0-9]++|{_LETTER}(?:{_LETTER}|[0-9])*+))
+    | (?P<number>(?:[0-9][0-9_]*+(?:\.[0-9_]*+)?|\.[0-9][0-9_]*+)(?:[eE][+-]?[0-9]++)?)
+    | (?P<word>{_LETTER}(?:{_LETTER}|[0-9$])*+)
+    | (?P<sign><=>|<>|!=|<=|>=|==|=>|:=|::|\|\||&&|->>|->|.)
+    )""",
+    re.VERBOSE | re.DOTALL,
+)
+_KINDS = {
+    "line": Kind.COMMENT,
+    "block": Kind.COMMENT,
+    "escaped": Kind.STRING,
+    "string": Kind.STRING,
+    "dollars": Kind.STRING,
+    "quoted": Kind.QUOTED,
+    "ticked": Kind.QUOTED,
+    "parameter": Kind.PARAMETER,
+    "number": Kind.NUMBER,
+    "word": Kind.WORD,
+    "sign": Kind.SIGN,
+}
+_COMMENT_EDGE = re.compile(r"/\*|\*/")
+_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
+
+
+def tokens(text: str) -> Iterator[Token]:
+    """Yields the tokens of a text, comments too."""
+    at = 0
+    while match := _TOKEN.match(text, at):
+        group = match.lastgroup or "sign"
+        start, at = match.span(group)
+        closed = True
+        if group == "block":
+            at, closed = _end_of_comment(text, at)
+        elif group == "dollars":
+            found = text.find(match[group], at)
+            at, closed = (found + at - start, True) if found >= 0 else (len(text), False)
+        elif group in ("escaped", "string", "quoted", "ticked"):
+            closed = match[f"{group}_end"] is not None
+        yield Token(_KINDS[group], text[start:at], start, at, closed)
+
+
+def fold(name: str) -> str:
+    """Returns a name as DuckDB compares it: only the letters of ASCII have a case."""
+    return name.lower() if name.isascii() else name.translate(_LOWER)
+
+
+def _end_of_comment(text: str, at: int) -> tuple[int, bool]:
+    depth = 1
+    for edge in _COMMENT_EDGE.finditer(text, at):
+        depth += 1 if edge[0] == "/*" else -1
+        if not depth:
+            return edge.end(), True
+    return len(text), False
