@@ -22,8 +22,28 @@ SQLGLOT_NODES_MAX = 10_000
 
 _QUERIES = frozenset({"select", "with", "from", "values", "table", "describe", "desc", "summarize", "pivot", "unpivot"})
 _WRITES = frozenset(
-    "alter analyze checkpoint comment create delete drop force grant import insert merge refresh reindex replace "
-    "revoke truncate update upsert vacuum".split()
+    [
+        "alter",
+        "analyze",
+        "checkpoint",
+        "comment",
+        "create",
+        "delete",
+        "drop",
+        "force",
+        "grant",
+        "import",
+        "insert",
+        "merge",
+        "refresh",
+        "reindex",
+        "replace",
+        "revoke",
+        "truncate",
+        "update",
+        "upsert",
+        "vacuum",
+    ]
 )
 _FILES = "read('bucket/prefix/*.parquet') reads objects, and dwctl sql writes results as CSV, JSON or Arrow"
 _EXTENSIONS = "Parquet, CSV, JSON and time zones are built in, and nothing else can be loaded"
@@ -39,7 +59,7 @@ _UNSUPPORTED = {
 }
 _WRITING_NODES = (exp.Insert, exp.Update, exp.Delete, exp.Merge, exp.Copy, exp.Create, exp.Drop, exp.Into, exp.Lock)
 _TABLE_INFO = (
-    'SELECT (row_number() OVER () - 1)::INTEGER AS cid, column_name AS name, column_type AS type, "null" = \'NO\' AS '
+    "SELECT (row_number() OVER () - 1)::INTEGER AS cid, column_name AS name, column_type AS type, \"null\" = 'NO' AS "
     '"notnull", "default" AS dflt_value, false AS pk FROM (DESCRIBE '
 )
 TABLE_NAMES = "tables"
@@ -63,6 +83,7 @@ class Query:
 
 def one_query(text: str) -> Query:
     """Returns the query of a text. Raises a DwError for all that is not exactly one statement that only reads."""
+    _check_characters(text)
     found = _one_statement(text)
     words = [token.word for token in found]
     if words in (["show", "tables"], ["pragma", "show_tables"]):
@@ -78,10 +99,14 @@ def one_query(text: str) -> Query:
         raise _refusal(first)
     found = found[skipped:]
     _refuse_writing_parts(text, found)
-    return Query(tokens=found, edits=(Edit(0, found[0].start), Edit(found[-1].end, len(text))), explain=explain)
+    edits = [Edit(0, found[0].start), Edit(found[-1].end, len(text))]
+    if first.word in ("describe", "desc", "summarize") and words[skipped + 1 : skipped + 3] == ["read", "("]:
+        # DuckDB describes a table or a query, and a call is neither.
+        edits.append(Edit(first.end, first.end, " FROM"))
+    return Query(tokens=found, edits=tuple(edits), explain=explain)
 
 
-def _one_statement(text: str) -> list[Token]:
+def _check_characters(text: str) -> None:
     try:
         size = len(text.encode())
     except UnicodeEncodeError as error:
@@ -90,6 +115,9 @@ def _one_statement(text: str) -> list[Token]:
         raise Failure.TOO_LONG.error(f"the text has {size:,} bytes, and {TEXT_BYTES_MAX:,} are allowed")
     if "\0" in text:
         raise Failure.INVALID_TEXT.error("the text holds a zero byte", position=text.index("\0") + 1)
+
+
+def _one_statement(text: str) -> list[Token]:
     found: list[Token] = []
     depth, ended = 0, False
     for token in tokens(text):
@@ -131,7 +159,9 @@ def _refusal(first: Token) -> DwError:
         hint = "PRAGMA show_tables, PRAGMA table_info(NAME) and PRAGMA version are"
         return Failure.NOT_SUPPORTED.error("this PRAGMA is not supported", hint=hint, position=at)
     if word == "show":
-        return Failure.NOT_SUPPORTED.error("this SHOW is not supported", hint="use SHOW TABLES or DESCRIBE", position=at)
+        return Failure.NOT_SUPPORTED.error(
+            "this SHOW is not supported", hint="use SHOW TABLES or DESCRIBE", position=at
+        )
     hint = "a query begins with SELECT, WITH, FROM, VALUES, DESCRIBE or SUMMARIZE"
     return Failure.SYNTAX.error("no query begins here", hint=hint, position=at)
 

@@ -53,4 +53,4 @@ def values_of(names: Sequence[str], statement: Statement) -> dict[str, Value]:
 
 
 def _is_number(name: str) -> bool:
-    return name.isascii() and name.isdigit() and len(name) < 20  # noqa: PLR2004 - more digits than any integer has
+    return name.isascii() and name.isdigit() and len(name) < 20

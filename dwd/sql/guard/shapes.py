@@ -1,0 +1,173 @@
+"""Reduces SQL, or a fragment of it, to its shape. Spacing, case, comments and the values of literals drop out.
+
+A shape is tokens with one space before and after each. Words and signs are in lower case. These stand for more:
+
+    S, N, P, Q    a string, a number, a parameter, a quoted name
+    TRUE, FALSE   what query builders write for them, such as 1=1 and 1=0
+    SAME, OTHER   any other comparison of two literals, or of a name with itself, that holds or does not hold
+    PROBE         a comparison of two literals as scanners write it, such as 4711=4712 and 'abc'='abc'
+    CHAR, HEX     a letter written as its code, and a text written as 0x...
+    CUT           a comment that ends the text and says nothing
+"""
+
+from __future__ import annotations
+
+import operator
+import re
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import Any
+
+from dwd.sql.guard.tokens import Kind, Token, tokens
+
+_COMPARE: dict[str, Callable[[Any, Any], bool]] = {
+    **dict.fromkeys(("=", "==", "<=>", "like", "ilike", "rlike", "regexp", "glob"), operator.eq),
+    **dict.fromkeys(("<>", "!="), operator.ne),
+    "<": operator.lt,
+    ">": operator.gt,
+    "<=": operator.le,
+    ">=": operator.ge,
+}
+_BEFORE_CONDITION = frozenset("( , ; ! && || ^ and having not on or select when where xor".split())
+_GOES_ON = frozenset("( . :: + - * / % [".split())
+_IDIOMS = frozenset({"0", "1", "2"})
+_EVERYTHING = frozenset({"all", "any", "*", "$__all", "__all__", "(all)", "-1"})
+_SYMBOLS = {Kind.STRING: "S", Kind.NUMBER: "N", Kind.PARAMETER: "P", Kind.QUOTED: "Q"}
+_SYNONYMS = {"&&": "and", "true": "TRUE", "false": "FALSE"}
+_NEAR_TOKENS = 8
+_PROBE_DIGITS = 3
+_HEX_TEXT = re.compile(r"[xX](?:[2-7][0-9a-fA-F]){3,}+")
+_HEX = re.compile(r"[xX][0-9a-fA-F]++")
+_MYSQL_COMMENT = re.compile(r"/\*M?![0-9]{0,6}([^*]*+)\*/")
+_SAYS_NOTHING = re.compile(r"(?:--|#|/\*|\x00)[-+ \t]{0,8}(?:\w{1,4} ?)?[-;\x00]{0,3}")
+# What is left of the application's own text: its closing quote, and then its next clause.
+_SWALLOWS = re.compile(
+    r"""(?:--|\#|/\*|\x00)[-+ \t]{0,8}(?:\w{4})?%?['"][) ]{0,8}
+    (?:;?\s*+$|(?:and|or)\ [\w.(]{1,80}\ ?(?:[=<>!]|(?:like|in|is|not)\b)|order\ by\b|group\ by\b|limit\ \d)""",
+    re.IGNORECASE | re.VERBOSE,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Shape:
+    """The shape of a text, and what its comments and strings were."""
+
+    text: str
+    disguised: bool
+    """Comments stand in the place of spaces, or hold code for MySQL."""
+    swallows: bool
+    """A comment hides the closing quote of a string."""
+    strings: tuple[str, ...]
+    """The contents of the strings that it compares for equality."""
+
+
+def shape_of(text: str, tokens_max: int | None = None) -> Shape:
+    """Returns the shape of a text, or of its first tokens."""
+    text, versioned = _MYSQL_COMMENT.subn(r" \1 ", text)
+    code: list[Token] = []
+    tight, ending, swallows = 0, "", False
+    for token in islice(tokens(text), tokens_max):
+        if token.text in ("#", "\0") and not text[token.end : token.end + 1].strip(" -'\")%\0"):
+            ending = text[token.start :]
+            swallows = swallows or bool(code and _SWALLOWS.match(ending))
+            break
+        if token.kind is not Kind.COMMENT:
+            code.append(token)
+            ending = ""
+            continue
+        ending = token.text
+        swallows = swallows or bool(code and _SWALLOWS.match(ending))
+        between = text[token.start - 1 : token.start] + text[token.end : token.end + 1]
+        tight += len(between.strip()) == len("ab") and between.isprintable() and " " not in token.text
+    cut = ["CUT"] if swallows or _SAYS_NOTHING.fullmatch(ending) else []
+    return Shape(
+        text=" ".join(["", *_symbols(code), *cut, ""]),
+        disguised=versioned > 0 or tight > 1,
+        swallows=swallows,
+        strings=tuple(_content(token) for index, token in enumerate(code) if _is_plain_string(code, index)),
+    )
+
+
+def _symbols(code: Sequence[Token]) -> Iterable[str]:
+    index = 0
+    while index < len(code):
+        symbols, length = _comparison(code, index) or _spelled(code, index) or (_symbol(code[index]), 1)
+        yield symbols
+        index += length
+
+
+def _symbol(token: Token) -> str:
+    word = token.word
+    return _SYMBOLS.get(token.kind) or _SYNONYMS.get(word) or (word if word.isascii() else "w")
+
+
+def _comparison(code: Sequence[Token], index: int) -> tuple[str, int] | None:
+    """Folds a whole condition that compares two literals, or a name with itself."""
+    if index + 2 >= len(code) or (compare := _COMPARE.get(code[index + 1].word)) is None:
+        return None
+    left, sign, right = code[index : index + 3]
+    if (index and code[index - 1].word not in _BEFORE_CONDITION) or _word(code, index + 3) in _GOES_ON:
+        return None
+    if left.name and left.name == right.name:
+        return "SAME" if compare(0, 0) else "OTHER", 3
+    if not (_is_literal(left) and _is_literal(right)):
+        return None
+    one, other = _content(left), _content(right)
+    numbers = one.isdecimal() and other.isdecimal()
+    holds = compare((len(one), one), (len(other), other)) if numbers else compare(one, other)
+    holds = holds or (sign.word.endswith("like") and other == "%")
+    if left.kind is right.kind is Kind.NUMBER and {one, other} <= _IDIOMS:
+        return "TRUE" if holds else "FALSE", 3
+    if _is_template(code, index):
+        return "S = S", 3
+    scanner = min(len(one), len(other)) >= _PROBE_DIGITS if left.kind is Kind.NUMBER else len(one) == len(other)
+    if scanner and (left.end == sign.start or sign.kind is Kind.WORD):
+        return "PROBE", 3
+    return "SAME" if holds else "OTHER", 3
+
+
+def _is_template(code: Sequence[Token], index: int) -> bool:
+    """Dashboards write (region = '$region' OR '$region' = 'All'), and put the variable's value in both places."""
+    left, right = _content(code[index]), _content(code[index + 2])
+    if left.lower() in _EVERYTHING or right.lower() in _EVERYTHING:
+        return True
+    before = code[max(0, index - _NEAR_TOKENS) : index]
+    repeated = any(_is_literal(token) and _content(token).strip("%") == left for token in before)
+    return _word(code, index + 3) == ")" and repeated and any(token.word == "(" for token in before)
+
+
+def _spelled(code: Sequence[Token], index: int) -> tuple[str, int] | None:
+    """Folds 0x616263, and char(97) or char(97, 98, 99)."""
+    token = code[index]
+    if token.text == "0" and index + 1 < len(code) and code[index + 1].start == token.end:
+        digits = code[index + 1].text
+        return ("HEX" if _HEX_TEXT.fullmatch(digits) else "N", 2) if _HEX.fullmatch(digits) else None
+    if token.word not in ("char", "chr", "nchar") or _word(code, index + 1) != "(":
+        return None
+    for count, at in enumerate(range(index + 2, len(code) - 1, 2), 1):
+        number = code[at].text
+        if not (number.isascii() and number.isdecimal() and len(number) <= len("122") and chr(int(number)).isalnum()):
+            break
+        if code[at + 1].word == ")":
+            return " , ".join(["CHAR"] * count), 2 * count + 2
+    return None
+
+
+def _is_plain_string(code: Sequence[Token], index: int) -> bool:
+    before = [token.word for token in code[max(0, index - 2) : index]] if code[index].kind is Kind.STRING else []
+    return before[-1:] == ["="] or before == ["in", "("]
+
+
+def _is_literal(token: Token) -> bool:
+    return token.kind is Kind.STRING or token.kind is Kind.NUMBER
+
+
+def _content(token: Token) -> str:
+    if token.kind is Kind.NUMBER:
+        return token.text
+    return token.text[1 : -1 if token.closed else None]
+
+
+def _word(code: Sequence[Token], index: int) -> str:
+    return code[index].word if index < len(code) else ""

@@ -1,0 +1,138 @@
+"""Looks for SQL injection in the text of a statement and in its parameters.
+
+The watch is an alarm and no defence: parameters never enter text, and the grammar only reads. So it prefers missing an
+attack to accusing an analyst (ADR 0129). A text is judged as a query that an application has pasted a payload into.
+A value is judged by what it would do if an application pasted it into a query.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import islice
+
+from dwd.sql.core.findings import Finding, Technique
+from dwd.sql.core.statements import TEXT_BYTES_MAX, Statement, Value
+from dwd.sql.guard import signatures
+from dwd.sql.guard.decoding import decodings
+from dwd.sql.guard.shapes import Shape, shape_of
+
+FINDINGS_MAX = 32
+VALUE_CHARACTERS_MAX = 16 << 10
+VALUE_TOKENS_MAX = 200
+VALUES_MAX = 2000
+VALUES_CHARACTERS_MAX = 128 << 10
+"""Of all values of one statement. The watch does not look beyond these bounds."""
+
+_QUERIES = (" select ", " with ", " from ", " ( ")
+_KEYWORDS = frozenset(
+    "all analyse and as asc attach begin between boolean by call case copy create cross database declare delay delete "
+    "desc distinct drop dumpfile else end exec execute exists export from global glob grant group having if ilike "
+    "immediate in inner insert install into is join left like limit load mode not null offset on or order outfile "
+    "pragma procedure regexp rlike select set shutdown table then time to top truncate union update user using "
+    "values waitfor when where with xor alter schema role view function macro login replace".split()
+)
+_SENTENCE_TOKENS = 8
+_PROSE_WORDS = 3
+_PLAIN = re.compile(r"[\w./:@-]*+")
+
+
+def inspect(statement: Statement) -> tuple[Finding, ...]:
+    """Returns what looks like an injection. It takes linear time, and raises nothing."""
+    found = [Finding(technique=technique) for technique in sorted(_in_text(statement.text[:TEXT_BYTES_MAX]))]
+    named = ((name, text) for name, value in statement.parameters.items() for text in _texts(value))
+    for name, text in _within_bounds(named):
+        found += [Finding(technique=technique, parameter=name) for technique in sorted(_in_value(text))]
+    return tuple(dict.fromkeys(found))[:FINDINGS_MAX]
+
+
+def _in_text(text: str) -> set[Technique]:
+    shape = shape_of(text)
+    if found := _in_query(shape):
+        return found
+    # Decoding also unwraps strings, and those may hold a pattern that an analyst searches logs for.
+    for plain in decodings(text) if signatures.ENCODED_CODE.search(shape.text) else ():
+        if found := _in_query(shape_of(plain)):
+            return found | {Technique.ENCODING}
+    strings = _within_bounds(("", string) for string in shape.strings)
+    return next(filter(None, (_in_encoded_value(string) for _, string in strings)), set())
+
+
+def _in_query(shape: Shape) -> set[Technique]:
+    clause = signatures.FIRST_CLAUSE.search(shape.text)
+    if clause is None or not shape.text.startswith(_QUERIES):
+        return set()
+    own, rest = shape.text[: clause.start()], shape.text[clause.start() :]
+    found = signatures.IN_TEXT.found_in(rest)
+    if not signatures.READS_CATALOGUE.search(own):
+        found |= signatures.BESIDE_DATA.found_in(rest)
+    if shape.swallows or (shape.disguised and (found or signatures.WIDENS.search(rest))):
+        found.add(Technique.COMMENT)
+    return found
+
+
+def _in_value(text: str) -> set[Technique]:
+    return _in_plain_value(text) or _in_encoded_value(text)
+
+
+def _in_encoded_value(text: str) -> set[Technique]:
+    for plain in decodings(text):
+        if found := _in_plain_value(plain):
+            return found | {Technique.ENCODING}
+    return set()
+
+
+def _in_plain_value(text: str) -> set[Technique]:
+    if _PLAIN.fullmatch(text):
+        return set()
+    for fragment in _pasted(text):
+        shape = shape_of(fragment, VALUE_TOKENS_MAX)
+        if not signatures.BREAKS_OUT.search(shape.text) or _is_prose(shape.text):
+            continue
+        found = signatures.IN_VALUE.found_in(shape.text)
+        if signatures.ONLY_CUTS.search(shape.text) or (found and shape.disguised):
+            found.add(Technique.COMMENT)
+        if found:
+            return found
+    return set()
+
+
+def _pasted(text: str) -> Iterator[str]:
+    """Yields what a parser would see of the value in the place of a number, in single quotes and in double quotes."""
+    yield text
+    if "'" in text:
+        yield "'" + text
+    if '"' in text:
+        # Other databases take double quotes for strings.
+        yield "'" + text.translate({ord('"'): "'", ord("'"): '"'})
+
+
+def _is_prose(shape: str) -> bool:
+    """Says whether three words that are no keywords follow each other early on. SQL never has that."""
+    run = 0
+    for symbol in shape.split(maxsplit=_SENTENCE_TOKENS)[:_SENTENCE_TOKENS]:
+        run = run + 1 if symbol.isalpha() and symbol.islower() and symbol not in _KEYWORDS else 0
+        if run == _PROSE_WORDS:
+            return True
+    return False
+
+
+def _texts(value: Value) -> Iterator[str]:
+    waiting = [value]
+    while waiting:
+        one = waiting.pop()
+        if isinstance(one, tuple):
+            waiting += reversed(one)
+        elif isinstance(one, bytes):
+            yield one[:VALUE_CHARACTERS_MAX].decode(errors="replace")
+        elif isinstance(one, str):
+            yield one
+
+
+def _within_bounds(named: Iterator[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+    left = VALUES_CHARACTERS_MAX
+    for name, text in islice(named, VALUES_MAX):
+        yield name, text[:VALUE_CHARACTERS_MAX]
+        left -= min(len(text), VALUE_CHARACTERS_MAX)
+        if left <= 0:
+            return
