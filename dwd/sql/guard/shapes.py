@@ -29,8 +29,10 @@ _COMPARE: dict[str, Callable[[Any, Any], bool]] = {
     "<=": operator.le,
     ">=": operator.ge,
 }
-_BEFORE_CONDITION = frozenset("( , ; ! && || ^ and having not on or select when where xor".split())
-_GOES_ON = frozenset("( . :: + - * / % [".split())
+_BEFORE_CONDITION = frozenset(
+    ["(", ",", ";", "!", "&&", "||", "^", "and", "having", "not", "on", "or", "select", "when", "where", "xor"]
+)
+_GOES_ON = frozenset(["(", ".", "::", "+", "-", "*", "/", "%", "["])
 _IDIOMS = frozenset({"0", "1", "2"})
 _EVERYTHING = frozenset({"all", "any", "*", "$__all", "__all__", "(all)", "-1"})
 _SYMBOLS = {Kind.STRING: "S", Kind.NUMBER: "N", Kind.PARAMETER: "P", Kind.QUOTED: "Q"}
