@@ -115,18 +115,21 @@ def _comparison(code: Sequence[Token], index: int) -> tuple[str, int] | None:
         return "SAME" if compare(0, 0) else "OTHER", 3
     if not (_is_literal(left) and _is_literal(right)):
         return None
-    one, other = _content(left), _content(right)
+    verdict = _verdict(left, sign, right)
+    return "S = S" if verdict not in ("TRUE", "FALSE") and _is_template(code, index) else verdict, 3
+
+
+def _verdict(left: Token, sign: Token, right: Token) -> str:
+    one, other, compare = _content(left), _content(right), _COMPARE[sign.word]
     numbers = one.isdecimal() and other.isdecimal()
     holds = compare((len(one), one), (len(other), other)) if numbers else compare(one, other)
     holds = holds or (sign.word.endswith("like") and other == "%")
     if left.kind is right.kind is Kind.NUMBER and {one, other} <= _IDIOMS:
-        return "TRUE" if holds else "FALSE", 3
-    if _is_template(code, index):
-        return "S = S", 3
+        return "TRUE" if holds else "FALSE"
     scanner = min(len(one), len(other)) >= _PROBE_DIGITS if left.kind is Kind.NUMBER else len(one) == len(other)
     if scanner and (left.end == sign.start or sign.kind is Kind.WORD):
-        return "PROBE", 3
-    return "SAME" if holds else "OTHER", 3
+        return "PROBE"
+    return "SAME" if holds else "OTHER"
 
 
 def _is_template(code: Sequence[Token], index: int) -> bool:

@@ -36,24 +36,26 @@ _CONSTANT_TEST = rf"{_ARITHMETIC}{_COMPARED}{_ARITHMETIC}(?:and N )?"
 _CONSTANT = rf"(?:{_OPEN}(?:TRUE |FALSE |SAME |OTHER |PROBE )|{_CONSTANT_TEST})"
 _JOINED = r" (?:and |or |xor |having |where |\|\| )(?:not |! )?"
 _UNION = rf"union (?:all |distinct )?{_OPEN}select "
+_PASTED_UNION = rf"{_COMPARED}{_OPEN}(?:- )?{_VALUE_ENDS}{_UNION}"
 _SERVER = (
     r"(?:@ @ \w+ |(?:version|user|database|schema|db_name|user_name|current_database|system_user|sqlite_version) \( \) "
     r"|current_user |session_user |system_user )"
 )
 _SECRETS = r"(?:pg_shadow|pg_authid|sysobjects|syscolumns|sql_logins|all_users|v\$version|mysql \. user|load_file) "
 _CATALOGUE = r"(?:information_schema|pg_catalog|pg_tables|pg_user|sqlite_master|all_tables|user_tables|duckdb_\w+) "
-_PASSWORD = r"(?:pass|passwd|password|password_hash|pwd) "
+_CREDENTIAL = r"(?:pass|passwd|password|password_hash|pwd) "
 _PEEK = r"(?:ascii|ord|unicode|substr|substring|mid|left|length|len|char_length|hex|lower|upper|ifnull|cast) \( "
 _WRITE = (
     r"(?:(?:drop|create|alter|truncate) (?:or replace )?(?:table|database|schema|user|role|view|function|macro|login) "
     r"|delete from |insert into |update \S+ (?:\. \S+ )?set |grant \w+ (?:\w+ )?(?:on|to) |shutdown (?:$|;|CUT|with)"
     r"|exec(?:ute)? (?:\(|@|master|xp_|sp_|immediate)|declare @ |copy (?:\(|\S+ (?:to|from) )|attach (?:database )?S "
-    r"|(?:install|load) (?:S |\w+ (?:$|;|CUT))|export database |set (?:global )?\w+ = |pragma \w+ (?:$|[;=(]|CUT)|call \w+ \( )"
+    r"|(?:install|load) (?:S |\w+ (?:$|;|CUT))|export database "
+    r"|set (?:global )?\w+ = |pragma \w+ (?:$|[;=(]|CUT)|call \w+ \( )"
 )
 
 _ANYWHERE: dict[Technique, tuple[str, ...]] = {
     Technique.TAUTOLOGY: (
-        rf"{_JOINED}{_OPEN}(?:{_PEEK}{_OPEN})+(?:select {_ANY}*(?:{_PASSWORD}|{_SECRETS}|{_CATALOGUE})|{_SERVER})",
+        rf"{_JOINED}{_OPEN}(?:{_PEEK}{_OPEN})+(?:select {_ANY}*(?:{_CREDENTIAL}|{_SECRETS}|{_CATALOGUE})|{_SERVER})",
         rf"{_JOINED}{_OPEN}(?:ascii|ord|unicode) \( (?:{_PEEK})+{_OPEN}select ",
         rf" (?:case when |if \( |iif \( |elt \( |make_set \( ){_OPEN}PROBE ",
     ),
@@ -67,11 +69,12 @@ _ANYWHERE: dict[Technique, tuple[str, ...]] = {
         r" (?:and|or) N = \( select count \( \* \) from generate_series \( N , N \) \) ",
     ),
     Technique.ERROR: (
-        r" (?:extractvalue|updatexml|gtid_subset|xmltype|name_const|drithsx \. sn|utl_inaddr \. \w+|utl_http \. \w+) \( ",
+        r" (?:extractvalue|updatexml|gtid_subset|xmltype|name_const) \( ",
+        r" (?:drithsx|utl_inaddr|utl_http|dbms_utility) \. \w+ \( ",
         r" floor \( rand \( (?:N )?\) \* N \) | exp \( ~ | procedure analyse \( ",
         rf" convert \( int , {_OPEN}(?:select |{_SERVER})",
         rf" cast \( {_OPEN}(?:select )?{_SERVER}{_CLOSE}as (?:int|integer|numeric) ",
-        rf" cast \( \( select {_PASSWORD}{_ANY}*as (?:int|integer|numeric) ",
+        rf" cast \( \( select {_CREDENTIAL}{_ANY}*as (?:int|integer|numeric) ",
         rf" {_SERVER}{_CLOSE}:: (?:int|integer|numeric) ",
         r" (?:then|else) (?:to_char \( |cast \( )?N / N (?:\) )?(?:else \S+ )?end (?:\) )*(?:\S+ ){0,6}CUT ",
     ),
@@ -82,13 +85,15 @@ _IN_TEXT: dict[Technique, tuple[str, ...]] = {
     Technique.TAUTOLOGY: (
         rf" (?:S |N |Q |HEX |null ){_CLOSE}(?:or |\|\| ){_OPEN}(?:TRUE |SAME |PROBE |not {_OPEN}FALSE )",
         rf" {_VALUE_ENDS}(?:and|or|xor|having|where) (?:not )?{_OPEN}PROBE {_CLOSE}(?:$|[^o)])",
-        rf" {_VALUE_ENDS}or (?:N {_CLOSE}(?:$|and |order |limit )|{_OPEN}N (?:[-+*/%] N )*(?:in \( N \) |between N and N |is not null ))",
+        rf" {_VALUE_ENDS}or N {_CLOSE}(?:$|and |order |limit )",
+        rf" {_VALUE_ENDS}or {_OPEN}N (?:in \( N \) |between N and N |is not null )",
         rf" {_VALUE_ENDS}or N (?:[-+*/%] N )+{_COMPARED}N ",
-        rf"{_JOINED}(?:{_CONSTANT}|N |{_OPEN}(?:exists \( )?select {_ANY}*|{_PEEK}{_ANY}*){_CLOSE}(?:limit N )?(?:; )?CUT ",
+        rf"{_JOINED}(?:{_CONSTANT}|N ){_CLOSE}(?:limit N )?(?:; )?CUT ",
+        rf"{_JOINED}{_OPEN}(?:(?:exists \( |{_PEEK}{_OPEN})?select ){_ANY}*CUT ",
     ),
     Technique.STACKED: (rf" {_VALUE_ENDS}; {_WRITE}", rf" {_VALUE_ENDS}; \w{_ANY}+CUT "),
     Technique.UNION: (
-        rf" {_COMPARED}{_OPEN}(?:- )?{_VALUE_ENDS}{_UNION}{_ANY}*(?:CUT |{_PASSWORD})",
+        rf" {_PASTED_UNION}{_ANY}*(?:CUT |{_CREDENTIAL})",
         rf" {_VALUE_ENDS}order by N CUT ",
     ),
 }
@@ -96,8 +101,8 @@ _IN_TEXT: dict[Technique, tuple[str, ...]] = {
 # Clients that browse the catalogue write these too, so they count only in a query that began with something else.
 _BESIDE_DATA: dict[Technique, tuple[str, ...]] = {
     Technique.UNION: (
-        rf" {_COMPARED}{_OPEN}(?:- )?{_VALUE_ENDS}{_UNION}(?:(?:null , )+null |N , (?:N , )+N ){_CLOSE}(?:$|from dual )",
-        rf" {_COMPARED}{_OPEN}(?:- )?{_VALUE_ENDS}{_UNION}{_ANY}*(?:{_SERVER}|{_CATALOGUE})",
+        rf" {_PASTED_UNION}(?:(?:null , )+null |N , (?:N , )+N ){_CLOSE}(?:$|from dual )",
+        rf" {_PASTED_UNION}{_ANY}*(?:{_SERVER}|{_CATALOGUE})",
     ),
 }
 

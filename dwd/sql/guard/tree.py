@@ -78,9 +78,11 @@ def _refusal(answer: Node, position: Callable[[int], int]) -> DwError:
 
 @cache
 def _connection() -> duckdb.DuckDBPyConnection:
+    """Hazard: it must have no threads, because the process that opens it forks the workers."""
     return duckdb.connect(
         config={
             "threads": 1,
+            "async_threads": 0,
             "memory_limit": "128MiB",
             "enable_external_access": False,
             "autoinstall_known_extensions": False,

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
+import duckdb
 import pyarrow as pa
 from duckdb import DuckDBPyRelation
 
@@ -17,11 +19,13 @@ from dwd.sql.core.errors import Failure
 from dwd.sql.core.frames import FRACTION_WHOLE, Kind
 from dwd.sql.core.statements import Mode, Value
 from dwd.sql.worker.encoders.choice import encoder_for
+from dwd.sql.worker.failures import explained
 from dwd.sql.worker.query import Query
 
 BATCH_ROWS = 2048
 BATCH_BYTES = MIB
 FRACTION_SECONDS = 0.2
+_OFFSET = re.compile(r'[{,]"position":"([0-9]+)"')
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,12 +38,14 @@ class Compiled:
     """The names of the caller's parameters."""
     explain: Mode | None = None
     """Set if the caller wrote EXPLAIN. The lines of the plan are then the rows."""
+    position: Callable[[int], int]
+    """Turns a byte offset into `text` into a position in the caller's text."""
 
 
 def answer(query: Query, compiled: Compiled) -> None:
     mode, plan = query.statement.mode, ""
     with _telling_fractions(query):
-        relation = query.connection.sql(compiled.text, params=dict(compiled.values))
+        relation = _bound(query, compiled)
         if relation is None:
             raise Failure.READ_ONLY.error("the statement is not a query")
         if mode in {Mode.EXPLAIN, Mode.ANALYZE}:
@@ -53,6 +59,22 @@ def answer(query: Query, compiled: Compiled) -> None:
             if mode is Mode.RUN:
                 _tell_rows(query, relation)
     query.daemon.tell(Kind.DONE, plan.encode())
+
+
+def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation | None:
+    try:
+        return query.connection.sql(compiled.text, params=dict(compiled.values))
+    except (duckdb.BinderException, duckdb.CatalogException) as error:
+        failure, origin = explained(error, query.limits)
+        if origin:
+            raise
+    # The error of a relation names no position. That of a statement does.
+    try:
+        _plan(query, compiled, Mode.EXPLAIN)
+    except duckdb.Error as error:
+        if offset := _OFFSET.search(str(error)):
+            failure.fields["position"] = compiled.position(int(offset[1]) - len("EXPLAIN "))
+    raise failure
 
 
 def _tell_head(query: Query, compiled: Compiled, relation: DuckDBPyRelation) -> None:

@@ -7,6 +7,8 @@ import os
 from dwd.base.json_form import to_json
 from dwd.sql.core.frames import Findings, Kind, Protection, Ready
 from dwd.sql.core.statements import Limits
+from dwd.sql.guard.check import check
+from dwd.sql.guard.watch import inspect
 from dwd.sql.worker import database, sandbox
 from dwd.sql.worker.answering import Compiled, answer
 from dwd.sql.worker.daemon import Daemon
@@ -33,5 +35,12 @@ def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
 
 def compiled(query: Query) -> Compiled:
     """Has the statement watched and checked, and binds all that it names."""
-    query.daemon.tell(Kind.FINDINGS, to_json(Findings(findings=())))
-    return Compiled(text=query.statement.text, values=query.statement.parameters)
+    query.daemon.tell(Kind.FINDINGS, to_json(Findings(findings=inspect(query.statement))))
+    checked = check(query.statement, query.catalogue)
+    return Compiled(
+        text=checked.text,
+        values=checked.values,
+        parameters=checked.parameters,
+        explain=checked.explain,
+        position=checked.position,
+    )
