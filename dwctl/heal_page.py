@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, for_terminal, table
-from dwctl.text import natural, when
-from dwd.base.units import format_bytes, format_duration
+from dwctl.text import when
+from dwd.base.units import format_bytes, format_duration, natural
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType

@@ -10,8 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, for_terminal, table
-from dwctl.text import natural
-from dwd.base.units import format_bytes
+from dwd.base.units import format_bytes, natural
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, for_terminal, table
-from dwctl.text import natural, when
-from dwd.base.units import format_bytes, format_duration, time_left
+from dwctl.text import when
+from dwd.base.units import format_bytes, format_duration, natural, time_left
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType

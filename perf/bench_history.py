@@ -20,13 +20,13 @@ from typing import Any
 
 import apsw
 
-from dwd.base.units import MIB
+from dwd.base.units import HOUR_SECONDS, MIB
 from dwd.base.work import Work
 from dwd.observability import metrics
 from dwd.observability.history.archive import Archive
 from dwd.observability.history.local import STEP, LocalHistory
 from dwd.observability.history.query import NOW, Query, Read, Span
-from dwd.observability.history.resolutions import HOUR, RESOLUTIONS
+from dwd.observability.history.resolutions import RESOLUTIONS
 from tests.twins.history_node import MIDNIGHT_MS, declaration
 from tests.twins.manual_clock import ManualClock
 
@@ -95,14 +95,14 @@ async def measure(path: Path, hours: int) -> bool:
     print(f"memory, at its fullest            {tracemalloc.get_traced_memory()[0] / MIB:8.1f} MiB")
     tracemalloc.stop()
     bench.longest_piece = 0.0
-    samples = [await bench.sample() for _ in range(hours * HOUR // STEP)]
+    samples = [await bench.sample() for _ in range(hours * HOUR_SECONDS // STEP)]
     print(f"a sample, with all the upkeep     {sum(samples) / len(samples) * 1000:8.1f} ms")
     rules = [Query(metric=one.name, by=("s",)) for one in bench.gauges]
     rules += [Query(metric=one.name, read=Read.RATE, window_seconds=300) for one in bench.counters[:30]]
     rules += [Query(metric=one.name, read=Read.QUANTILE, window_seconds=300) for one in bench.histograms[:10]]
     print(f"100 queries about now             {await bench.ask(rules, NOW) * 1000:8.1f} ms")
     graph = [Query(metric=bench.histograms[0].name, read=Read.QUANTILE)]
-    print(f"a graph of p99 over 3 h           {await bench.ask(graph, Span(seconds=3 * HOUR)) * 1000:8.1f} ms")
+    print(f"a graph of p99 over 3 h           {await bench.ask(graph, Span(seconds=3 * HOUR_SECONDS)) * 1000:8.1f} ms")
     print(f"longest piece on the event loop   {bench.longest_piece * 1000:8.1f} ms")
     bench.archive.close()
     db = apsw.Connection(str(path))

@@ -10,10 +10,10 @@ from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
 from dwctl.output import print_line
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, cluster_status, output
 from dwctl.tables import Column, Table, table
-from dwctl.text import natural, when
+from dwctl.text import when
 from dwctl.trust import is_certificate_of
 from dwd.base.errors import InvalidArgument, SafetyRefused
-from dwd.base.units import time_left
+from dwd.base.units import natural, time_left
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2

@@ -13,10 +13,10 @@ from dwctl.login import log_in, who_am_i
 from dwctl.papers import now_unix_ms, read_papers
 from dwctl.session import ContextOption, JsonFlag, admin, cluster_status, output
 from dwctl.tables import table
-from dwctl.text import natural, when
+from dwctl.text import when
 from dwctl.trust import trust_file
 from dwd.base.errors import DwError, NotFound
-from dwd.base.units import DAY_SECONDS, time_left
+from dwd.base.units import DAY_SECONDS, natural, time_left
 
 app = typer.Typer(no_args_is_help=True)
 

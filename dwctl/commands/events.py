@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -10,6 +9,7 @@ import typer
 
 from dwctl import watching
 from dwctl.output import Output
+from dwctl.papers import now_unix_ms
 from dwctl.session import GROUP_MAX, STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
@@ -59,7 +59,7 @@ def events(
     if shard is not None:
         wanted["shard"] = shard
     if since:
-        wanted["since_unix_ms"] = max(1, time.time_ns() // 1_000_000 - parse_duration(since) * 1000)
+        wanted["since_unix_ms"] = max(1, now_unix_ms() - parse_duration(since) * 1000)
     if event and (wanted or follow or limit is not None):
         raise InvalidArgument("dwctl.usage", "one event is shown as it is", hint="leave out the event or the options")
     with admin(context) as client:

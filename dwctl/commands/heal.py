@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl import heal_page
+from dwctl.papers import now_unix_ms
 from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, fill_zeros, output
 from dwctl.watching import follow, show
 from dwd.base.errors import DwError, InvalidArgument
@@ -40,7 +40,7 @@ def status(
     def page(found: heal_pb2.HealStatusReply, height: int | None) -> RenderableType:
         nonlocal most
         most = max(most, found.todo_bytes) if watch else 0
-        now_ms = int(time.time() * 1000)
+        now_ms = now_unix_ms()
         return heal_page.for_people(found, now_ms=now_ms, width=sink.console().width, height=height, most_bytes=most)
 
     if watch:
@@ -76,7 +76,7 @@ def _print_each(answers: Iterator[heal_pb2.HealStatusReply | DwError], *, as_jso
 
 
 def _print_status(found: heal_pb2.HealStatusReply, *, as_json: bool) -> None:
-    lines = (heal_page.title(found), *found.alarms, *heal_page.lines(found, int(time.time() * 1000)))
+    lines = (heal_page.title(found), *found.alarms, *heal_page.lines(found, now_unix_ms()))
     made = [heal_page.classes(found), heal_page.nodes(found), heal_page.devices(found)]
     output(as_json).page(lines, [*made, heal_page.parked(found)] if found.parked else made, as_document(found))
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.papers import now_unix_ms
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
@@ -37,7 +37,7 @@ def open_(
     as_json: JsonFlag = False,
 ) -> None:
     """Open an incident. Alerts give it a title, a severity and a beginning."""
-    began_ms = parse_time(began, time.time_ns() // 1_000_000) if began else 0
+    began_ms = parse_time(began, now_unix_ms()) if began else 0
     with admin(context) as client:
         request = client.incidents_pb.OpenIncidentRequest(
             title=title, alerts=alerts, severity=severity, owner=owner, note=note, began_unix_ms=began_ms

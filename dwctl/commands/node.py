@@ -11,9 +11,9 @@ from dwctl.commands import node_maintenance
 from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, cluster_status, output
 from dwctl.tables import Column, table
-from dwctl.text import natural, when
+from dwctl.text import when
 from dwd.base.short_ids import chosen_id
-from dwd.base.units import format_bytes, format_duration
+from dwd.base.units import format_bytes, format_duration, natural
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2

@@ -9,9 +9,9 @@ import typer
 from dwctl.jobs import DryRunFlag, WaitFlag, run_job
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
-from dwctl.text import natural, when
+from dwctl.text import when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import format_bytes
+from dwd.base.units import format_bytes, natural
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import devices_pb2

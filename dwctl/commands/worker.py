@@ -8,10 +8,9 @@ import typer
 
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
-from dwctl.text import natural
 from dwd.base.errors import InvalidArgument
 from dwd.base.short_ids import chosen_id
-from dwd.base.units import format_bytes
+from dwd.base.units import format_bytes, natural
 
 app = typer.Typer(no_args_is_help=True)
 

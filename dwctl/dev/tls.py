@@ -5,10 +5,12 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from time import time
+from typing import cast
 
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder, daemon_names
 from dwctl.files import write_whole
+from dwctl.renewal import new_key
 from dwd.base.errors import Conflict
 
 LIFE = timedelta(days=825)
@@ -32,9 +34,11 @@ def _self_signed() -> tuple[str, str]:
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+    from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
-    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.fromtimestamp(time(), UTC)
+    private = new_key()
+    key = cast("ec.EllipticCurvePrivateKey", load_pem_private_key(private, password=None))
+    now = datetime.fromtimestamp(time(), UTC)
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "dwd development cluster")])
     hosts = [x509.DNSName("localhost"), x509.IPAddress(ip_address("127.0.0.1"))]
     certificate = (
@@ -45,5 +49,4 @@ def _self_signed() -> tuple[str, str]:
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .sign(key, hashes.SHA256())
     )
-    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     return private.decode(), certificate.public_bytes(Encoding.PEM).decode()

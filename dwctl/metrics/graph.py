@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from dwctl.metrics.figures import figure, reading, series_name, values_of
 from dwctl.metrics.plot import Curve, plot
 from dwctl.tables import Line
-from dwctl.text import natural
 from dwctl.top.lines import cut, spread, width_of_text
+from dwd.base.units import natural
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import metrics_pb2

@@ -12,14 +12,14 @@ from datetime import UTC, datetime
 
 from dwctl.metrics.figures import scale_of
 from dwctl.tables import Line
+from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
 
 _BLANK = 0x2800
 _DOTS = ((0x01, 0x02, 0x04, 0x40), (0x08, 0x10, 0x20, 0x80))
-_HOUR, _DAY = 3_600, 86_400
 _TIME_STEPS = (
     *(10, 30, 60, 120, 300, 600, 900, 1_800),
-    *(hours * _HOUR for hours in (1, 2, 3, 6, 12)),
-    *(days * _DAY for days in (1, 2, 7, 14, 30, 60, 120, 400)),
+    *(hours * HOUR_SECONDS for hours in (1, 2, 3, 6, 12)),
+    *(days * DAY_SECONDS for days in (1, 2, 7, 14, 30, 60, 120, 400)),
 )
 
 
@@ -99,7 +99,7 @@ def _time_axis(times_ms: tuple[int, int], margin: int, columns: int) -> list[Lin
     rule, labels = ["─"] * columns, ""
     for at in range(math.ceil(start / step) * step, int(end) + 1, step):
         column = round((at - start) / seconds * (columns - 1))
-        form = "%m-%d" if at % _DAY == 0 and seconds > _HOUR else "%H:%M:%S" if step < 60 else "%H:%M"
+        form = "%m-%d" if at % DAY_SECONDS == 0 and seconds > HOUR_SECONDS else "%H:%M:%S" if step < 60 else "%H:%M"
         label = datetime.fromtimestamp(at, UTC).strftime(form)
         begin = margin + 2 + column - len(label) // 2
         if begin > len(labels) and begin + len(label) <= margin + 2 + columns:

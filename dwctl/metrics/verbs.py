@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 import sys
-import time
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl.metrics.figures import exact, figure, step_for
 from dwctl.output import Output, print_line
+from dwctl.papers import now_unix_ms
 from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.terminal import has_colours, width_of
@@ -139,7 +139,7 @@ def _span(since: str, until: str, step: str, points: int) -> dict[str, int]:
     return {
         "seconds": back - end_back if since else 0,
         "step_seconds": history_seconds(step) or (step_for(back - end_back, points) if since else 0),
-        "end_unix_ms": time.time_ns() // 1_000_000 - end_back * 1000 if end_back else 0,
+        "end_unix_ms": now_unix_ms() - end_back * 1000 if end_back else 0,
     }
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from dwctl.tables import COLOURS
-from dwctl.text import natural
+from dwd.base.units import natural
 
 LEVELS = "▁▂▃▄▅▆▇█"
 NUMBER_CHARS = 5

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 from dwctl import job_display
 from dwctl.status_page import group_state
 from dwctl.tables import COLOURS, ID_CHARS, Column, Table, table
-from dwctl.text import natural, when
+from dwctl.text import when
 from dwctl.top import cells
 from dwctl.top.cells import UNKNOWN, Cell
 from dwctl.top.rates import Flow, Rates
 from dwd.base.ids import group_kind
-from dwd.base.units import format_bytes, format_duration
+from dwd.base.units import format_bytes, format_duration, natural
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2, alerts_pb2, diagnosis_pb2, events_pb2, jobs_pb2, shards_pb2

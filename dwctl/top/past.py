@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Any
 from dwctl.metrics.figures import step_for, values_of
 from dwctl.session import STATUS_SECONDS, as_document
 from dwctl.tables import Column, Line
-from dwctl.text import natural, when
+from dwctl.text import when
 from dwctl.top import cells
 from dwctl.top.cells import Cell
 from dwctl.top.panels import EVENT_COLUMNS, Panel, Row, event_row, figure_column
+from dwd.base.units import natural
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient

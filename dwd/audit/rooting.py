@@ -14,9 +14,9 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from dwd.audit.replicas import Replicas
 from dwd.base.clock import Clock
 from dwd.base.ids import AUDIT_GROUP, LogIndex, stamp_ms
+from dwd.base.units import HOUR_MS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.trail.commands import CutRoot, ListRoots, SignRoot, TrailHead
-from dwd.meta.core.trail.rows import HOUR_MS
 from dwd.runtime.worker import Progress
 
 

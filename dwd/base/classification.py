@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
 
-from dwd.base.errors import InvalidArgument
+from dwd.base.choices import parse_choice
 from dwd.base.json_form import from_json, to_json
 
 CLASSIFICATION = "classification"
@@ -116,11 +116,7 @@ def lowers(before: Classes, after: Classes) -> bool:
 
 def parse_class(text: str) -> DataClass:
     """Raises InvalidArgument classification.no_such_class."""
-    try:
-        return DataClass(text.lower())
-    except ValueError:
-        message = f"there is no data class {text[:40]!r}"
-        raise InvalidArgument("classification.no_such_class", message, hint=f"say {', '.join(DataClass)}") from None
+    return parse_choice(DataClass, text.lower(), "data class", "classification.no_such_class")
 
 
 def encode_classification(value: Classification) -> bytes:

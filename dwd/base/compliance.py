@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Protocol
 
 from dwd.base.errors import DwError
+from dwd.base.units import format_time
 
 REFUSAL = "compliance.refused."
 """The code of an enforcer's refusal is this, followed by the id of its check."""
@@ -110,3 +111,9 @@ class Check(Protocol):
         Raises NotRefused. Even then it must leave nothing behind and harm nothing.
         """
         ...
+
+
+def state_words(state: str, since_unix_ms: int, why: str) -> str:
+    """Returns a state as reports and dwctl tell it: "violated since TIME: WHY"."""
+    since = f" since {format_time(since_unix_ms)}" if since_unix_ms else ""
+    return f"{state}{since}" + (f": {why}" if why else "")

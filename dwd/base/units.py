@@ -14,7 +14,10 @@ KIB = 1024
 MIB = 1024 * KIB
 GIB = 1024 * MIB
 TIB = 1024 * GIB
+MINUTE_SECONDS = 60
+HOUR_SECONDS = 3_600
 DAY_SECONDS = 86_400
+HOUR_MS = 1_000 * HOUR_SECONDS
 DAY_MS = 1_000 * DAY_SECONDS
 
 _SCALE = {"": 1, "B": 1, "KIB": KIB, "MIB": MIB, "GIB": GIB, "TIB": TIB}
@@ -24,7 +27,7 @@ DAYS_FROM = 2 * DAY_SECONDS
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([A-Za-z]*)")
 _DURATION = re.compile(r"(\d{1,9})(s|m|h|d)")
 _DAY = re.compile(r"\d{4}-?\d\d-?\d\d")
-_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": DAY_SECONDS}
+_SECONDS = {"s": 1, "m": MINUTE_SECONDS, "h": HOUR_SECONDS, "d": DAY_SECONDS}
 
 
 def format_bytes(count: int) -> str:
@@ -75,17 +78,18 @@ def parse_time(text: str, now_unix_ms: int) -> int:
 def parse_period(text: str) -> int:
     """Does as `parse_duration`, and also reads years: "6y". A year has 365 days and a quarter, so leap days count."""
     years = re.fullmatch(r"(\d{1,3})y", text)
-    return _years(int(years[1])) if years else parse_duration(text)
+    return years_seconds(int(years[1])) if years else parse_duration(text)
 
 
 def format_period(seconds: int) -> str:
     """Renders a time exactly, as `parse_period` reads it."""
-    if (years := seconds // (365 * DAY_SECONDS)) and _years(years) == seconds:
+    if (years := seconds // (365 * DAY_SECONDS)) and years_seconds(years) == seconds:
         return f"{years}y"
     return next(f"{seconds // size}{unit}" for unit, size in reversed(_SECONDS.items()) if seconds % size == 0)
 
 
-def _years(count: int) -> int:
+def years_seconds(count: int) -> int:
+    """Returns a span that is no shorter than so many years of the calendar, wherever their leap days fall."""
     return (365 * count + (count + 3) // 4) * DAY_SECONDS
 
 
@@ -149,6 +153,7 @@ def first_few(names: Iterable[object], most: int = 6) -> str:
     return ", ".join(every[:most]) + (f" and {more:,} more" if more > 0 else "")
 
 
-def natural(name: str) -> tuple[int, str]:
+def natural(name: str) -> tuple[str, int]:
     """Returns a key that sorts n2 before n10."""
-    return len(name), name
+    stem = name.rstrip("0123456789")
+    return stem, int(name[len(stem) :] or 0)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -20,6 +21,7 @@ from dwd.base.units import (
     time_left,
 )
 from dwd.console.options import ROOT
+from dwd.papers.sheet import visible
 
 UNKNOWN = "\N{EN DASH}"
 _TONES = {
@@ -94,13 +96,6 @@ def marked(text: str) -> Markup:
     return Markup().join(Markup("<b>{}</b>").format(one) if at % 2 else prose(one) for at, one in enumerate(pieces))
 
 
-def tame(text: str, keep: str = "") -> str:
-    """Escapes what a client stored and a browser would hide, or obey by turning the text around."""
-    if text.isprintable():
-        return text
-    return "".join(one if one.isprintable() or one in keep else ascii(one)[1:-1] for one in text)
-
-
 def sentence(text: str) -> str:
     """Begins a message with a capital, unless its first word is a name, and ends it with a full stop."""
     first = text.partition(" ")[0]
@@ -127,7 +122,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "percent": percent,
     "prose": prose,
     "sentence": sentence,
-    "tame": tame,
+    "tame": partial(visible, keep=""),
     "target": lambda share: f"{share * 100:.6g}\N{NO-BREAK SPACE}%",
     "tone": tone,
 }

@@ -15,9 +15,9 @@ from dwd.base.audit.records import Record
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, NotFound, Unavailable
 from dwd.base.ids import ClusterId, stamp_ms
+from dwd.base.units import years_seconds
 from dwd.base.work import collect
 from dwd.custody.segments import PIECE_RECORDS, Segment, listed, records_of
-from dwd.custody.settings import years_ms
 from dwd.custody.vault import Vault
 from dwd.runtime.turns import in_turns
 
@@ -50,7 +50,7 @@ class History:
                 oldest = await anext(segments, None)
             first = min(first, oldest.first) if oldest else first
         root = await self.reader.root_of(first - 1) if first > 1 else None
-        if root and stamp_ms(root.stamp) + years_ms(self._vault.years()) > self._clock.unix_ms():
+        if root and stamp_ms(root.stamp) + 1000 * years_seconds(self._vault.years()) > self._clock.unix_ms():
             raise _missing(first - 1)
         return first
 

@@ -8,6 +8,7 @@ from typing import assert_never
 from dwd.audit.ports import TrailReader
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId
+from dwd.base.units import years_seconds
 from dwd.custody.anchors.book import Anchors
 from dwd.custody.anchors.ports import Anchor, AnchorKind, AnchorRow
 from dwd.custody.anchors.region import RegionAnchor
@@ -15,7 +16,6 @@ from dwd.custody.anchors.remote import RemoteAnchor
 from dwd.custody.anchors.timestamp import TimestampAnchor
 from dwd.custody.history import History
 from dwd.custody.sealer import Sealer
-from dwd.custody.settings import years_ms
 from dwd.custody.vault import Vault
 from dwd.federation.ports import Links
 from dwd.meta.client import MetaClient
@@ -43,7 +43,7 @@ class Custody:
         self.sealer = Sealer(history=self.history, vault=vault, view=meta.view, clock=clock, needed_from=needed_from)
 
         def locked_until() -> int:
-            return clock.unix_ms() + years_ms(vault.years())
+            return clock.unix_ms() + 1000 * years_seconds(vault.years())
 
         def opened(name: str, row: AnchorRow) -> Anchor:
             match row.kind:

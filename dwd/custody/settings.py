@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.base.units import DAY_MS, DAY_SECONDS
+from dwd.base.units import DAY_SECONDS
 from dwd.settings.declaration import Setting, Values
 from dwd.settings.kinds import Duration, Whole
 
@@ -36,8 +36,3 @@ HOT_PERIOD = Setting(
     "ones from sealed segments, which is slower.",
 )
 SETTINGS = (HOT_PERIOD, RETENTION_YEARS, SEAL_AFTER)
-
-
-def years_ms(years: int) -> int:
-    """Returns a span that is no shorter than so many years of the calendar, wherever their leap days fall."""
-    return (365 * years + years // 4 + 1) * DAY_MS

@@ -16,8 +16,9 @@ from dataclasses import dataclass, replace
 from dwd.audit.ports import TrailReader
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists
+from dwd.base.units import years_seconds
 from dwd.base.versions import Lock, LockMode, Versioning
-from dwd.custody.settings import RETENTION_YEARS, years_ms
+from dwd.custody.settings import RETENTION_YEARS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import CreateUser, SetUserState
 from dwd.meta.core.control.documents import OBJECT_LOCK
@@ -108,7 +109,7 @@ class Vault:
 
     async def put(self, state: VaultState, stem: str, suffix: str, content: bytes) -> ObjectInfo:
         """Stores a locked object under the key STEM.TAG.SUFFIX."""
-        until = self._clock.unix_ms() + years_ms(state.years)
+        until = self._clock.unix_ms() + 1000 * years_seconds(state.years)
         lock = Lock(mode=LockMode.COMPLIANCE, until_unix_ms=until, hold=bool(state.hold))
         key, body, headers = await self._key(stem, suffix), GivenBody(content), ObjectHeaders(lock=lock)
         entry = await self._objects.put(TRANSFER, state.bucket, key, body, headers=headers, deadline=self._deadline())
@@ -163,7 +164,7 @@ class Vault:
         return Kept(name=_NAME, value=new, revision=revision, sealed=b"")
 
     async def _lock(self, entry: ObjectInfo, state: VaultState) -> None:
-        until = entry.modified_unix_ms + years_ms(state.years)
+        until = entry.modified_unix_ms + 1000 * years_seconds(state.years)
         longer = until > max(entry.lock.until_unix_ms, self._clock.unix_ms())
         await self._objects.lock_version(
             TRANSFER,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from dwd.base.choices import parse_choice
 from dwd.base.errors import Busy, InvalidArgument, NotFound
 from dwd.monitor.core.detectors import Detector
 from dwd.monitor.core.lockouts import ALLOWANCES_MAX, Allowance, Lockout
@@ -62,11 +63,7 @@ async def disallow(store: MonitorStore, target: str) -> Allowance:
 
 def detector_named(name: str) -> Detector:
     """Raises InvalidArgument."""
-    try:
-        return Detector(name)
-    except ValueError:
-        hint = f"there are {', '.join(Detector)}"
-        raise InvalidArgument("security.detector", f"no detector is called {name[:40]!r}", hint=hint) from None
+    return parse_choice(Detector, name, "detector", "security.detector")
 
 
 def _canonical(target: str) -> str:

@@ -56,8 +56,8 @@ def colour(text: str) -> str:
     return _COLOURS.get(text, INK)
 
 
-def visible(text: str) -> str:
-    """Spells out control characters, and those that hide text or turn it around. Line breaks stay."""
+def visible(text: str, keep: str = "\n") -> str:
+    """Spells out control characters, and those that hide text or turn it around. Those to `keep` stay."""
     if text.isprintable():
         return text
-    return "".join(one if one.isprintable() or one == "\n" else ascii(one)[1:-1] for one in text)
+    return "".join(one if one.isprintable() or one in keep else ascii(one)[1:-1] for one in text)

@@ -47,7 +47,7 @@ from dwd.rest.options import RestOptions
 from dwd.rest.principal import Principal
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.threads import started_pool
-from dwd.security.api_tokens import id_of
+from dwd.security.api_tokens import id_in_header
 from dwd.slo.core.meter import SloMeter
 from dwd.slo.core.objectives import RequestClass
 from dwd.validation.rates import Rates
@@ -293,7 +293,7 @@ class RestServer:
     ) -> Principal:
         """Who calls, within its rate. Callers that nobody knows share the rate of their address."""
         private = bool(sender.tls_version) or self._options.tls_proxy or _is_here(sender.address)
-        request.credential = id_of(head.headers.get("authorization", "").partition(" ")[2].strip()) or ""
+        request.credential = id_in_header(head.headers.get("authorization", ""))
         await self._means.seam.screen(request)
         try:
             principal = await self._authenticator.authenticate(

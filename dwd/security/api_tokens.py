@@ -43,6 +43,11 @@ def id_of(word: str) -> str | None:
     return None if match is None else match[1]
 
 
+def id_in_header(authorization: str) -> str:
+    """Returns the id that an Authorization header claims, whatever its scheme. It is empty where there is none."""
+    return id_of(authorization.partition(" ")[2].strip()) or ""
+
+
 def is_word_of(word: str, digest: bytes) -> bool:
     """Whether `digest` was made of this very word; takes as long whatever differs."""
     return hmac.compare_digest(_digest(word), digest)

@@ -94,10 +94,6 @@ class Courier:
                 route.task = self._tasks.spawn(self._round(route), name=name)
         return Progress.IDLE
 
-    def rounds(self) -> list[asyncio.Task[None]]:
-        """Returns the newest round of each sink."""
-        return [route.task for route in self._routes.values() if route.task is not None]
-
     def lags(self) -> Iterator[tuple[float, dict[str, str]]]:
         now_ms = self._clock.unix_ms()
         for name, route in self._routes.items():

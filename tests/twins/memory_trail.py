@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.audit.core.queries import Head, Page, Query
 from dwd.base.audit.acts import Act, encode_act
-from dwd.base.audit.merkle import tree_root
+from dwd.base.audit.merkle import Tree
 from dwd.base.audit.records import GENESIS, Record, chained
 from dwd.base.audit.roots import Root
 from dwd.base.clock import Clock
@@ -115,3 +116,10 @@ class MemoryTrail:
     def _require_quorum(self) -> None:
         if not self.quorum:
             raise Unavailable("audit.unavailable", "the audit trail has no quorum")
+
+
+def tree_root(leaves: Iterable[bytes]) -> bytes:
+    tree = Tree()
+    for leaf in leaves:
+        tree.add(leaf)
+    return tree.root()

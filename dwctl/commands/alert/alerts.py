@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Annotated
 
@@ -10,6 +9,7 @@ import typer
 
 from dwctl.commands.alert.channels import NOBODY_IS_TOLD
 from dwctl.commands.alert.outbox import STALE, deliveries_table
+from dwctl.papers import now_unix_ms
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, printable, table
 from dwctl.text import when
@@ -99,7 +99,7 @@ def history(
 ) -> None:
     """List resolved alerts, with the mean times to acknowledge (MTTA) and to resolve (MTTR)."""
     sink = output(as_json)
-    since_ms = max(1, time.time_ns() // 1_000_000 - parse_duration(since) * 1000) if since else 0
+    since_ms = max(1, now_unix_ms() - parse_duration(since) * 1000) if since else 0
     with admin(context) as client:
         request = client.alerts_pb.ListAlertHistoryRequest(since_unix_ms=since_ms, matchers=matchers, limit=limit)
         found = client.ask(client.alerts.ListAlertHistory, request)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from typing import Annotated, Any
 
 import typer
 
+from dwctl.papers import now_unix_ms
 from dwd.base.units import parse_time
 
 SEQUENCE_MAX = (1 << 63) - 1
@@ -26,6 +26,6 @@ RequestId = Annotated[str, typer.Option(help="Only this request.")]
 
 def conditions(since: str = "", until: str = "", prefix: str = "", **texts: str) -> dict[str, Any]:
     """Returns the fields of an AuditFilter. Raises InvalidArgument."""
-    now = time.time_ns() // 1_000_000
+    now = now_unix_ms()
     times = {f"{name}_unix_ms": parse_time(text, now) for name, text in (("since", since), ("until", until)) if text}
     return {**times, "target_prefix": prefix, **texts}

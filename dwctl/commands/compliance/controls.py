@@ -14,7 +14,7 @@ from dwctl.files import blaming, replacing
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
-from dwd.base.compliance import Framework, State
+from dwd.base.compliance import Framework, State, state_words
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.signed_reports import FORMS
 from dwd.base.units import counted, percent_down, time_left
@@ -153,8 +153,7 @@ def _story(one: pb.ControlAssessment, whole: pb.Assessment) -> Iterator[str]:
 
 
 def _status(status: pb.ControlStatus) -> str:
-    since = f" since {when(status.since_unix_ms)}" if status.since_unix_ms else ""
-    return f"{status.state}{since}" + (f": {status.why}" if status.why else "")
+    return state_words(status.state, status.since_unix_ms, status.why)
 
 
 def _heading(found: pb.ComplianceReport) -> Iterator[str]:

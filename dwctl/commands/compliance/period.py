@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from typing import Annotated
 
 import typer
 
+from dwctl.papers import now_unix_ms
 from dwd.base.units import parse_span
 
 FromOption = Annotated[
@@ -17,4 +17,4 @@ ToOption = Annotated[str, typer.Option("--to", help="Written as --from is, and a
 
 def period(since: str, until: str) -> dict[str, int]:
     """Returns the fields of a request. Raises InvalidArgument."""
-    return parse_span(since, until, time.time_ns() // 1_000_000)
+    return parse_span(since, until, now_unix_ms())

@@ -13,11 +13,10 @@ import typer
 from dwctl.context import NodeEntry
 from dwctl.diagnosis import perf_page
 from dwctl.session import ContextOption, JsonFlag, admin, cluster_status, output
-from dwctl.text import natural
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.exits import Exit
 from dwd.base.short_ids import chosen_id
-from dwd.base.units import KIB, counted, format_bytes, parse_bytes
+from dwd.base.units import KIB, counted, format_bytes, natural, parse_bytes
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient

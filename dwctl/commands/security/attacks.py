@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl.commands.audit.filters import Since
+from dwctl.papers import now_unix_ms
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
@@ -60,7 +60,7 @@ def events(
     as_json: JsonFlag = False,
 ) -> None:
     """List the attacks that were seen, from the audit trail, and what was done about each."""
-    now_ms = time.time_ns() // 1_000_000
+    now_ms = now_unix_ms()
     seconds = min(max(1, (now_ms - parse_time(since, now_ms)) // 1000), SECONDS_MAX)
     with admin(context) as client:
         request = client.monitor_pb.ListSecurityEventsRequest(seconds=seconds, detector=detector, limit=limit)

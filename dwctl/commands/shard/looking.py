@@ -9,8 +9,8 @@ import typer
 
 from dwctl.session import GROUP_MAX, ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
-from dwctl.text import natural, when
-from dwd.base.units import format_bytes
+from dwctl.text import when
+from dwd.base.units import format_bytes, natural
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import shards_pb2

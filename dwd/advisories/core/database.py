@@ -21,13 +21,12 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from dwd.advisories.core.values import Advisory, Component, Knowledge
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import DAY_SECONDS, MIB, counted, first_few, format_time
+from dwd.base.units import DAY_MS, MIB, counted, first_few, format_time
 
 MAGIC = b"dwd advisories 1\n"
 LINE_BYTES_MAX = MIB
 KEPT_BYTES_MAX = 16 * MIB
 """Of the advisories about the components of one scan."""
-DAY_MS = DAY_SECONDS * 1000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from dwd.alerting.core.conditions.signal import MEMBER, Signal, Unit
+from dwd.base.units import DAY_SECONDS, HOUR_SECONDS, MINUTE_SECONDS
 from dwd.observability.history.query import NODE, Combine, Match, Matcher, Query, Read
 
-MINUTE = 60
-HOUR = 60 * MINUTE
-DAY = 24 * HOUR
+MINUTE, HOUR, DAY = MINUTE_SECONDS, HOUR_SECONDS, DAY_SECONDS
 WEEK = 7 * DAY
 
 

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import groupby
 
-from dwd.attestation.core.report import NOTICE, CheckResult, ControlResult, Course, Period, Report, Sample, Status
-from dwd.base.compliance import Framework, State
+from dwd.attestation.core.report import NOTICE, CheckResult, ControlResult, Course, Period, Report, Sample
+from dwd.base.compliance import Framework, State, state_words
 from dwd.base.units import counted, format_time, percent_down, time_left
 from dwd.papers.sheet import Section, Sheet
 
@@ -168,7 +168,7 @@ def _finding(one: ControlResult, form: _Form, framework: Framework) -> tuple[str
         return _YOURS, _lines(control.offered.replace("`", ""), evidence)
     state = one.course.state if framework is Framework.SOC2 else one.status.state
     return form.words[state], _lines(
-        f"At the end: {_status(one.status)}.",
+        f"At the end: {state_words(one.status.state, one.status.since_unix_ms, one.status.why)}.",
         f"Over the period: {_course(one.course)}.",
         f"Checks: {', '.join(control.checks)}.",
         evidence,
@@ -211,11 +211,6 @@ def _sample(sample: Sample) -> str:
 def _blanks(form: _Form) -> Section:
     rows = [(line, "") for line in form.to_complete]
     return Section("For people to complete", (55, 45), (), rows, note="Software cannot give these statements.")
-
-
-def _status(status: Status) -> str:
-    since = f" since {format_time(status.since_unix_ms)}" if status.since_unix_ms else ""
-    return f"{status.state}{since}" + (f": {status.why}" if status.why else "")
 
 
 def _course(course: Course) -> str:

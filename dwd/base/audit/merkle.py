@@ -37,13 +37,6 @@ class Tree:
         return root
 
 
-def tree_root(leaves: Iterable[bytes]) -> bytes:
-    tree = Tree()
-    for leaf in leaves:
-        tree.add(leaf)
-    return tree.root()
-
-
 def siblings(index: int, size: int) -> list[range]:
     """Returns the leaves below each hash in the inclusion path of a leaf, from the leaf upwards."""
     start, end, found = 0, size, []

@@ -11,7 +11,7 @@ from typing import Any
 
 from dwd.alerting.core.conditions.forecast import SAMPLES_MIN, fall_per_second
 from dwd.base.errors import DwError
-from dwd.base.units import DAY_SECONDS
+from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
 from dwd.console.graph import Graph, Line
 from dwd.console.history import SPANS, chosen_span, recorded
 from dwd.console.options import ROOT
@@ -20,7 +20,6 @@ from dwd.console.pages.alerts import acknowledge
 
 LISTED_MAX = 5
 EVENTS_MAX = 6
-HOUR_SECONDS = 3_600
 TREND_SECONDS = 7 * DAY_SECONDS
 FORECAST_SECONDS_MAX = 3 * 365 * DAY_SECONDS
 """A week says nothing about a later day."""

@@ -21,6 +21,7 @@ from dataclasses import replace
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.json_form import to_json
+from dwd.base.units import DAY_MS
 from dwd.dr.core.saved import SavedChange, SavedVersion, Scope
 from dwd.dr.repository.blobs import BlobWriter
 from dwd.dr.repository.chain import append
@@ -43,7 +44,6 @@ from dwd.dr.repository.spool import END, Spool
 from dwd.runtime.abreast import abreast
 
 CALLS_AT_ONCE = 8
-_DAY_MS = 86_400_000
 
 
 async def open_writer(repository: Repository, cluster: str, *, refresh: bool = True) -> Writer:
@@ -178,7 +178,7 @@ class Writer:
 
     def _locked_until(self, stamp: Stamp) -> int:
         days = self.repository.config.lock_days
-        return stamp_ms(stamp) + days * _DAY_MS if days else 0
+        return stamp_ms(stamp) + days * DAY_MS if days else 0
 
     async def _retain(self, paths: list[str], stamp: Stamp) -> None:
         if until := self._locked_until(stamp):

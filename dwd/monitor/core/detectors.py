@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-MINUTE = 60
-HOUR = 60 * MINUTE
+from dwd.base.units import HOUR_SECONDS, MINUTE_SECONDS
+
 WIDER = 3
 """A network has this many times the limit of an address, and the whole cluster that of a key."""
 FAMILIAR_TIMES = 10
@@ -58,28 +58,28 @@ TABLE = {
     Detector.BRUTE_FORCE: Row(
         counts="failed sign-ins with one key from one address",
         limit=6,
-        seconds=HOUR,
+        seconds=HOUR_SECONDS,
         default=Answer.LOCK,
         answers=(*_TELLING, Answer.SLOW, Answer.LOCK),
     ),
     Detector.SPRAYING: Row(
         counts="keys of others failing from one address",
         limit=5,
-        seconds=HOUR,
+        seconds=HOUR_SECONDS,
         default=Answer.LOCK,
         answers=(*_TELLING, Answer.LOCK),
     ),
     Detector.ENUMERATION: Row(
         counts="unknown keys from one address",
         limit=20,
-        seconds=10 * MINUTE,
+        seconds=10 * MINUTE_SECONDS,
         default=Answer.LOCK,
         answers=(*_TELLING, Answer.LOCK),
     ),
     Detector.DISTRIBUTED: Row(
         counts="addresses failing with one key",
         limit=10,
-        seconds=HOUR,
+        seconds=HOUR_SECONDS,
         default=Answer.ALERT,
         answers=(*_TELLING, Answer.SLOW, Answer.LOCK),
     ),
@@ -87,7 +87,7 @@ TABLE = {
         counts="requests with one key, or unsigned from one address",
         limit=3_000_000,
         limit_max=_MANY,
-        seconds=MINUTE,
+        seconds=MINUTE_SECONDS,
         default=Answer.AUTO,
         strong=Answer.SLOW,
     ),
@@ -96,20 +96,20 @@ TABLE = {
         counts="deletes that follow a change of privileges",
         limit=1_000,
         limit_max=_MANY,
-        seconds=10 * MINUTE,
+        seconds=10 * MINUTE_SECONDS,
         default=Answer.AUTO,
     ),
     Detector.RANSOMWARE: Row(
         counts="objects read and then overwritten with random bytes",
         limit=200,
         limit_max=_MANY,
-        seconds=10 * MINUTE,
+        seconds=10 * MINUTE_SECONDS,
         default=Answer.AUTO,
     ),
     Detector.LISTING_SWEEP: Row(
         counts="buckets listed that are not the caller's own",
         limit=100,
-        seconds=10 * MINUTE,
+        seconds=10 * MINUTE_SECONDS,
         default=Answer.AUTO,
         strong=Answer.SLOW,
     ),

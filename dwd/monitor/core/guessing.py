@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
+from dwd.base.units import HOUR_SECONDS
 from dwd.base.work import Work
-from dwd.monitor.core.detectors import FAMILIAR_TIMES, HOUR, TABLE, WIDER, Detector
+from dwd.monitor.core.detectors import FAMILIAR_TIMES, TABLE, WIDER, Detector
 from dwd.monitor.core.lockouts import UNFAMILIAR, Subject
 from dwd.monitor.core.places import places_of
 from dwd.monitor.core.tally import Failures
@@ -27,7 +28,7 @@ class Guessing:
     """The windows of these detectors. A finding empties the window that it came from."""
 
     def __init__(self) -> None:
-        self.by_address = Counts(HOUR)
+        self.by_address = Counts(HOUR_SECONDS)
         """All failures, for operators to look at."""
         self._wrong = Counts(TABLE[Detector.BRUTE_FORCE].seconds)
         self._different = {detector: Members(TABLE[detector].seconds) for detector in _DIFFERENT}

@@ -5,15 +5,15 @@ from __future__ import annotations
 import heapq
 from collections.abc import Sequence
 
+from dwd.base.units import MINUTE_SECONDS
 from dwd.base.work import Work
-from dwd.monitor.core.detectors import MINUTE
 from dwd.monitor.core.guessing import Guessing
 from dwd.monitor.core.misuse import Misuse
 from dwd.monitor.core.tally import Report
 from dwd.monitor.core.verdicts import Finding, Round
 from dwd.validation.rates import Rate, Rates
 
-OF_A_SUBJECT = Rate(per_second=1 / (10 * MINUTE), burst=1)
+OF_A_SUBJECT = Rate(per_second=1 / (10 * MINUTE_SECONDS), burst=1)
 OF_A_DETECTOR = Rate(per_second=1 / 10, burst=30)
 """How many findings are recorded. Those that lock or slow always are, and there is only room for so many lockouts."""
 STEPS_IN_A_PIECE = 16

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from dwd.monitor.core.detectors import HOUR, TABLE, Detector
+from dwd.base.units import HOUR_SECONDS
+from dwd.monitor.core.detectors import TABLE, Detector
 from dwd.monitor.core.lockouts import Subject
 from dwd.monitor.core.places import places_of
 from dwd.monitor.core.tally import Use
 from dwd.monitor.core.verdicts import CHANGES_MAX, Round, within
 from dwd.monitor.core.windows import Counts, Members
 
-PRIVILEGE_SECONDS = HOUR
+PRIVILEGE_SECONDS = HOUR_SECONDS
 """Deletes are watched for so long after a change of privileges."""
 _COUNTED = {
     Detector.RATE: "{:,} requests came",

@@ -14,9 +14,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
 from dwd.observability.history.columns import COUNT, MAX, MEAN, MIN, SUM, Chunk, Column, Parts, gaps, known
-
-HOUR, DAY = 3_600, 86_400
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,9 +29,9 @@ class Resolution:
 
 
 RESOLUTIONS = (
-    Resolution(step=10, stretch=600, kept=3 * HOUR, share=0.15),
-    Resolution(step=60, stretch=2 * HOUR, kept=15 * DAY, share=0.55),
-    Resolution(step=HOUR, stretch=2 * DAY, kept=400 * DAY, share=0.30),
+    Resolution(step=10, stretch=600, kept=3 * HOUR_SECONDS, share=0.15),
+    Resolution(step=60, stretch=2 * HOUR_SECONDS, kept=15 * DAY_SECONDS, share=0.55),
+    Resolution(step=HOUR_SECONDS, stretch=2 * DAY_SECONDS, kept=400 * DAY_SECONDS, share=0.30),
 )
 FINEST = RESOLUTIONS[0]
 

@@ -7,11 +7,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from dwd.base.units import DAY_SECONDS
+from dwd.base.units import DAY_SECONDS, HOUR_MS
 
 KEYS_ALWAYS_ALLOWED = 1_000_000
 """A share of a small cluster's keys would forbid changes that cost next to nothing (ADR 0075)."""
-_HOUR_MS = 3_600_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,7 +42,7 @@ class Ledger:
 
     def charged(self, keys: int, now_ms: int, *, begins_gap: bool) -> Ledger:
         recent = self._recent(now_ms)
-        others = [one for one in recent if one.unix_ms // _HOUR_MS != now_ms // _HOUR_MS]
+        others = [one for one in recent if one.unix_ms // HOUR_MS != now_ms // HOUR_MS]
         this_hour = Spending(unix_ms=now_ms, keys=keys + sum(one.keys for one in recent if one not in others))
         return Ledger(changed_unix_ms=now_ms if begins_gap else self.changed_unix_ms, hours=(*others, this_hour))
 

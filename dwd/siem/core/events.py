@@ -7,16 +7,15 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from dwd.base.audit.acts import Act, Kind, Outcome, encode_act
 from dwd.base.audit.records import Record
 from dwd.base.ids import hex_id
 from dwd.base.version import VERSION
+from dwd.s3protocol.dates import iso_date
 
 ECS_VERSION = "8.11.0"
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _CATEGORIES = {
     Kind.ADMIN: ("configuration", "change"),
     Kind.SIGN_IN: ("authentication", "info"),
@@ -38,7 +37,7 @@ def ecs_event(record: Record, cluster: str) -> dict[str, Any]:
     act = record.act
     category, kind = ("intrusion_detection", "info") if is_finding(act) else _CATEGORIES[act.kind]
     event: dict[str, Any] = {
-        "@timestamp": timestamp(act.at_ms),
+        "@timestamp": iso_date(act.at_ms),
         "ecs": {"version": ECS_VERSION},
         "message": " ".join(filter(None, (act.user or act.address, act.action, act.bucket, act.outcome, act.code))),
         "event": {
@@ -69,11 +68,6 @@ def shortened(record: Record) -> Record:
     detail = "the sink refused the whole record; it is in the audit trail"
     brief = Act(at_ms=act.at_ms, kind=act.kind, outcome=act.outcome, action=act.action[:64], detail=detail)
     return replace(record, body=encode_act(brief))
-
-
-def timestamp(unix_ms: int) -> str:
-    """Returns the time as RFC 3339 writes it."""
-    return (_EPOCH + timedelta(milliseconds=unix_ms)).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def json_line(document: object) -> bytes:

@@ -14,7 +14,8 @@ from dwd.base.audit.acts import Outcome
 from dwd.base.audit.cef import cef_line
 from dwd.base.audit.records import Record
 from dwd.base.ids import hex_id
-from dwd.siem.core.events import ecs_event, is_finding, json_line, timestamp
+from dwd.s3protocol.dates import iso_date
+from dwd.siem.core.events import ecs_event, is_finding, json_line
 from dwd.siem.core.sinks import Sink, SinkKind
 
 _LOG_AUDIT = 13
@@ -32,7 +33,7 @@ def _message(sink: Sink, record: Record, cluster: str) -> bytes:
     act = record.act
     severity = _WARNING if is_finding(act) else _SEVERITIES.get(act.outcome, _INFORMATIONAL)
     head = (
-        f"<{_LOG_AUDIT * 8 + severity}>1 {timestamp(act.at_ms)} {cluster or '-'} dwd {hex_id(record.node)} {act.kind} "
+        f"<{_LOG_AUDIT * 8 + severity}>1 {iso_date(act.at_ms)} {cluster or '-'} dwd {hex_id(record.node)} {act.kind} "
         f'[meta sequenceId="{(record.sequence - 1) % _SEQUENCE_MAX + 1}"] '
     )
     if sink.kind is SinkKind.CEF:

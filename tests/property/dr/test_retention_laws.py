@@ -8,8 +8,9 @@ from datetime import datetime
 from hypothesis import given
 from hypothesis import strategies as st
 
+from dwd.base.units import DAY_MS
 from dwd.dr.core.retention import Retention
-from dwd.dr.upkeep.core.keeping import DAY_MS, keeping
+from dwd.dr.upkeep.core.keeping import keeping
 
 NOW = 1_800_000_000_000
 COUNTS = ("last", "daily", "weekly", "monthly", "yearly", "point_in_time_days")

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dwd.base.audit.acts import TEXT_BYTES_MAX, TEXT_FIELDS, Act, Kind, Outcome, decode_act, encode_act
-from dwd.base.audit.merkle import Tree, tree_root
+from dwd.base.audit.merkle import Tree
 from dwd.base.audit.records import GENESIS, record_hash
 from dwd.base.audit.roots import Root
 from dwd.base.errors import Corrupt
@@ -81,4 +81,4 @@ def test_tree_is_that_of_rfc_9162_also_when_it_goes_on_from_its_peaks() -> None:
     for size, leaf in enumerate(leaves, 1):
         tree = Tree(tree.size, tree.peaks)
         tree.add(leaf)
-        assert tree.root() == tree_root(leaves[:size]) == defined(leaves[:size])
+        assert tree.root() == defined(leaves[:size])

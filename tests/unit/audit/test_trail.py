@@ -13,7 +13,6 @@ from dwd.audit.core.queries import Query
 from dwd.audit.founding import KEY_KIND, Founding
 from dwd.audit.ports import TrailReader
 from dwd.base.audit.acts import Outcome, encode_act
-from dwd.base.audit.merkle import tree_root
 from dwd.base.audit.records import GENESIS, Record, chained
 from dwd.base.errors import Corrupt, InvalidArgument, InvariantViolation, NotFound, Unavailable
 from dwd.base.ids import AUDIT_GROUP
@@ -21,7 +20,7 @@ from dwd.meta.core.trail.chunks import join_acts
 from dwd.meta.core.trail.commands import VERSION
 from dwd.meta.records import Records
 from tests.twins.manual_clock import EPOCH_MS
-from tests.twins.memory_trail import MemoryTrail
+from tests.twins.memory_trail import MemoryTrail, tree_root
 from tests.twins.meta_nodes import CLOCK, add_node, soon
 from tests.twins.trail_nodes import TrailNode, act, raise_control, settled, trail_nodes
 from tests.twins.waiting import until

@@ -19,12 +19,11 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.audit import lines, verifier
 from dwd.base.audit.acts import TEXT_FIELDS, encode_act
-from dwd.base.audit.merkle import tree_root
 from dwd.base.audit.records import Record, chained
 from dwd.base.audit.verifier import CLOSING_PREFIX, Broken, Fault, Verifier, verify
 from dwd.custody.proofs import prove
 from tests.twins.custody_node import act, exported, hot_history
-from tests.twins.memory_trail import MemoryTrail
+from tests.twins.memory_trail import MemoryTrail, tree_root
 
 ODD = 'k\u00e4se "\\\n\U0001f600'
 GOLDEN = Path(__file__).parent / "testdata"

@@ -57,7 +57,7 @@ def test_events_are_listed_with_their_causes(dwctl: Dwctl, node: Node) -> None:
 
 def test_since_reads_every_page(dwctl: Dwctl, node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     asked = answer_in_turn(node, monkeypatch, page(3, 4, newest=4, more=True), page(1, 2, newest=5))
-    monkeypatch.setattr("time.time_ns", lambda: 10_000 * 10**9)
+    monkeypatch.setattr("time.time", lambda: 10_000)
     found = dwctl("events", "--since", "2h", "--json").document
     assert ([one["id"] for one in found["events"]], found["newest"]) == (["e1", "e2", "e3", "e4"], "e4")
     assert [(one.before, one.since_unix_ms) for one in asked] == [("", 2_800_000), ("e3", 2_800_000)]

@@ -13,7 +13,7 @@ from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
 
 from dwctl.papers import now_unix_ms
-from dwd.advisories.core.database import DAY_MS
+from dwd.base.units import DAY_MS
 from dwd.pb.admin.v1 import advisories_pb2 as pb
 from tests.twins.advisory_sources import HIGH, LOW, PUBLIC_KEY, cve, osv, serving, write_database
 from tests.unit.dwctl.conftest import Node, Ran

@@ -12,6 +12,7 @@ import pytest
 
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, DeviceId, JobId, LayoutEpoch, NodeId
+from dwd.base.units import DAY_MS
 from dwd.meta.core.absences import AbsenceKind, Notice, announcement
 from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control import commands
@@ -291,21 +292,21 @@ def test_pages_fit_every_condition(control: Group) -> None:
 
 def test_events_stay_thirty_days_and_then_go(control: Group) -> None:
     for _ in range(40):
-        control.now_ms += table.DAY_MS
+        control.now_ms += DAY_MS
         note(control, about=("daily",))
     kept = history(control)
-    assert kept[-1].unix_ms - kept[0].unix_ms == 31 * table.DAY_MS
+    assert kept[-1].unix_ms - kept[0].unix_ms == 31 * DAY_MS
     assert control.sql("SELECT count(*) FROM event_subjects") == [(len(kept),)]
 
 
 @pytest.mark.parametrize("days_ahead", [1, 365])
 def test_history_keeps_its_order_and_its_month_when_a_stamp_is_ahead(control: Group, days_ahead: int) -> None:
     for _ in range(30):
-        control.now_ms += table.DAY_MS
+        control.now_ms += DAY_MS
         note(control)
-    control.now_ms += days_ahead * table.DAY_MS
+    control.now_ms += days_ahead * DAY_MS
     note(control)
-    control.now_ms -= days_ahead * table.DAY_MS
+    control.now_ms -= days_ahead * DAY_MS
     note(control)
     kept = history(control)
     assert [one.event for one in kept] == list(range(1, 35))

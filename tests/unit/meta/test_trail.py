@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from dwd.base.audit.acts import TEXT_FIELDS, encode_act
-from dwd.base.audit.merkle import tree_root
 from dwd.base.audit.roots import Root
 from dwd.base.errors import Conflict, Corrupt, InvalidArgument
 from dwd.base.ids import AUDIT_GROUP, NodeId
+from dwd.base.units import HOUR_MS
 from dwd.meta.admission import check_proposal
 from dwd.meta.core.once import Once
 from dwd.meta.core.shard.commands import DeleteObject
@@ -30,7 +30,7 @@ from dwd.meta.core.trail.commands import (
     SignRoot,
     TrimTrail,
 )
-from dwd.meta.core.trail.rows import HOUR_MS
+from tests.twins.memory_trail import tree_root
 from tests.twins.meta_group import ONE_SHARD, SHARD, Group
 from tests.twins.trail_nodes import act
 

@@ -64,7 +64,7 @@ class Rig:
         """Lets every back-off pass, and waits for one round. Returns the cursor that control has then."""
         self.clock.advance(BACK_OFF_SECONDS_MAX)
         await self.courier.work()
-        await asyncio.gather(*self.courier.rounds())
+        await asyncio.gather(*(route.task for route in self.courier._routes.values() if route.task))
         return (await self.store.find("soc")).value.cursor
 
 

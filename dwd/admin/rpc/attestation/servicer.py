@@ -14,6 +14,7 @@ from dwd.admin.attestation import reports
 from dwd.admin.attestation.evidence import package
 from dwd.admin.context import AdminContext
 from dwd.attestation.core.report import Origin, period_of
+from dwd.base.choices import parse_choice
 from dwd.base.compliance import Framework, Scope
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.signed_reports import FORMS
@@ -89,9 +90,7 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
 
 def _scope(framework: str, bucket: str) -> Scope:
     """A bucket that is gone still has its history, so it need not exist."""
-    if framework not in list(Framework):
-        message = f"there is no framework {framework[:32]!r}"
-        raise InvalidArgument("compliance.framework", message, hint=f"say {', '.join(Framework)}")
+    named = parse_choice(Framework, framework, "framework", "compliance.framework")
     if bucket:
         BUCKET_NAME.check(bucket)
-    return Scope(framework=Framework(framework), bucket=bucket)
+    return Scope(framework=named, bucket=bucket)

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from enum import StrEnum
-from typing import TypeVar
-
 from dwd.audit.core.queries import MATCHED, Page, Query
 from dwd.base.audit.acts import TEXT_FIELDS, Kind, Outcome, split_act
+from dwd.base.choices import parse_choice
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import hex_id
 from dwd.base.units import MIB
@@ -18,7 +16,6 @@ from dwd.pb.admin.v1 import audit_pb2 as pb
 PAGE_BYTES_MAX = MIB
 UNIX_MS_MAX = 253_402_300_799_999
 """The end of the year 9999."""
-Word = TypeVar("Word", bound=StrEnum)
 
 
 def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
@@ -27,20 +24,11 @@ def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
     if not 0 <= since < (until or UNIX_MS_MAX) <= UNIX_MS_MAX:
         raise InvalidArgument("audit.period", "the period is empty", hint="let it begin after 1970, and before its end")
     if wanted.kind:
-        word_of(Kind, wanted.kind, "kind")
+        parse_choice(Kind, wanted.kind, "kind", "audit.word")
     if wanted.outcome:
-        word_of(Outcome, wanted.outcome, "outcome")
+        parse_choice(Outcome, wanted.outcome, "outcome", "audit.word")
     texts = {name: getattr(wanted, name) for name in (*MATCHED, "target_prefix")}
     return Query(since_ms=since, until_ms=until, newest_first=newest_first, **texts)
-
-
-def word_of(words: type[Word], text: str, what: str) -> Word:
-    """Raises InvalidArgument."""
-    try:
-        return words(text)
-    except ValueError:
-        hint = f"choose from {', '.join(words)}"
-        raise InvalidArgument("audit.word", f"there is no {what} {text[:40]!r}", hint=hint) from None
 
 
 def page_message(page: Page) -> Work[pb.AuditPage]:

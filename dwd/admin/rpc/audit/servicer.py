@@ -10,7 +10,8 @@ from typing import Any
 import grpc
 
 from dwd.admin.context import AdminContext
-from dwd.admin.rpc.audit.messages import PAGE_BYTES_MAX, anchor_message, page_message, query_of, word_of
+from dwd.admin.rpc.audit.messages import PAGE_BYTES_MAX, anchor_message, page_message, query_of
+from dwd.base.choices import parse_choice
 from dwd.base.errors import DwError, InvalidArgument, InvariantViolation
 from dwd.base.remarks import kept_remark
 from dwd.custody.anchors.ports import AnchorKind, AnchorRow
@@ -63,7 +64,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             yield made
 
     async def ExportAudit(self, request: pb.ExportAuditRequest, context: Context) -> AsyncIterator[pb.AuditPiece]:
-        form, peer = word_of(Form, request.format or Form.JSONL, "format"), peer_of(context)
+        form, peer = parse_choice(Form, request.format or Form.JSONL, "format", "audit.word"), peer_of(context)
         async with aclosing(export(self._history, query_of(request.filter), form)) as pieces:
             async for piece in pieces:
                 _ = self._context.role_of(peer)
@@ -94,7 +95,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         return await self._status(state)
 
     async def AddAnchor(self, request: pb.AddAnchorRequest, context: Context) -> pb.AuditAnchor:
-        kind = word_of(AnchorKind, request.kind, "kind of anchor")
+        kind = parse_choice(AnchorKind, request.kind, "kind of anchor", "audit.word")
         row = AnchorRow(kind=kind, place=request.place, authority=request.authority)
         return anchor_message(request.name, await self._custody.anchors.add(request.name, row))
 

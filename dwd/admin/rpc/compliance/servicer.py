@@ -12,8 +12,9 @@ from dwd.admin.context import AdminContext
 from dwd.admin.rpc.compliance import frameworks
 from dwd.admin.rpc.dr.local_admin import person_behind
 from dwd.admin.settings.snapshot import read_snapshot
+from dwd.base.choices import parse_choice
 from dwd.base.compliance import Framework, Scope
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import NotFound
 from dwd.compliance.core.catalogue import checks_of
 from dwd.compliance.core.grants import Grant, GrantRole, Holder, Purpose
 from dwd.compliance.core.history import NOBODY_LOOKED, Standing, unassessed
@@ -137,11 +138,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
 
 
 def _word(words: type[Word], text: str, what: str) -> Word:
-    try:
-        return words(text.lower())
-    except ValueError:
-        hint = f"say one of {', '.join(one for one in words if one != Purpose.EMERGENCY)}"
-        raise InvalidArgument(f"compliance.bad_{what}", f"{text[:32]!r} is no {what}", hint=hint) from None
+    return parse_choice(words, text.lower(), what, f"compliance.bad_{what}", unsaid={Purpose.EMERGENCY})
 
 
 def _scope(request: pb.FrameworkRequest) -> Scope:

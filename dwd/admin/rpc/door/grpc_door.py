@@ -20,7 +20,7 @@ from dwd.doors.seam import Seam
 from dwd.meta.core.control.rows import Role
 from dwd.rpc.admission import Behaviour
 from dwd.rpc.guard import peer_of
-from dwd.security.api_tokens import id_of
+from dwd.security.api_tokens import id_in_header
 from dwd.security.peers import Peer, PeerKind
 
 
@@ -99,7 +99,7 @@ class GrpcDoor:
             headers=headers,
         )
         if peer is None:
-            request.credential = id_of(headers.get("authorization", "").partition(" ")[2].strip()) or ""
+            request.credential = id_in_header(headers.get("authorization", ""))
         else:
             identify(request, peer, self._role(peer))
         if method in METHODS:

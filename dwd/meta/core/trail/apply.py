@@ -16,10 +16,11 @@ from dwd.base.audit.records import GENESIS, HASH_BYTES, record_hash
 from dwd.base.audit.roots import ROOT_RECORDS_MAX
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.units import HOUR_MS
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.trail.chunks import in_chunks, join_acts, summary_of
 from dwd.meta.core.trail.commands import AppendActs, CutRoot, SignRoot, TrailCommand, TrimTrail
-from dwd.meta.core.trail.rows import HOUR_MS, root_numbered, roots_made, trail_row
+from dwd.meta.core.trail.rows import root_numbered, roots_made, trail_row
 from dwd.meta.core.tx import INTEGER_MAX, At, Tx
 
 SPAN_RECORDS = 256

@@ -9,8 +9,6 @@ from dwd.base.audit.roots import Root
 from dwd.base.ids import ClusterId
 from dwd.meta.core.tx import Reader
 
-HOUR_MS = 3_600_000
-
 
 @dataclass(slots=True)
 class TrailRow:

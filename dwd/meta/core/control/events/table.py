@@ -18,11 +18,11 @@ import hashlib
 import re
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.units import DAY_MS
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
 from dwd.meta.core.tx import Reader, Tx, Value, has_version
 
 VERSION = 15
-DAY_MS = 24 * 60 * 60 * 1000
 KEPT_MS = 30 * DAY_MS
 GAP_MS_MAX = DAY_MS
 ROWS_MAX = 300_000
