@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
+from itertools import starmap
 
 from dwd.audit.core.queries import Query
 from dwd.base.audit.acts import split_act
@@ -72,11 +73,11 @@ async def records_of(vault: Vault, segment: Segment, key: bytes) -> list[Record]
 
 
 def _verified(content: bytes, key: bytes) -> Work[list[Record]]:
-    kept: list[bytes] = []
+    kept: list[tuple[bytes, bytes]] = []
     verifier, records = Verifier(key, kept=kept), list[Record]()
     for at in range(0, len(content), PIECE_BYTES):
         verifier.feed(content[at : at + PIECE_BYTES])
-        records += map(decode_record, kept)
+        records += starmap(decode_record, kept)
         kept.clear()
         yield
     verifier.finish()

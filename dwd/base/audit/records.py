@@ -11,6 +11,7 @@ Source: RFC 9162, section 2.1.1, for the zero byte.
 from __future__ import annotations
 
 import struct
+from dataclasses import field
 from hashlib import sha256
 
 from dwd.base.audit.acts import Act, decode_act
@@ -37,11 +38,14 @@ class Record:
     body: bytes
     """The act, as `encode_act` makes it."""
     hash: bytes
+    _act: Act | None = field(default=None, init=False, compare=False, repr=False)
 
     @property
     def act(self) -> Act:
-        """Decodes the body anew at each use. Raises Corrupt."""
-        return decode_act(self.body)
+        """Decodes the body at its first use. Raises Corrupt."""
+        if (act := self._act) is None:
+            object.__setattr__(self, "_act", act := decode_act(self.body))
+        return act
 
 
 def record_hash(sequence: int, stamp: int, node: int, previous: bytes, body: bytes) -> bytes:
@@ -54,7 +58,8 @@ def chained(sequence: int, stamp: Stamp, node: NodeId, previous: bytes, body: by
     return Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest)
 
 
-def decode_record(encoded: bytes) -> Record:
-    """Returns the record of the bytes that its hash is made of."""
+def decode_record(encoded: bytes, digest: bytes) -> Record:
+    """Returns the record of a hash that was verified, and of the bytes that it is made of."""
     _, sequence, stamp, node, previous = _LEAF_HEAD.unpack_from(encoded)
-    return chained(sequence, stamp, node, previous, encoded[_LEAF_HEAD.size :])
+    body = encoded[_LEAF_HEAD.size :]
+    return Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest)

@@ -141,7 +141,7 @@ class Verifier:
     """Takes a file in pieces of any size, in bounded memory. `feed` and `finish` raise Broken.
 
     `anchors` are numbers and digests of roots, as they are kept outside the cluster. The file has to hold the newest
-    of them, unless it is `partial`. `kept` is given the canonical bytes of every record.
+    of them, unless it is `partial`. `kept` is given the canonical bytes and the hash of every record.
     """
 
     def __init__(
@@ -150,7 +150,7 @@ class Verifier:
         anchors: Iterable[tuple[int, bytes]] = (),
         *,
         partial: bool = False,
-        kept: list[bytes] | None = None,
+        kept: list[tuple[bytes, bytes]] | None = None,
     ) -> None:
         self._key = Ed25519PublicKey.from_public_bytes(key)
         self._anchors: dict[int, set[bytes]] = {}
@@ -219,7 +219,7 @@ class Verifier:
             self._sequence, self._hash = sequence, leaf
             self._summary.records += 1
             if kept is not None:
-                kept.append(encoded)
+                kept.append((encoded, leaf))
             carry = self._leaves
             self._leaves += 1
             while carry & 1:
