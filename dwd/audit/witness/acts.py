@@ -8,6 +8,7 @@ from dwd.doors.request import Door, Effect, Request
 CLAIM_CHARACTERS_MAX = 32
 """Ids of keys and tokens are shorter, and their secrets are longer. People do put the one in the place of the other."""
 NAME_CHARACTERS_MAX = 1_024
+NAMES = ("action", "credential", "certificate", "bucket", "target")
 KINDS = {
     Effect.LOOK: Kind.READ,
     Effect.LIST: Kind.READ,
@@ -28,25 +29,36 @@ def outcome_of(request: Request) -> Outcome:
 
 
 def act_of(request: Request, outcome: Outcome, at_ms: int) -> Act:
-    credential = request.credential
+    action, credential, certificate, bucket, target = names_of(request)
     return Act(
         at_ms=at_ms,
         kind=KINDS[request.effect],
         outcome=outcome,
-        action=action_of(request),
+        action=action,
         door=request.door,
         user=request.who,
-        credential=credential if len(credential) <= CLAIM_CHARACTERS_MAX else "",
-        certificate=request.certificate,
+        credential=credential,
+        certificate=certificate,
         address=request.address,
-        bucket=request.bucket[:NAME_CHARACTERS_MAX],
-        target=(request.key or request.target)[:NAME_CHARACTERS_MAX],
+        bucket=bucket,
+        target=target,
         request_id=request.id,
         code=request.code,
         purpose=request.purpose,
         before=request.before,
         after=request.after,
         detail=_detail(request),
+    )
+
+
+def names_of(request: Request) -> tuple[str, str, str, str, str]:
+    """Returns the fields NAMES of the request's act."""
+    return (
+        action_of(request),
+        request.credential if len(request.credential) <= CLAIM_CHARACTERS_MAX else "",
+        request.certificate,
+        request.bucket[:NAME_CHARACTERS_MAX],
+        (request.key or request.target)[:NAME_CHARACTERS_MAX],
     )
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, replace
 
-from dwd.audit.witness.acts import act_of, outcome_of
+from dwd.audit.witness.acts import NAMES, act_of, names_of, outcome_of
 from dwd.base.audit.acts import Act, encode_act
 from dwd.base.units import KIB, MIB
 from dwd.doors.request import Request
@@ -20,8 +20,6 @@ SOURCES_MAX = 1_024
 STRANGERS_BYTES_MAX = MIB
 STRANGERS_BYTES_A_PERIOD = 16 * KIB
 """Records are kept for years, so strangers have an allowance of bytes, which each period fills up by so many."""
-_SHARED = ("action", "credential", "certificate", "bucket", "target")
-"""A count keeps those of these fields that all its refusals have in common."""
 
 Source = tuple[str, str, str, str]
 """The door, the caller, the address and the code."""
@@ -32,6 +30,7 @@ class _Tally:
     singles: int = 0
     counted: int = 0
     common: Act | None = None
+    """It keeps those of the NAMES that all counted refusals have in common."""
     last_ms: int = 0
 
 
@@ -45,22 +44,25 @@ class RefusalCounts:
 
     def add(self, request: Request, at_ms: int) -> Act | None:
         """Returns the act to record, unless the refusal was only counted."""
-        act = act_of(request, outcome_of(request), at_ms)
-        source = (act.door, act.user, act.address, act.code)
-        if source not in self._sources and (len(self._sources) >= SOURCES_MAX or self._bytes_left <= 0):
-            source = (act.door, "", "", act.code)
-            act = replace(act, user="", address="", bucket="", target="")
-        tally = self._sources.setdefault(source, _Tally())
+        source: Source = (request.door, request.who, request.address, request.code)
+        nameless = source not in self._sources and (len(self._sources) >= SOURCES_MAX or self._bytes_left <= 0)
+        if nameless:
+            source = (request.door, "", "", request.code)
+        tally = self._sources.get(source) or self._sources.setdefault(source, _Tally())
         has_room = self._singles < SINGLES_MAX and self._bytes_left >= self._bytes_max / 2
-        if has_room and tally.singles < SINGLES_PER_SOURCE and act.address == request.address:
+        if has_room and tally.singles < SINGLES_PER_SOURCE and not nameless:
             tally.singles += 1
             self._singles += 1
-            return self._charged(act)
+            return self._charged(act_of(request, outcome_of(request), at_ms))
         tally.counted, tally.last_ms = tally.counted + 1, at_ms
-        if tally.common is None:
+        if (common := tally.common) is None:
+            act = act_of(request, outcome_of(request), at_ms)
+            act = replace(act, user="", address="", bucket="", target="") if nameless else act
             tally.common = self._charged(replace(act, request_id="", purpose="", before="", after="", detail=""))
-        elif differing := [name for name in _SHARED if getattr(tally.common, name) not in {"", getattr(act, name)}]:
-            tally.common = replace(tally.common, **dict.fromkeys(differing, ""))  # type: ignore[arg-type]
+            return None
+        for name, text in zip(NAMES, names_of(request), strict=True):
+            if (kept := getattr(common, name)) and kept != text:
+                tally.common = replace(tally.common, **{name: ""})  # type: ignore[arg-type]
         return None
 
     def close(self) -> list[Act]:
