@@ -32,6 +32,7 @@ RULES = "tools/analysis/rules.yaml"
 HARMLESS = "tools/analysis/harmless.txt"
 BANDIT_SKIPS = (
     "B404",  # importing subprocess; each use of it is judged
+    "B608",  # SQL that is put together, which sql-from-values and tools/sql_rule judge more strictly
     "B105,B106,B107",  # passwords in the code, which ruff and the search for secrets tell with fewer false alarms
 )
 GUESSING = frozenset(

@@ -130,7 +130,7 @@ class Ledger:
                 else:
                     self._db.execute("DELETE FROM repairs WHERE block = ? AND state = 'parked'", (entry.block,))
                 self._db.execute(
-                    f"INSERT INTO repairs ({_COLUMNS}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",  # noqa: S608
+                    f"INSERT INTO repairs ({_COLUMNS}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
                     _values(entry),
                 )
             self._db.execute("DELETE FROM repairs WHERE at_ms < ?", (now_ms - AGE_MS_MAX,))
@@ -138,11 +138,10 @@ class Ledger:
 
     def find(self, wanted: Wanted) -> list[Entry]:
         """Newest first. Raises StorageFailed."""
-        conditions: list[str] = ["at_ms > ?"]
+        conditions = ["at_ms > ?"]
         values: list[Any] = [wanted.after_ms]
-        fields: list[tuple[str, Any]] = [("state", wanted.state), ("cause", wanted.cause), ("bucket", wanted.bucket)]
-        for name, value in fields:
-            if value:
+        for name in ("state", "cause", "bucket"):
+            if value := getattr(wanted, name):
                 conditions.append(f"{name} = ?")
                 values.append(value)
         if wanted.block:
@@ -151,9 +150,8 @@ class Ledger:
         limit = max(1, min(wanted.limit, LIMIT_MAX))
         with self._using():
             rows: list[Any] = self._db.execute(
-                f"SELECT {_COLUMNS} FROM repairs WHERE {' AND '.join(conditions)}"  # noqa: S608 - names are constants
-                f" ORDER BY at_ms DESC, id DESC LIMIT {limit}",
-                values,
+                f"SELECT {_COLUMNS} FROM repairs WHERE {' AND '.join(conditions)} ORDER BY at_ms DESC, id DESC LIMIT ?",
+                [*values, limit],
             ).fetchall()
         return [_entry(row) for row in rows]
 

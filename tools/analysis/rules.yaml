@@ -1,30 +1,42 @@
 # Our own rules for semgrep. Each has cases in cases.py.txt that it must find, and cases that it must leave alone.
 rules:
-  - id: sql-from-outside
-    message: Text that a caller sent becomes part of an SQL statement. Bind it as a parameter.
+  # It looks at one function at a time. tools/sql_rule follows names through the whole source.
+  - id: sql-from-values
+    message: A value becomes part of an SQL statement. Bind it as a parameter, or quote a name with identifier().
     severity: ERROR
     languages: [python]
     mode: taint
-    options: {taint_assume_safe_booleans: true, taint_assume_safe_numbers: true, taint_assume_safe_indexes: true}
+    options: {taint_assume_safe_booleans: true, taint_assume_safe_indexes: true}
     pattern-sources:
       - patterns:
-          - pattern: $SENT.$FIELD
-          - metavariable-regex: {metavariable: $SENT, regex: ^(command|query|request|exchange)$}
-      - patterns:
-          - pattern: $NAME
-          - metavariable-regex: {metavariable: $NAME, regex: ^(bucket|prefix|user|token)$}
+          - pattern: |
+              def $FUNCTION(..., $GIVEN, ...): ...
+          - pattern-not: |
+              def $FUNCTION(..., $GIVEN: LiteralString, ...): ...
+          - metavariable-regex: {metavariable: $GIVEN, regex: ^(?!self$|cls$)}
+          - focus-metavariable: $GIVEN
     pattern-sanitizers:
+      - pattern: dwd.base.sql_text.identifier(...)
+      - pattern: dwd.base.sql_text.placeholders(...)
       - pattern: len(...)
-      - pattern: int(...)
-      - pattern: $SENT.$ENUM.name.lower()
-      - pattern: $READ(tx, ...) # what a query returns
-      - pattern: table.of_kinds(...) # placeholders, and their values apart
-      - pattern: '"..." if $CONDITION else "..."'
+      - patterns:
+          - pattern: $ONE if $CONDITION else $OTHER
+          - focus-metavariable: $CONDITION
+      - patterns: # these choose among literals, and are declared to
+          - pattern: $CHOOSE(...)
+          - metavariable-regex: {metavariable: $CHOOSE, regex: '(.*\.)?(own_rows|table_of|of_kinds|schema_of|_buckets)$'}
+    pattern-propagators:
+      - {pattern: $PIECES.append($PIECE), from: $PIECE, to: $PIECES}
+      - {pattern: $PIECES.extend($PIECE), from: $PIECE, to: $PIECES}
     pattern-sinks:
       - patterns:
           - pattern: $DB.$RUN($STATEMENT, ...)
-          - metavariable-regex: {metavariable: $RUN, regex: ^(run|run_many|row|rows|execute|executemany)$}
+          - metavariable-regex: {metavariable: $RUN, regex: ^(run|run_many|row|rows|sql)$}
           - metavariable-regex: {metavariable: $DB, regex: '.*(tx|reader|db|connection|cursor)$'}
+          - focus-metavariable: $STATEMENT
+      - patterns:
+          - pattern: $DB.$RUN($STATEMENT, ...)
+          - metavariable-regex: {metavariable: $RUN, regex: ^execute(many|script)?$}
           - focus-metavariable: $STATEMENT
 
   - id: sql-quoted-by-hand

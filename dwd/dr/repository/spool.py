@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from pathlib import Path
-from typing import TypeVar
+from typing import LiteralString, TypeVar
 
 import apsw
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -30,7 +30,7 @@ A = TypeVar("A")
 class ScratchDatabase:
     """A database that is made when first used, and gone when its last user is. After a failure it begins empty."""
 
-    def __init__(self, directory: Path, schema: str) -> None:
+    def __init__(self, directory: Path, schema: LiteralString) -> None:
         self._directory = directory
         self._schema = schema
         self._lock = threading.Lock()

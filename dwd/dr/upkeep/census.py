@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any, LiteralString, TypeVar
 
 from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.ids import Stamp
@@ -168,7 +168,7 @@ class Census:
 
     def condemned(self) -> AsyncIterator[Counted]:
         """Yields the needed files that writers avoid."""
-        return self._each(f"first NOT NULL AND '{CONDEMNED}' || path IN (SELECT path FROM files)")  # noqa: S608 - fixed
+        return self._each(f"first NOT NULL AND '{CONDEMNED}' || path IN (SELECT path FROM files)")
 
     def spare(self) -> AsyncIterator[Counted]:
         """Yields in order the files that nothing needs."""
@@ -241,7 +241,7 @@ class Census:
 
         await in_rounds([one for one in needers if one.path not in known], read, self._tick)
         update = "first = coalesce(first, ?2), last = ?2"
-        statement = f"INSERT INTO files VALUES (?1, ?2, ?2, NULL) ON CONFLICT DO UPDATE SET {update}"  # noqa: S608 - fixed
+        statement = f"INSERT INTO files VALUES (?1, ?2, ?2, NULL) ON CONFLICT DO UPDATE SET {update}"
         await self._run(statement, ((path, user) for path in paths))
 
     async def _files_of(self, segment: Segment) -> list[str]:
@@ -250,14 +250,14 @@ class Census:
         self._named[archive] = max(self._named.get(archive, 0), control_before(plain))
         return [*packs_needed(plain), segment.path]
 
-    async def _each(self, condition: str, after: str = "") -> AsyncIterator[Counted]:
-        statement = f"SELECT * FROM files WHERE path > ? AND {condition} ORDER BY path LIMIT ?"  # noqa: S608 - fixed
+    async def _each(self, condition: LiteralString, after: str = "") -> AsyncIterator[Counted]:
+        statement = f"SELECT * FROM files WHERE path > ? AND {condition} ORDER BY path LIMIT ?"
         while rows := await self._run(statement, [(after, BATCH)]):
             after = rows[-1][0]
             for path, first, last, size in rows:
                 yield Counted(path=path, size=size or 0, users=(first or "") if first == last else f"{first} to {last}")
 
-    async def _run(self, statement: str, values: Iterable[Any]) -> list[Any]:
+    async def _run(self, statement: LiteralString, values: Iterable[Any]) -> list[Any]:
         await self._tick()
         return await self._database.run(lambda db: db.executemany(statement, values).fetchall())
 

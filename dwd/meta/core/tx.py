@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, LiteralString, Protocol
 
 from dwd.base.ids import LogIndex, Stamp
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
@@ -20,9 +20,9 @@ Row = tuple[Any, ...]
 class Reader(Protocol):
     """Statements of one read transaction. A result is read out, or left, before the next statement runs."""
 
-    def rows(self, sql: str, bindings: Sequence[Value] = ()) -> Iterator[Row]: ...
+    def rows(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> Iterator[Row]: ...
 
-    def row(self, sql: str, bindings: Sequence[Value] = ()) -> Row | None:
+    def row(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> Row | None:
         """The first row."""
         ...
 
@@ -30,9 +30,9 @@ class Reader(Protocol):
 class Tx(Reader, Protocol):
     """Statements of one write transaction."""
 
-    def run(self, sql: str, bindings: Sequence[Value] = ()) -> None: ...
+    def run(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> None: ...
 
-    def run_many(self, sql: str, bindings: Sequence[Sequence[Value]]) -> None: ...
+    def run_many(self, sql: LiteralString, bindings: Sequence[Sequence[Value]]) -> None: ...
 
     def changed(self) -> int:
         """Rows changed by the last `run`."""

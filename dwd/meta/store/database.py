@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from importlib import resources
 from pathlib import Path
+from typing import LiteralString
 
 import apsw
 
@@ -79,16 +80,16 @@ class SqliteTx:
         self._connection = connection
         self._execute = connection.execute
 
-    def rows(self, sql: str, bindings: Sequence[Value] = ()) -> Iterator[Row]:
+    def rows(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> Iterator[Row]:
         return self._execute(sql, bindings)
 
-    def row(self, sql: str, bindings: Sequence[Value] = ()) -> Row | None:
+    def row(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> Row | None:
         return next(self._execute(sql, bindings), None)
 
-    def run(self, sql: str, bindings: Sequence[Value] = ()) -> None:
+    def run(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> None:
         self._execute(sql, bindings)
 
-    def run_many(self, sql: str, bindings: Sequence[Sequence[Value]]) -> None:
+    def run_many(self, sql: LiteralString, bindings: Sequence[Sequence[Value]]) -> None:
         self._connection.executemany(sql, bindings)
 
     def changed(self) -> int:
@@ -146,8 +147,8 @@ def schema_of(group: GroupId) -> str:
 
 def create(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, version: int) -> None:
     """Tables and position of a replica that has applied nothing."""
-    connection.execute(f"PRAGMA application_id = {application_id(group)}")
-    connection.execute(f"PRAGMA user_version = {SCHEMA_VERSION}")
+    connection.pragma("application_id", application_id(group))
+    connection.pragma("user_version", SCHEMA_VERSION)
     with connection:
         connection.execute(schema_of(group))
         connection.execute(
@@ -236,5 +237,5 @@ def write_position(connection: apsw.Connection, position: SnapshotMeta) -> None:
     )
 
 
-def _number(connection: apsw.Connection, sql: str) -> int:
+def _number(connection: apsw.Connection, sql: LiteralString) -> int:
     return int(next(connection.execute(sql))[0])

@@ -18,12 +18,13 @@ import struct
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, LiteralString
 
 import apsw
 
 from dwd.base.errors import Corrupt, InvariantViolation
 from dwd.base.ids import LogIndex
+from dwd.base.sql_text import identifier, placeholders
 from dwd.meta.core.tx import Row
 from dwd.meta.store import database
 from dwd.meta.store.row_hash import DEFINITION, MODULUS, SUM_BYTES, rows_hash
@@ -58,9 +59,9 @@ class _Progress:
 
     table: str
     places: tuple[int, ...]
-    first: str
+    first: LiteralString
     """The statement for the first rows, and for those after `last`."""
-    next: str
+    next: LiteralString
     last: Row | None = None
     total: int = 0
 
@@ -196,7 +197,7 @@ class StateKeeper:
             if not left:
                 return self._finish(position)
             self._scan = self._begin(left[0])
-        scan = self._scan
+        scan: _Progress = self._scan
         if scan.last is None:
             rows = self._connection.execute(scan.first, (rows_max,)).fetchall()
         else:
@@ -216,13 +217,13 @@ class StateKeeper:
         keyed = sorted((place, name, cid) for name, place, cid in columns if place)
         if not keyed:
             raise InvariantViolation(f"table {table} has no primary key to be scanned by")
-        names = ", ".join(f'"{name}"' for _, name, _ in keyed)
-        marks = ", ".join("?" * len(keyed))
+        names = ", ".join(identifier(name) for _, name, _ in keyed)
+        marks = placeholders(len(keyed))
         return _Progress(
             table=table,
             places=tuple(cid for _, _, cid in keyed),
-            first=f'SELECT * FROM "{table}" ORDER BY {names} LIMIT ?',  # noqa: S608 - names come from the schema
-            next=f'SELECT * FROM "{table}" WHERE ({names}) > ({marks}) ORDER BY {names} LIMIT ?',  # noqa: S608
+            first=f"SELECT * FROM {identifier(table)} ORDER BY {names} LIMIT ?",
+            next=f"SELECT * FROM {identifier(table)} WHERE ({names}) > ({marks}) ORDER BY {names} LIMIT ?",
         )
 
     def _finish(self, position: SnapshotMeta) -> Scan:
@@ -236,7 +237,7 @@ class StateKeeper:
         return Scan(finished=True, rows=0, found=found)
 
     def _sum_of(self, table: str) -> int:
-        rows = self._connection.execute(f'SELECT * FROM "{table}"')  # noqa: S608 - as in `_begin`
+        rows = self._connection.execute(f"SELECT * FROM {identifier(table)}")
         return rows_hash(rows) % MODULUS
 
     def _tables(self) -> dict[str, str]:
@@ -246,7 +247,7 @@ class StateKeeper:
         )
         return {name: sql for name, sql in found if name not in LOCAL_TABLES}
 
-    def _first(self, sql: str, bindings: tuple[int, ...] = ()) -> Row | None:
+    def _first(self, sql: LiteralString, bindings: tuple[int, ...] = ()) -> Row | None:
         return next(self._connection.execute(sql, bindings), None)
 
 

@@ -180,11 +180,11 @@ class Archive:
             ).fetchall()
             for start, metric in due:
                 inside = (finer.step, metric, start, start + coarser.stretch)
-                rows = [row for (row,) in db.execute(f"SELECT rowid FROM chunks {_UNFOLDED}", inside)]  # noqa: S608 - constants
+                rows = [row for (row,) in db.execute(f"SELECT rowid FROM chunks {_UNFOLDED}", inside)]
                 made = _row(metric, downsample(_unpacked(db, rows), coarser, start))
                 self._make_room(db, made[3])
                 with _transaction(db):
-                    db.execute(f"UPDATE chunks SET folded = 1 {_UNFOLDED}", inside)  # noqa: S608 - constants
+                    db.execute(f"UPDATE chunks SET folded = 1 {_UNFOLDED}", inside)
                     db.execute(_INSERT, made)
             left -= len(due)
             if not left:

@@ -79,7 +79,7 @@ def create_api_token(control: Control, command: CreateApiToken, at: At) -> Recei
     _make_room(tx, at)
     scopes = json.dumps([[s.bucket, s.prefix, int(s.access)] for s in command.scopes], separators=(",", ":"))
     tx.run(
-        f"INSERT INTO api_tokens ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",  # noqa: S608 - names from above
+        f"INSERT INTO api_tokens ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         (
             command.token,
             command.name,
@@ -122,7 +122,7 @@ def api_token(reader: Reader, token: str) -> ApiTokenAnswer:
     """None where control has no such token, or no tokens yet."""
     if not are_known(reader):
         return ApiTokenAnswer(token=None)
-    row = reader.row(f"SELECT {_COLUMNS} FROM api_tokens WHERE token = ?", (token,))  # noqa: S608 - as above
+    row = reader.row(f"SELECT {_COLUMNS} FROM api_tokens WHERE token = ?", (token,))
     return ApiTokenAnswer(token=None if row is None else _row(row))
 
 
@@ -133,7 +133,7 @@ def api_tokens(reader: Reader, query: ListApiTokens) -> ApiTokensAnswer:
     limit = max(1, min(query.limit, PAGE_MAX))
     rows = list(
         reader.rows(
-            f"SELECT {_COLUMNS} FROM api_tokens WHERE token > ? ORDER BY token LIMIT ?",  # noqa: S608 - as above
+            f"SELECT {_COLUMNS} FROM api_tokens WHERE token > ? ORDER BY token LIMIT ?",
             (query.after, limit + 1),
         )
     )
@@ -143,7 +143,7 @@ def api_tokens(reader: Reader, query: ListApiTokens) -> ApiTokensAnswer:
 def admin_tokens(reader: Reader, limit: int) -> tuple[ApiTokenRow, ...]:
     """Returns the tokens with the role admin that are not revoked, those that end last first."""
     statement = (
-        f"SELECT {_COLUMNS} FROM api_tokens WHERE role = ? AND standing = ? ORDER BY expires_unix_ms DESC LIMIT ?"  # noqa: S608 - as above
+        f"SELECT {_COLUMNS} FROM api_tokens WHERE role = ? AND standing = ? ORDER BY expires_unix_ms DESC LIMIT ?"
     )
     wanted = (TokenRole.ADMIN, Standing.ENABLED, limit)
     return tuple(map(_row, reader.rows(statement, wanted))) if are_known(reader) else ()
@@ -176,10 +176,10 @@ def _make_room(tx: Tx, at: At) -> None:
         return
     gone = (Standing.DISABLED, stamp_ms(at.stamp))
     where = "WHERE standing = ? OR expires_unix_ms < ?"
-    useless = tx.row(f"SELECT count(*) FROM api_tokens {where}", gone) or (0,)  # noqa: S608 - as above
+    useless = tx.row(f"SELECT count(*) FROM api_tokens {where}", gone) or (0,)
     if not useless[0]:
         raise Busy("meta.api_tokens", f"there may be {TOKENS_MAX} tokens", hint="revoke some: `dwctl token list`")
-    tx.run(f"DELETE FROM api_tokens {where}", gone)  # noqa: S608 - as above
+    tx.run(f"DELETE FROM api_tokens {where}", gone)
 
 
 def _row(row: Row) -> ApiTokenRow:

@@ -115,7 +115,7 @@ def rewrap_boxes(control: Control, command: RewrapBoxes, at: At) -> Receipt:
     for change in command.boxes:
         table, name, box = _TABLES[change.kind]
         control.tx.run(
-            f"UPDATE {table} SET {box} = ? WHERE {name} = ? AND {box} = ?",  # noqa: S608 - of the table above
+            f"UPDATE {table} SET {box} = ? WHERE {name} = ? AND {box} = ?",
             (change.new, change.name, change.old),
         )
         if control.tx.changed():
@@ -172,7 +172,7 @@ def _boxes(reader: Reader, kind: BoxKind, after: str) -> Iterator[SealedBox]:
         return iter(())
     table, name, box = _TABLES[kind]
     where = "" if kind is BoxKind.AUTHORITY and not after else f" WHERE {name} > ? ORDER BY {name}"
-    rows = reader.rows(f"SELECT {name}, {box} FROM {table}{where}", (after,) if where else ())  # noqa: S608 - as above
+    rows = reader.rows(f"SELECT {name}, {box} FROM {table}{where}", (after,) if where else ())
     return (SealedBox(kind=kind, name=found, box=sealed) for found, sealed in rows if sealed)
 
 

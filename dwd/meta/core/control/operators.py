@@ -56,7 +56,7 @@ def upgrade(tx: Tx) -> None:
     told = tx.row("SELECT value FROM settings WHERE name = ?", (FOUNDER_SETTING,))
     key, expires = parse_founder("" if told is None else told[0])
     row = (FOUNDER, Role.ADMIN, key, expires, Standing.ENABLED, founded[0], founded[0], "dwd init")
-    tx.run(f"INSERT INTO operators ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)  # noqa: S608 - names from above
+    tx.run(f"INSERT INTO operators ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
     tx.run("DELETE FROM settings WHERE name = ?", (FOUNDER_SETTING,))
 
 
@@ -107,7 +107,7 @@ def add_operator(control: Control, command: AddOperator, at: At) -> Receipt:
         _make_room(control, at)
     created = at.stamp if old is None or not _in_force(old) else old.created
     control.tx.run(
-        f"INSERT OR REPLACE INTO operators ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)",  # noqa: S608 - as above
+        f"INSERT OR REPLACE INTO operators ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
         (
             command.name,
             command.role,
@@ -167,7 +167,7 @@ def operators(reader: Reader) -> OperatorsAnswer:
     """All, by name; before VERSION none is known."""
     if not are_known(reader):
         return OperatorsAnswer(operators=(), known=False)
-    rows = reader.rows(f"SELECT {_COLUMNS} FROM operators ORDER BY name")  # noqa: S608 - names from above
+    rows = reader.rows(f"SELECT {_COLUMNS} FROM operators ORDER BY name")
     return OperatorsAnswer(operators=tuple(_row(*row) for row in rows), known=True)
 
 
@@ -195,10 +195,10 @@ def _make_room(control: Control, at: At) -> None:
         return
     gone = (Standing.DISABLED, stamp_ms(at.stamp))
     where = "WHERE standing = ? AND expires_unix_ms < ?"
-    useless = control.tx.row(f"SELECT count(*) FROM operators {where}", gone) or (0,)  # noqa: S608 - as above
+    useless = control.tx.row(f"SELECT count(*) FROM operators {where}", gone) or (0,)
     if not useless[0]:
         raise Busy("meta.operators", f"there may be {OPERATORS_MAX} operators")
-    control.tx.run(f"DELETE FROM operators {where}", gone)  # noqa: S608 - as above
+    control.tx.run(f"DELETE FROM operators {where}", gone)
 
 
 def _require(control: Control, name: str) -> OperatorRow:
@@ -209,7 +209,7 @@ def _require(control: Control, name: str) -> OperatorRow:
 
 
 def _find(reader: Reader, name: str) -> OperatorRow | None:
-    row = reader.row(f"SELECT {_COLUMNS} FROM operators WHERE name = ?", (name,))  # noqa: S608 - names from above
+    row = reader.row(f"SELECT {_COLUMNS} FROM operators WHERE name = ?", (name,))
     return None if row is None else _row(*row)
 
 

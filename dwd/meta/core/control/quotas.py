@@ -39,7 +39,7 @@ def set_quota(control: Control, command: SetQuota, at: At) -> Receipt:
     wanted = command.quota
     if not (0 <= wanted.bytes <= INTEGER_MAX and 0 <= wanted.objects <= INTEGER_MAX):
         raise InvalidArgument("meta.quota", "a quota is no negative number, nor a larger one than 2^63 - 1")
-    found = control.tx.row(f"SELECT 1 FROM {_TABLES[command.holder]} WHERE name = ?", (command.name,))  # noqa: S608
+    found = control.tx.row(f"SELECT 1 FROM {_TABLES[command.holder]} WHERE name = ?", (command.name,))
     if found is None:
         code = "objects.no_such_bucket" if command.holder is Holder.BUCKET else "meta.no_such_user"
         raise NotFound(code, f"there is no {command.holder.name.lower()} {command.name}")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import LiteralString
+
 from dwd.base.errors import VersionRefused
 from dwd.base.ids import ClusterId, DeviceId, LayoutEpoch, NodeId, Stamp
 from dwd.base.policy import Criticality, Tier
@@ -204,7 +206,7 @@ _KEPT_BUCKETS = _BUCKETS.format(
 _VERSIONING = {None: Versioning.OFF, documents.ENABLED: Versioning.ENABLED, documents.SUSPENDED: Versioning.SUSPENDED}
 
 
-def _buckets(reader: Reader) -> str:
+def _buckets(reader: Reader) -> LiteralString:
     """The statement that the active version of control has rows for."""
     return _KEPT_BUCKETS if documents.are_kept(reader) else _PLAIN_BUCKETS
 

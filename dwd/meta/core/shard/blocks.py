@@ -41,7 +41,7 @@ OWNED_COLUMNS = f"{COLUMNS}, refs, bucket, key, wanted, name"
 REFS, BUCKET, KEY, WANTED, NAME = 9, 10, 11, 12, 13
 _HANDOFF = struct.Struct(">HQ")
 _STAMP = struct.Struct(">Q")
-_FIND = f"SELECT {OWNED_COLUMNS} FROM blocks WHERE place = ? AND block = ?"  # noqa: S608 - constant
+_FIND = f"SELECT {OWNED_COLUMNS} FROM blocks WHERE place = ? AND block = ?"
 _INSERT = "INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 
 

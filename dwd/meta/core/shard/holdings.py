@@ -62,7 +62,7 @@ def write(tx: Tx, changes: Mapping[HoldingKey, int]) -> None:
                 values,
             )
             tx.run(
-                f"DELETE FROM bucket_blocks WHERE {_OF} AND blocks = 0",  # noqa: S608 - constant
+                f"DELETE FROM bucket_blocks WHERE {_OF} AND blocks = 0",
                 values[:4],
             )
 

@@ -61,7 +61,7 @@ class NewObject:
 
 PRESENT = "size, etag, part_count, headers, checksum, inline_id, blocks, manifest, sealing, changed"
 """The columns of a Present."""
-_FIND = f"SELECT {PRESENT} FROM objects WHERE bucket = ? AND key = ? AND version = 0"  # noqa: S608 - constant
+_FIND = f"SELECT {PRESENT} FROM objects WHERE bucket = ? AND key = ? AND version = 0"
 
 
 def find(reader: Reader, bucket: str, key: bytes) -> Present | None:

@@ -26,10 +26,10 @@ TRACES_MAX = 16
 _STRETCH = "FROM objects o WHERE bucket = ?1 AND key >= ?2 AND key < ?3 AND version = 0"
 _LAST = f"SELECT key {_STRETCH} ORDER BY key LIMIT 1 OFFSET ?4"
 _OLD = (
-    f"SELECT {objects.COLUMNS} {_STRETCH} AND modified < ?4 AND ({{traced}})"  # noqa: S608
+    f"SELECT {objects.COLUMNS} {_STRETCH} AND modified < ?4 AND ({{traced}})"
     " AND NOT EXISTS (SELECT 1 FROM versions v WHERE v.bucket = o.bucket AND v.key = o.key) ORDER BY key LIMIT ?5"
 )
-_KEPT = f"SELECT {objects.VERSION_COLUMNS} FROM versions WHERE bucket = ? AND"  # noqa: S608
+_KEPT = f"SELECT {objects.VERSION_COLUMNS} FROM versions WHERE bucket = ? AND"
 _REST_OF_KEY = f"{_KEPT} key = ? AND stamp < ? ORDER BY stamp DESC LIMIT ?"
 _KEYS_BEHIND = f"{_KEPT} key >= ? AND key < ? ORDER BY key, stamp DESC LIMIT ?"
 _IN_FRONT = "SELECT stamp, marker FROM versions WHERE bucket = ? AND key = ? AND stamp >= ? ORDER BY stamp LIMIT ?"

@@ -30,7 +30,7 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import EpochUse, GcRow, OwnedBlock, ShardCounts, Usage
 from dwd.meta.core.tx import Reader, Row, Value
 
-_OWNED = f"SELECT {blocks.OWNED_COLUMNS} FROM blocks"  # noqa: S608 - constant
+_OWNED = f"SELECT {blocks.OWNED_COLUMNS} FROM blocks"
 _PLACE_MAX = 0xFFFF
 
 
@@ -38,7 +38,7 @@ def gc_page(reader: Reader, query: GcPage) -> GcAnswer:
     limit = page_limit(query.limit)
     rows = list(
         reader.rows(
-            f"SELECT {blocks.PLACE_COLUMNS}, 0, 0, since FROM gc WHERE block > ? AND since < ? ORDER BY block LIMIT ?",  # noqa: S608
+            f"SELECT {blocks.PLACE_COLUMNS}, 0, 0, since FROM gc WHERE block > ? AND since < ? ORDER BY block LIMIT ?",
             (query.after, query.before, limit + 1),
         )
     )
@@ -117,7 +117,7 @@ def count_placed(reader: Reader, query: CountPlaced) -> PlacedCounts:
         if not 0 < len(slots) == query.partitions:
             raise InvalidArgument("meta.slots", "a byte for each partition")
         rows = reader.rows(
-            "SELECT profile, substr(?1, place * ?2 / 65536 + 1, 1) AS slot, count(*), sum(length) FROM blocks"  # noqa: S608
+            "SELECT profile, substr(?1, place * ?2 / 65536 + 1, 1) AS slot, count(*), sum(length) FROM blocks"
             " WHERE layout_epoch = ?3 AND handoffs IS NULL AND missing IS NULL AND slot < x'ff'"
             f" AND {bounds.own_rows(reader)} GROUP BY profile, slot",
             (slots, query.partitions, query.epoch),

@@ -5,6 +5,8 @@ Invariant: what one command changed comes in one page.
 
 from __future__ import annotations
 
+from typing import LiteralString
+
 from dwd.base.errors import Conflict
 from dwd.base.ids import LogIndex, Stamp
 from dwd.base.versions import CURRENT, NULL_VERSION
@@ -43,7 +45,7 @@ def changes(reader: Reader, query: ChangesPage) -> ChangesAnswer:
 def _page(reader: Reader, after: LogIndex, limit: int) -> list[Change]:
     own = bounds.own_rows(reader)
 
-    def rows(statement: str) -> list[Row]:
+    def rows(statement: LiteralString) -> list[Row]:
         return list(reader.rows(f"{statement} AND {own} ORDER BY changed LIMIT ?", (after, limit)))
 
     kept = rows(_VERSIONS) if versions.are_kept(reader) else []

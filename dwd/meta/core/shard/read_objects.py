@@ -35,11 +35,8 @@ from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, PlacedBlock
 from dwd.meta.core.tx import Reader, Row
 
-_ONE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key = ? AND version = 0"  # noqa: S608 - constant
-_PAGE = (
-    f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key >= ? AND key < ? AND version = 0"  # noqa: S608
-    " ORDER BY key"
-)
+_ONE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key = ? AND version = 0"
+_PAGE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key >= ? AND key < ? AND version = 0 ORDER BY key"
 _INLINE_ID, _BLOCKS, _MANIFEST = 11, 12, 9
 
 

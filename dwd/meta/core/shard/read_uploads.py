@@ -23,7 +23,7 @@ _COLUMNS = "bucket, key, upload, initiated, headers, checksum, sealing"
 
 def get_upload(reader: Reader, query: GetUpload) -> UploadAnswer:
     row = reader.row(
-        f"SELECT {_COLUMNS} FROM uploads WHERE bucket = ? AND key = ? AND upload = ?",  # noqa: S608 - constant
+        f"SELECT {_COLUMNS} FROM uploads WHERE bucket = ? AND key = ? AND upload = ?",
         (query.bucket, query.key.encode(), query.upload),
     )
     return UploadAnswer(upload=None if row is None else _upload(row))
@@ -91,7 +91,7 @@ def list_uploads(reader: Reader, query: ListUploads) -> UploadsAnswer:
     while True:
         rolled: bytes | None = None
         for row in reader.rows(
-            f"SELECT {_COLUMNS} FROM uploads WHERE bucket = ? AND (key, upload) > (?, ?) AND key < ?"  # noqa: S608
+            f"SELECT {_COLUMNS} FROM uploads WHERE bucket = ? AND (key, upload) > (?, ?) AND key < ?"
             " ORDER BY key, upload",
             (query.bucket, *seek, end),
         ):

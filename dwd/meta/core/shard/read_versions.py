@@ -12,8 +12,8 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.tx import Reader, Row
 
-_LATEST = f"SELECT {objects.COLUMNS}, 1, 0, 0, 0, 0, 1 FROM objects WHERE bucket = ?1 AND key >= ?2 AND key < ?3"  # noqa: S608 - constants
-_KEPT = f"SELECT {objects.VERSION_COLUMNS}, 0 FROM versions WHERE bucket = ?1 AND key >= ?2 AND key < ?3"  # noqa: S608
+_LATEST = f"SELECT {objects.COLUMNS}, 1, 0, 0, 0, 0, 1 FROM objects WHERE bucket = ?1 AND key >= ?2 AND key < ?3"
+_KEPT = f"SELECT {objects.VERSION_COLUMNS}, 0 FROM versions WHERE bucket = ?1 AND key >= ?2 AND key < ?3"
 _PAGE = f"{_LATEST} AND version = 0 UNION ALL {_KEPT} ORDER BY 2, 5 DESC, 20"
 """Both tables in one order. The latest version of a key stands in both: the row from `objects` comes behind the other,
 and is passed over here. If SQLite did that, it would look through a whole bucket for one that it need not pass over.
@@ -21,8 +21,7 @@ and is passed over here. If SQLite did that, it would look through a whole bucke
 _PAGE_WITHOUT = f"{_LATEST} AND version = 0 ORDER BY key"
 _FROM_OBJECTS = 19
 _OLDER = (
-    f"SELECT {objects.VERSION_COLUMNS} FROM versions"  # noqa: S608
-    " WHERE bucket = ? AND key = ? AND stamp < ? ORDER BY stamp DESC"
+    f"SELECT {objects.VERSION_COLUMNS} FROM versions WHERE bucket = ? AND key = ? AND stamp < ? ORDER BY stamp DESC"
 )
 
 

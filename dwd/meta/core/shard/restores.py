@@ -37,7 +37,7 @@ def restore_version(shard: Shard, command: RestoreVersion, at: At) -> Receipt:
     row = (command.bucket, key, one.version)
     found = versions.find(shard.tx, command.bucket, key, one.version)
     if found is None or found.marker or not one.seen:
-        shard.tx.run(f"DELETE FROM restores WHERE {_ROW}", row)  # noqa: S608 - constant
+        shard.tx.run(f"DELETE FROM restores WHERE {_ROW}", row)
         return Receipt(index=at.index, stamp=at.stamp)
     shard.admit_copy(command.bucket, key, command.bucket_epoch)
     comes_back = bool(command.until_unix_ms)
@@ -46,7 +46,7 @@ def restore_version(shard: Shard, command: RestoreVersion, at: At) -> Receipt:
     if command.until_unix_ms:
         shard.tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (*row, command.until_unix_ms))
     else:
-        shard.tx.run(f"DELETE FROM restores WHERE {_ROW}", row)  # noqa: S608 - constant
+        shard.tx.run(f"DELETE FROM restores WHERE {_ROW}", row)
     return Receipt(index=at.index, stamp=at.stamp, count=1)
 
 
@@ -58,7 +58,7 @@ def _due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
     if not classes.know_depots(reader):
         return RestoresAnswer(restored=(), next_unix_ms=0)
     rows = reader.rows(
-        "SELECT bucket, key, version, until FROM restores INDEXED BY restores_until WHERE until <= ?"  # noqa: S608
+        "SELECT bucket, key, version, until FROM restores INDEXED BY restores_until WHERE until <= ?"
         f" AND {bounds.own_rows(reader)} ORDER BY until, bucket, key, version LIMIT ?",
         (query.before_unix_ms, page_limit(query.limit)),
     )

@@ -20,6 +20,7 @@ Source: AWS, "How S3 Versioning works".
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import LiteralString
 
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.versions import (
@@ -69,11 +70,11 @@ _OF_KEY = "FROM versions WHERE bucket = ? AND key = ?"
 _FOUND = f"stamp, is_null, marker, lock_mode, lock_until, held, {objects.PRESENT}"
 
 _COPY_DOWN = (
-    f"INSERT INTO versions (bucket, key, stamp, is_null, marker, changed, {CONTENT}, lock_mode, lock_until, held)"  # noqa: S608
+    f"INSERT INTO versions (bucket, key, stamp, is_null, marker, changed, {CONTENT}, lock_mode, lock_until, held)"
     f" SELECT bucket, key, modified, ?, 0, changed, {CONTENT}, ?, ?, ? FROM objects"
     " WHERE bucket = ? AND key = ? AND version = 0"
 )
-_CURRENT = f"SELECT {objects.PRESENT}, modified FROM objects WHERE bucket = ? AND key = ? AND version = 0"  # noqa: S608
+_CURRENT = f"SELECT {objects.PRESENT}, modified FROM objects WHERE bucket = ? AND key = ? AND version = 0"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,7 +109,7 @@ def add_displaced(tx: Tx) -> None:
         tx.run(_TABLE.replace("TABLE versions", "TABLE drafts"))
 
 
-def table_of(name: int) -> str:
+def table_of(name: int) -> LiteralString:
     """The table that has versions of such a name."""
     if not is_displaced(name):
         return "versions"
@@ -182,11 +183,11 @@ def find(reader: Reader, bucket: str, key: bytes, version: int) -> Version | Non
     return _current(reader, bucket, key) if is_current(reader, bucket, key, version) else None
 
 
-def select(reader: Reader, columns: str, bucket: str, key: bytes, version: int) -> Row | None:
+def select(reader: Reader, columns: LiteralString, bucket: str, key: bytes, version: int) -> Row | None:
     """These columns of the row of that name, in `versions` or `displaced`."""
     if version == CURRENT or not are_kept(reader):
         return None
-    statement = f"SELECT {columns} FROM {table_of(version)} WHERE bucket = ? AND key = ?"  # noqa: S608 - constants
+    statement = f"SELECT {columns} FROM {table_of(version)} WHERE bucket = ? AND key = ?"
     if version == LATEST:
         return reader.row(f"{statement} ORDER BY stamp DESC LIMIT 1", (bucket, key))
     if version == NULL_VERSION:

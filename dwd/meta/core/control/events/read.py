@@ -32,14 +32,19 @@ def _page(reader: Reader, query: ListEvents) -> EventsAnswer:
     ends = reader.row("SELECT (SELECT min(event) FROM events), (SELECT max(event) FROM events)") or (0, 0)
     oldest, newest = ends[0] or 0, ends[1] or 0
     after = max(query.after, _last_before(reader, query.since_unix_ms, oldest, newest))
-    kinds, bindings = table.of_kinds(query.kinds)
-    conditions = ["event > ?", "event < ?", "severity >= ?", kinds]
-    values: list[Value] = [after, query.before or newest + 1, query.severity, *bindings, *query.about]
+    conditions = ["event > ?", "event < ?", "severity >= ?", table.of_kinds(query.kinds)]
+    values: list[Value] = [
+        after,
+        query.before or newest + 1,
+        query.severity,
+        *table.bounds_of(query.kinds),
+        *query.about,
+    ]
     source = "event_subjects AS first CROSS JOIN events USING (event)" if query.about else "events"
     other = "EXISTS (SELECT 1 FROM event_subjects AS other WHERE other.subject = ? AND other.event = first.event)"
     conditions += ["first.subject = ?", *[other] * (len(query.about) - 1)] if query.about else []
     order = "DESC" if query.latest else "ASC"
-    statement = f"SELECT {_COLUMNS} FROM {source} WHERE {' AND '.join(conditions)} ORDER BY event {order}"  # noqa: S608 - no input
+    statement = f"SELECT {_COLUMNS} FROM {source} WHERE {' AND '.join(conditions)} ORDER BY event {order}"
     found: list[EventRow] = []
     limit, size, more = max(1, min(query.limit, PAGE_MAX)), 0, False
     for row in reader.rows(statement, values):
@@ -82,7 +87,7 @@ def _with_chain(reader: Reader, number: int) -> EventAnswer:
 
 
 def _get(reader: Reader, number: int) -> EventRow | None:
-    row = reader.row(f"SELECT {_COLUMNS} FROM events WHERE event = ?", (number,))  # noqa: S608 - no input
+    row = reader.row(f"SELECT {_COLUMNS} FROM events WHERE event = ?", (number,))
     return None if row is None else _event(row)
 
 

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+from typing import LiteralString
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import DAY_MS
@@ -130,21 +131,24 @@ def subjects_of(column: str) -> tuple[str, ...]:
     return tuple(column.split("\n")) if column else ()
 
 
-def of_kinds(kinds: tuple[str, ...]) -> tuple[str, list[Value]]:
-    """Returns the condition, with its bindings, that an event is of one of these kinds or of one below them."""
+def of_kinds(kinds: tuple[str, ...]) -> LiteralString:
+    """Returns the condition that an event is of one of these kinds or of one below them. Bind `bounds_of` to it."""
     condition = " OR ".join(["(kind >= ? AND kind < ?)"] * len(kinds)) or "1"
+    return f"({condition})"
+
+
+def bounds_of(kinds: tuple[str, ...]) -> list[Value]:
     # Of the letters of a kind, only the dot sorts before the slash.
-    return f"({condition})", [bound for kind in kinds for bound in (kind, f"{kind}/")]
+    return [bound for kind in kinds for bound in (kind, f"{kind}/")]
 
 
 def find(reader: Reader, cause: Cause, now_unix_ms: int = 0) -> int:
     """Returns the number of the event that `cause` names, or 0."""
     latest = "event_subjects WHERE subject = ?" if cause.about else "events WHERE ? = ''"
-    kinds, bindings = of_kinds(cause.kinds)
     row = reader.row(
-        f"SELECT event, unix_ms FROM events WHERE event IN (SELECT event FROM {latest} ORDER BY event DESC LIMIT ?)"  # noqa: S608 - no input
-        f" AND {kinds} ORDER BY event DESC LIMIT 1",
-        (cause.about, SEARCHED_MAX, *bindings),
+        f"SELECT event, unix_ms FROM events WHERE event IN (SELECT event FROM {latest} ORDER BY event DESC LIMIT ?)"
+        f" AND {of_kinds(cause.kinds)} ORDER BY event DESC LIMIT 1",
+        (cause.about, SEARCHED_MAX, *bounds_of(cause.kinds)),
     )
     return 0 if row is None or 0 < cause.within_ms < now_unix_ms - row[1] else int(row[0])
 

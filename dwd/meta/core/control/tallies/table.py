@@ -82,7 +82,7 @@ def add_tallies(tx: Tx, command: AddTallies, at: At) -> Receipt:
     tx.run("INSERT OR REPLACE INTO tally_streams VALUES (?, ?, ?)", (command.stream, command.sequence, at.index))
     if known is None:
         oldest = "SELECT stream FROM tally_streams ORDER BY written DESC LIMIT -1 OFFSET ?"
-        tx.run(f"DELETE FROM tally_streams WHERE stream IN ({oldest})", (STREAMS_MAX,))  # noqa: S608 - a constant
+        tx.run(f"DELETE FROM tally_streams WHERE stream IN ({oldest})", (STREAMS_MAX,))
     now = stamp_ms(at.stamp) // 1000 // MINUTE * MINUTE
     for cell in command.cells:
         # Counts of a clock that is ahead would lie in no window until their time has come.

@@ -11,7 +11,7 @@ from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.core.tx import Reader
 
 _DUE = (
-    f"SELECT bundle FROM bundles INDEXED BY bundles_sparse WHERE {schema.SPARSE}",  # noqa: S608 - constant
+    f"SELECT bundle FROM bundles INDEXED BY bundles_sparse WHERE {schema.SPARSE}",
     "SELECT bundle FROM members INDEXED BY members_leaving WHERE class IS NOT NULL",
 )
 

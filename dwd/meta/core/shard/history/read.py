@@ -41,11 +41,11 @@ UNION ALL SELECT * FROM (
 UNION ALL SELECT * FROM (
     SELECT 0, 0, bucket, key, stamp AS name, {schema.OF_DISPLACED} FROM displaced WHERE {_RANGE} AND {_NEXT})
 ORDER BY key, name LIMIT ?5
-"""  # noqa: S608 - constants
+"""
 _HISTORY = f"""
 SELECT number, stamp, bucket, key, version, {schema.IMAGE} FROM history
 WHERE hold = ? AND (stamp, number) > (?, ?) AND stamp <= ? AND bucket IS NOT NULL ORDER BY stamp, number LIMIT ?
-"""  # noqa: S608 - constant
+"""
 _HOLDS = """
 SELECT *, (SELECT min(stamp) FROM history WHERE hold = holds.hold),
     (SELECT max(stamp) FROM history WHERE hold = holds.hold)

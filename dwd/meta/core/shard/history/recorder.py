@@ -11,6 +11,7 @@ Invariants:
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import LiteralString
 
 from dwd.base.versions import NULL_VERSION, is_displaced, is_draft
 from dwd.meta.core.shard.history import schema
@@ -20,15 +21,15 @@ ROW_BYTES = 256
 """What a row weighs besides its key and headers."""
 _KEY = "bucket = ?1 AND key = ?2"
 _NULL = (
-    f"SELECT {schema.OF_VERSIONS} FROM versions INDEXED BY versions_null WHERE {_KEY} AND is_null = 1 UNION ALL"  # noqa: S608
+    f"SELECT {schema.OF_VERSIONS} FROM versions INDEXED BY versions_null WHERE {_KEY} AND is_null = 1 UNION ALL"
     f" SELECT {schema.OF_OBJECTS} FROM objects WHERE {_KEY} AND NOT EXISTS (SELECT 1 FROM versions WHERE {_KEY})"
 )
-_NAMED = f"SELECT {schema.OF_VERSIONS} FROM versions WHERE {_KEY} AND stamp = ?3 AND is_null = 0"  # noqa: S608
-_DISPLACED = f"SELECT {schema.OF_DISPLACED} FROM displaced WHERE {_KEY} AND stamp = ?3"  # noqa: S608
+_NAMED = f"SELECT {schema.OF_VERSIONS} FROM versions WHERE {_KEY} AND stamp = ?3 AND is_null = 0"
+_DISPLACED = f"SELECT {schema.OF_DISPLACED} FROM displaced WHERE {_KEY} AND stamp = ?3"
 _COLUMNS = schema.IMAGE.split(", ")
 _HEADERS = _COLUMNS.index("headers")
 _REMOVED: Row = (None,) * len(_COLUMNS)
-_CHANGE = f"INSERT INTO history VALUES (?, ?, ?, ?, ?, ?, ?{', ?' * len(_COLUMNS)})"  # noqa: S608
+_CHANGE = f"INSERT INTO history VALUES (?, ?, ?, ?, ?, ?, ?{', ?' * len(_COLUMNS)})"
 _INHERIT = "INSERT INTO history (hold, stamp, number, weight, inline_id, blocks, manifest) VALUES (?, ?, ?, ?, ?, ?, ?)"
 
 
@@ -92,7 +93,7 @@ class Recorder:
         self.flush()
         self._holds = None
 
-    def _append(self, statement: str, hold: _Hold, weight: int, values: Row, at: At) -> None:
+    def _append(self, statement: LiteralString, hold: _Hold, weight: int, values: Row, at: At) -> None:
         self._number += 1
         self._tx.run(statement, (hold.name, at.stamp, self._number, weight, *values))
         hold.added_bytes += weight

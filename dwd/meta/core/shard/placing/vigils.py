@@ -62,8 +62,8 @@ class Vigils:
         while row := self._tx.row("SELECT job FROM touches WHERE job > ? ORDER BY job LIMIT 1", (job,)):
             job = row[0]
             if not since(self._tx, job):
-                first = f"SELECT {_KEY} FROM touches WHERE job = ? ORDER BY {_KEY} LIMIT ?"  # noqa: S608 - constant
-                self._tx.run(f"DELETE FROM touches WHERE ({_KEY}) IN ({first})", (job, FORGOTTEN_AT_ONCE))  # noqa: S608
+                first = f"SELECT {_KEY} FROM touches WHERE job = ? ORDER BY {_KEY} LIMIT ?"
+                self._tx.run(f"DELETE FROM touches WHERE ({_KEY}) IN ({first})", (job, FORGOTTEN_AT_ONCE))
                 return True
         return False
 

@@ -6,7 +6,7 @@ statement that goes over many keys has to leave those out: by `keys_of` where it
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import LiteralString, NamedTuple
 
 from dwd.base.errors import Busy, WrongShard
 from dwd.meta.core.shard.ranges import LAST, first_after, successor
@@ -59,7 +59,7 @@ def trimming_to(reader: Reader) -> Bounds | None:
     return None if row is None else Bounds(*row)
 
 
-def own_rows(reader: Reader) -> str:
+def own_rows(reader: Reader) -> LiteralString:
     """Returns the condition that a row with the columns `bucket` and `key` is the shard's own."""
     return "TRUE" if trimming_to(reader) is None else OWN.format(bucket="bucket", key="key")
 

@@ -86,11 +86,11 @@ def absorb(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
     index = _renumber_inline(tx, at.index)
     merge_followers.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end), At(index=index, stamp=at.stamp))
     for table in DISJOINT:
-        tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table}")  # noqa: S608 - constants
+        tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table}")
     for table, action in COMBINED.items():
-        tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table} WHERE TRUE ON CONFLICT DO {action}")  # noqa: S608
+        tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table} WHERE TRUE ON CONFLICT DO {action}")
     for table in EMPTIED:
-        tx.run(f"DELETE FROM main.{table}")  # noqa: S608 - constants
+        tx.run(f"DELETE FROM main.{table}")
     tx.run("UPDATE main.bounds SET start = ?, end = ?", bounds)
     sessions.absorb(tx, list(tx.rows("SELECT session, used, lowest, results FROM other.sessions")))
     tx.run(_ANSWERS, tx.row("SELECT coalesce(max(number), 0) FROM main.answered") or ())
@@ -111,7 +111,7 @@ def _renumber_inline(tx: Tx, after: LogIndex) -> LogIndex:
     tx.run_many("INSERT INTO renumbered VALUES (?, ?)", ids)
     tx.run_many("UPDATE other.inline_data SET id = ? WHERE id = ?", ids)
     for table in _NAMING_INLINE:
-        tx.run(f"UPDATE other.{table} SET inline_id = new FROM renumbered WHERE inline_id = old")  # noqa: S608
+        tx.run(f"UPDATE other.{table} SET inline_id = new FROM renumbered WHERE inline_id = old")
     tx.run("DROP TABLE renumbered")
     return LogIndex(after + len(ids) + 1)
 

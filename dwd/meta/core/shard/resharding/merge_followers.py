@@ -6,6 +6,8 @@ The left parent is `main`, the right one `other`; the rows of objects and entrie
 
 from __future__ import annotations
 
+from typing import LiteralString
+
 from dwd.meta.core.shard import cursors
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.shared import entries
@@ -41,10 +43,10 @@ def _share(tx: Tx, bucket: str, holders: list[str]) -> None:
         tx, "created, identity, own, head, horizon, walk_key IS NULL FROM {}.shares WHERE bucket = ?", bucket
     )
     created = max(row[0] for row in shares.values())
-    for side in [side for side, row in shares.items() if row[0] < created]:  # of an earlier bucket of that name
+    for side in [side for side in _SIDES if side in shares and shares[side][0] < created]:  # of an earlier bucket
         del shares[side]
         for table in _OF_A_SHARE:
-            tx.run(f"DELETE FROM {side}.{table} WHERE bucket = ?", (bucket,))  # noqa: S608 - constants
+            tx.run(f"DELETE FROM {side}.{table} WHERE bucket = ?", (bucket,))
     _, identities, owns, heads, horizons, adopted = zip(*shares.values(), strict=True)
     everywhere = shares.keys() >= set(holders)
     regions = "SELECT region FROM main.feeds WHERE bucket = ?1 UNION SELECT region FROM other.feeds WHERE bucket = ?1"
@@ -97,6 +99,6 @@ def _cursors(tx: Tx, at: At) -> None:
         tx.run("INSERT OR REPLACE INTO main.cursors VALUES (?, ?, ?)", (cursors.NO_BUCKET, name, value))
 
 
-def _rows(tx: Tx, selected: str, *bindings: str | int) -> dict[str, Row]:
+def _rows(tx: Tx, selected: LiteralString, *bindings: str | int) -> dict[str, Row]:
     """Returns the row of each side that has one."""
     return {side: row for side in _SIDES if (row := tx.row(f"SELECT {selected.format(side)}", bindings))}

@@ -5,6 +5,8 @@ Invariant: every replica makes the same of it. Nothing here goes over all rows b
 
 from __future__ import annotations
 
+from typing import LiteralString
+
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.tx import Tx
@@ -19,7 +21,7 @@ UPDATE buckets SET
                 AND (?4 OR NOT EXISTS (SELECT 1 FROM versions WHERE bucket = ?1 AND key = objects.key)))),
     uploads = (SELECT count(*) FROM uploads WHERE {_INSIDE})
 WHERE bucket = ?1
-"""  # noqa: S608 - constant
+"""
 _BY_BUCKET = {"shares": "own != 0", "feeds": "TRUE", "cursors": "TRUE"}
 """Both children keep these rows of a bucket that is cut, and go on from where their parent stood.
 
@@ -38,7 +40,7 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
     )
     tx.run("UPDATE holds SET broken = 1")  # a backup follows shards by their ids, so it has to take a new base
     for table, goes in _BY_BUCKET.items():
-        tx.run_many(f"DELETE FROM {table} WHERE bucket = ? AND {goes}", _outside(tx, table, bounds))  # noqa: S608
+        tx.run_many(f"DELETE FROM {table} WHERE bucket = ? AND {goes}", _outside(tx, table, bounds))
     tx.run_many(
         "UPDATE buckets SET epoch = 0, sealed = 0, objects = 0, bytes = 0, uploads = 0 WHERE bucket = ?",
         _outside(tx, "buckets", bounds),
@@ -54,7 +56,7 @@ def _as_columns(bound: bytes) -> tuple[str | bytes, bytes]:
     return LAST if bound == LAST else bucket.decode(), key
 
 
-def _outside(tx: Tx, table: str, bounds: Bounds) -> list[tuple[str]]:
+def _outside(tx: Tx, table: LiteralString, bounds: Bounds) -> list[tuple[str]]:
     """Returns the buckets of which the child has no key. Cursors of no bucket, those of webhooks, stay."""
-    found = tx.rows(f"SELECT DISTINCT bucket FROM {table} WHERE bucket != ''")  # noqa: S608 - constant
+    found = tx.rows(f"SELECT DISTINCT bucket FROM {table} WHERE bucket != ''")
     return [(bucket,) for (bucket,) in found if not bounds.meets(bucket)]

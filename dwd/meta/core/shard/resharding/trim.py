@@ -10,9 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import LiteralString
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId
+from dwd.base.sql_text import placeholders
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import drain, extents, references
 from dwd.meta.core.shard.commands import Drain
@@ -42,9 +44,9 @@ def _nothing_else(_shard: Shard, _row: Row, _at: At) -> int:
 class _Ends:
     """A table in the order of (bucket, key): the sibling's rows lie at its ends."""
 
-    table: str
-    primary_key: str
-    columns: str = "0"
+    table: LiteralString
+    primary_key: LiteralString
+    columns: LiteralString = "0"
     remove: Remove = _nothing_else
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
@@ -52,7 +54,7 @@ class _Ends:
         work = 0
         for outside in ("< (SELECT start_bucket, start_key", ">= (SELECT end_bucket, end_key"):
             statement = (
-                f"SELECT {self.primary_key}, {self.columns} FROM {self.table}"  # noqa: S608 - constants
+                f"SELECT {self.primary_key}, {self.columns} FROM {self.table}"
                 f" WHERE (bucket, key) {outside} FROM trimming) ORDER BY bucket, key LIMIT ?"
             )
             for row in list(shard.tx.rows(statement, (budget,))):
@@ -67,21 +69,22 @@ class _Ends:
 class _Walk:
     """A table in another order: all its rows are looked at. Unless it `deletes`, `remove` sees to the row itself."""
 
-    table: str
-    primary_key: str
-    columns: str = "0"
+    table: LiteralString
+    primary_key: LiteralString
+    columns: LiteralString = "0"
     remove: Remove = _nothing_else
-    stays: str = _OWN
+    stays: LiteralString = _OWN
     deletes: bool = True
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
         """Returns the rows touched, and whether some may be left."""
         cursor = _CURSOR[: self.primary_key.count(",") + 1]
-        names, marks = ", ".join(cursor), ", ".join("?" * len(cursor))
-        (after,) = shard.tx.rows(f"SELECT {names} FROM trimming")  # noqa: S608 - constants
-        behind, bound = ("TRUE", ()) if after[0] is None else (f"({self.primary_key}) > ({marks})", after)
+        names, marks = ", ".join(cursor), placeholders(len(cursor))
+        (after,) = shard.tx.rows(f"SELECT {names} FROM trimming")
+        bound = () if after[0] is None else after
+        behind = f"({self.primary_key}) > ({marks})" if bound else "TRUE"
         statement = (
-            f"SELECT {self.primary_key}, {self.columns}, {self.stays} FROM {self.table} AS walked"  # noqa: S608
+            f"SELECT {self.primary_key}, {self.columns}, {self.stays} FROM {self.table} AS walked"
             f" WHERE {behind} ORDER BY {self.primary_key} LIMIT ?"
         )
         work, rows = 0, list(shard.tx.rows(statement, (*bound, budget * LOOKS_A_ROW)))
@@ -94,7 +97,7 @@ class _Walk:
             if work >= budget:
                 break
         more = work >= budget or len(rows) == budget * LOOKS_A_ROW
-        shard.tx.run(f"UPDATE trimming SET ({names}) = ({marks})", after if more else (None,) * len(cursor))  # noqa: S608
+        shard.tx.run(f"UPDATE trimming SET ({names}) = ({marks})", after if more else (None,) * len(cursor))
         return work, more
 
 
@@ -125,9 +128,9 @@ def trim(shard: Shard, command: TrimShard, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, count=done, more=more)
 
 
-def _delete(shard: Shard, table: str, primary_key: str, row: Row) -> None:
+def _delete(shard: Shard, table: LiteralString, primary_key: LiteralString, row: Row) -> None:
     width = primary_key.count(",") + 1
-    shard.tx.run(f"DELETE FROM {table} WHERE ({primary_key}) = ({', '.join('?' * width)})", row[:width])  # noqa: S608
+    shard.tx.run(f"DELETE FROM {table} WHERE ({primary_key}) = ({placeholders(width)})", row[:width])
 
 
 def _latest(shard: Shard, row: Row, at: At) -> int:

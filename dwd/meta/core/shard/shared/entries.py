@@ -20,7 +20,7 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Row, Tx
 
 COLUMNS = "key, slot, dot, deleted, history, size, etag, changed, since, source"
-_FIND = f"SELECT {COLUMNS} FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?"  # noqa: S608 - constant
+_FIND = f"SELECT {COLUMNS} FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?"
 
 
 def find(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:

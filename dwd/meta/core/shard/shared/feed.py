@@ -35,7 +35,7 @@ def advance(tx: Tx, command: AdvanceFeed, at: At) -> Receipt:
             (bucket, command.after, command.until),
         )
         for key, name in [slot for slot in passed if slot not in owed]:
-            tx.run(f"DELETE FROM debts WHERE {_DEBT}", (bucket, key, name, region))  # noqa: S608 - constant
+            tx.run(f"DELETE FROM debts WHERE {_DEBT}", (bucket, key, name, region))
     for debt in command.owed:
         _owe(tx, bucket, region, debt, not_before=command.after)
     tx.run("UPDATE feeds SET cursor = ? WHERE bucket = ? AND region = ?", (command.until, bucket, region))
@@ -48,8 +48,8 @@ def settle(tx: Tx, command: SettleDebts, at: At) -> Receipt:
     if _cursor(tx, bucket, region) is not None:
         for debt in command.paid:
             which = (bucket, debt.slot.key.encode(), debt.slot.name, region)
-            tx.run(f"DELETE FROM debts WHERE {_DEBT} AND changed <= ?", (*which, debt.changed))  # noqa: S608
-            tx.run(f"UPDATE debts SET since = max(since, ?) WHERE {_DEBT}", (debt.changed, *which))  # noqa: S608
+            tx.run(f"DELETE FROM debts WHERE {_DEBT} AND changed <= ?", (*which, debt.changed))
+            tx.run(f"UPDATE debts SET since = max(since, ?) WHERE {_DEBT}", (debt.changed, *which))
         for debt in command.owed:
             _owe(tx, bucket, region, debt, not_before=debt.changed)
     return Receipt(index=at.index, stamp=at.stamp)

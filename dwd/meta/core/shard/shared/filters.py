@@ -21,7 +21,7 @@ from dwd.meta.core.tx import Reader
 
 _DECODED_MAX = 256
 _VERSIONS = (
-    f"SELECT {entries.COLUMNS} FROM entries WHERE bucket = ? AND leaf = ? AND key = ?"  # noqa: S608 - constants
+    f"SELECT {entries.COLUMNS} FROM entries WHERE bucket = ? AND leaf = ? AND key = ?"
     f" AND slot >= ? AND slot < {DISPLACED} AND deleted = 0 ORDER BY slot"
 )
 

@@ -22,7 +22,7 @@ from dwd.meta.core.tx import At, Reader
 SUCCESSORS_MAX = 64
 """So many of a key's next losers are asked whether they had seen a write."""
 _LATER = (
-    f"SELECT {entries.COLUMNS} FROM entries"  # noqa: S608 - constant
+    f"SELECT {entries.COLUMNS} FROM entries"
     " WHERE bucket = ? AND leaf = ? AND key = ? AND slot > ? ORDER BY slot LIMIT ?"
 )
 

@@ -41,7 +41,7 @@ from dwd.meta.core.shard.shared.survey_queries import SurveyQuery
 from dwd.meta.core.shard.strong import drafts
 from dwd.meta.core.tx import Reader, Row
 
-_FEED = f"SELECT {entries.COLUMNS} FROM entries WHERE bucket = ? AND changed > ? AND {{own}} ORDER BY changed LIMIT ?"  # noqa: S608
+_FEED = f"SELECT {entries.COLUMNS} FROM entries WHERE bucket = ? AND changed > ? AND {{own}} ORDER BY changed LIMIT ?"
 _SHARES = "SELECT bucket, created, identity, own, head, walk_key IS NOT NULL FROM shares"
 _FEEDS = """
 SELECT region, cursor, filters,
@@ -196,7 +196,7 @@ def content_of(reader: Reader, row: ObjectRow) -> Content:
 
 def _due_debts(reader: Reader, query: queries.DueDebts) -> queries.DebtsAnswer:
     rows = reader.rows(
-        "SELECT key, slot, changed, due, reason, parked, forced FROM debts"  # noqa: S608 - constants
+        "SELECT key, slot, changed, due, reason, parked, forced FROM debts"
         f" WHERE bucket = ? AND region = ? AND large = ? AND due <= ? AND {bounds.own_rows(reader)}"
         " ORDER BY due LIMIT ?",
         (query.bucket, query.region, int(query.large), query.now_unix_ms, read_objects.page_limit(query.limit)),

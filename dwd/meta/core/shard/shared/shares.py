@@ -108,9 +108,9 @@ def forget_bucket(shard: Shard, command: ForgetBucket, at: At) -> Receipt:
         if found := slots.find(tx, bucket, slot):
             slots.vacate(shard, bucket, slot, found, at)
     more = len(records) == STEP_ROWS
-    for table, key in _KEYS.items():
-        first = f"SELECT bucket, {key} FROM {table} WHERE bucket = ? ORDER BY {key} LIMIT ?"  # noqa: S608 - constants
-        tx.run(f"DELETE FROM {table} WHERE (bucket, {key}) IN ({first})", (bucket, STEP_ROWS))  # noqa: S608
+    for table, rest in _KEYS.items():
+        first = f"SELECT bucket, {rest} FROM {table} WHERE bucket = ? ORDER BY {rest} LIMIT ?"
+        tx.run(f"DELETE FROM {table} WHERE (bucket, {rest}) IN ({first})", (bucket, STEP_ROWS))
         more = more or tx.changed() == STEP_ROWS
     if not more:
         tx.run("DELETE FROM shares WHERE bucket = ?", (bucket,))

@@ -6,6 +6,7 @@ Conflict records stand in the table `displaced`. They do not count against a quo
 
 from __future__ import annotations
 
+from dwd.base.sql_text import placeholders
 from dwd.base.versions import NULL_VERSION, Lock, Versioning, is_displaced
 from dwd.meta.core.shard import objects, versions
 from dwd.meta.core.shard.shared.rows import Content, Slot
@@ -34,7 +35,7 @@ def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects
         *(inline_id, new.blocks, new.manifest, inline_bytes, new.sealing),
         *(content.lock.mode, content.lock.until_unix_ms, int(content.lock.hold)),
     )
-    shard.tx.run(f"INSERT INTO {versions.table_of(slot.name)} {_ROW} VALUES ({', '.join('?' * len(row))})", row)  # noqa: S608
+    shard.tx.run(f"INSERT INTO {versions.table_of(slot.name)} {_ROW} VALUES ({placeholders(len(row))})", row)
     shard.history.touch(bucket, slot.key.encode(), slot.name)
     if not displaced:
         shard.use(bucket, objects=1, size=new.size)
@@ -42,18 +43,19 @@ def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects
 
 def vacate(shard: Shard, bucket: str, slot: Slot, found: versions.Version, at: At, *, keep_as: int = 0) -> None:
     """Empties a slot. The bytes go to the collector, or to the conflict record of the name `keep_as`."""
-    key, table = slot.key.encode(), versions.table_of(slot.name)
+    key = slot.key.encode()
+    table = versions.table_of(slot.name)
     source = f"{table} {_ONE}" if found.stored else "objects WHERE bucket = ? AND key = ? AND modified = ?"
     if keep_as:
         shard.history.touch(bucket, key, found.name)
         shard.history.touch(bucket, key, keep_as)
         shard.tx.run(
-            f"INSERT INTO displaced {_ROW} SELECT bucket, key, ?, 0, 0, ?, {versions.CONTENT}, 0, 0, 0 FROM {source}",  # noqa: S608
+            f"INSERT INTO displaced {_ROW} SELECT bucket, key, ?, 0, 0, ?, {versions.CONTENT}, 0, 0, 0 FROM {source}",
             (keep_as, at.index, bucket, key, found.stamp),
         )
     else:
         objects.release(shard, bucket, key, found.name, found.content, at)
-    shard.tx.run(f"DELETE FROM {source}", (bucket, key, found.stamp))  # noqa: S608 - constants
+    shard.tx.run(f"DELETE FROM {source}", (bucket, key, found.stamp))
     if not is_displaced(slot.name):
         shard.use(bucket, objects=-1, size=-found.content.size)
 
@@ -66,7 +68,7 @@ def describe(
     shard.vigils.touch(bucket, key, slot.name)
     if is_displaced(slot.name):
         shard.history.touch(bucket, key, slot.name)
-        shard.tx.run(f"UPDATE displaced SET headers = ? {_ONE}", (headers, bucket, key, found.stamp))  # noqa: S608
+        shard.tx.run(f"UPDATE displaced SET headers = ? {_ONE}", (headers, bucket, key, found.stamp))
         return
     versions.set_headers(shard, bucket, key, found, headers, at)
     if lock != found.lock:

@@ -35,7 +35,7 @@ FROM entries AS e
 LEFT JOIN feeds AS f ON f.bucket = ?1 AND f.region = ?2
 LEFT JOIN debts AS d ON d.bucket = ?1 AND d.key = e.key AND d.slot = e.slot AND d.region = ?2
 WHERE e.bucket = ?1 AND e.leaf = ?3
-"""  # noqa: S608 - constants
+"""
 
 
 def answer(reader: Reader, query: SurveyQuery) -> object:

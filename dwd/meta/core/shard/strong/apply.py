@@ -83,9 +83,9 @@ def _sweep(shard: Shard, at: At) -> None:
     for key, name in left:
         drafts.drop(shard, bucket, key.decode(), draft_dot(name), at)
     more = len(left) == STEP_ROWS
-    for table, key in _KEYS.items():
-        first = f"SELECT era, {key} FROM {table} WHERE era = ? ORDER BY {key} LIMIT ?"  # noqa: S608 - constants
-        tx.run(f"DELETE FROM {table} WHERE (era, {key}) IN ({first})", (era, STEP_ROWS))  # noqa: S608
+    for table, rest in _KEYS.items():
+        first = f"SELECT era, {rest} FROM {table} WHERE era = ? ORDER BY {rest} LIMIT ?"
+        tx.run(f"DELETE FROM {table} WHERE (era, {rest}) IN ({first})", (era, STEP_ROWS))
         more = more or tx.changed() == STEP_ROWS
     if not more:
         tx.run("DELETE FROM pacts WHERE era = ?", (era,))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.pacts import Pact, PactState, changing
+from dwd.base.sql_text import identifier
 from dwd.crdt.clock import REGION_ID_MAX
 from dwd.meta.core.shard.shared.commands import SetWriteGate
 from dwd.meta.core.shard.state import Shard
@@ -44,8 +45,8 @@ def era_of(shard: Shard, bucket: str) -> int:
 def mark(tx: Tx, command: MarkPact, at: At) -> None:
     """Carries out MarkPact."""
     require(tx, command.bucket, command.era)
-    column = command.mark.name.lower()
-    tx.run(f"UPDATE pacts SET {column} = ? WHERE era = ?", (at.index, command.era))  # noqa: S608 - of an enum
+    column = identifier(command.mark.name.lower())
+    tx.run(f"UPDATE pacts SET {column} = ? WHERE era = ?", (at.index, command.era))
 
 
 def marks(reader: Reader, era: int) -> PactMarks:
