@@ -22,7 +22,7 @@ from dwd.rest.core.digests import content_sha256
 from dwd.rest.core.models import Wish
 from dwd.rest.core.operations import JSON, Operation
 from dwd.rest.core.problems import encode
-from dwd.rest.core.scopes import Need, reaches, require
+from dwd.access.token_scopes import Need, reaches, require
 from dwd.rest.options import RestOptions
 from dwd.rest.principal import Principal
 from dwd.runtime.budget import ByteBudget
@@ -101,7 +101,7 @@ class Exchange:
         return self.means.seam.passing(self.request.part(effect, self.head.bucket, key))
 
     def require(self, need: Need, bucket: str, start: str = "") -> None:
-        """Raises PermissionDenied unless the caller's token allows it, see `dwd.rest.core.scopes`."""
+        """Raises PermissionDenied unless the caller's token allows it, see `dwd.access.token_scopes`."""
         require(self.bearer.role, self.bearer.scopes, need, bucket, start)
 
     def require_reach(self, need: Need, bucket: str) -> None:

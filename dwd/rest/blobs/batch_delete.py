@@ -11,7 +11,7 @@ from dwd.rest.blobs.describing import BUCKET, IDEMPOTENCY_KEY, LIST_PATH, TAG
 from dwd.rest.core.models import Document, json_content, schemas_of
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.rest.core.scopes import Need, roles_for
+from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange, json_reply
 
 AT_ONCE = 32

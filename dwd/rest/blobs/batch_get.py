@@ -17,7 +17,7 @@ from dwd.rest.core.models import Document, json_content, schemas_of
 from dwd.rest.core.operations import JSON_LINES, TEXT, Answer, Content, Operation
 from dwd.rest.core.problems import encode
 from dwd.rest.core.routing import Template
-from dwd.rest.core.scopes import Need, roles_for
+from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange
 from dwd.runtime.budget import LEND_SECONDS
 from dwd.runtime.files import Buffer

@@ -9,7 +9,7 @@ from dwd.rest.blobs.describing import BUCKET, LIST_PATH
 from dwd.rest.core.models import json_content, schemas_of
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.rest.core.scopes import Need
+from dwd.access.token_scopes import Need
 from dwd.rest.exchange import Exchange, json_reply
 
 OPERATION = Operation(

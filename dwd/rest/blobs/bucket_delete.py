@@ -7,7 +7,7 @@ from dwd.rest.blobs.buckets import TAG
 from dwd.rest.blobs.describing import BUCKET, LIST_PATH
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.rest.core.scopes import Need, roles_for
+from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange
 
 OPERATION = Operation(

@@ -12,7 +12,7 @@ from dwd.rest.blobs.buckets import EXAMPLE, TAG, BlobBucket, bucket_of
 from dwd.rest.core.models import DIGITS, Document, Query, json_content, query_parameters, schemas_of
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.rest.core.scopes import Need, reaches, roles_for
+from dwd.access.token_scopes import Need, reaches, roles_for
 from dwd.rest.exchange import Exchange, json_reply
 
 

@@ -8,7 +8,7 @@ from dwd.gateway.exchange import Reply
 from dwd.rest.blobs.describing import BLOB_PATH, BUCKET, IDEMPOTENCY_KEY, IF_MATCH, KEY, TAG, VERSION, version_header
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.rest.core.scopes import Need, roles_for
+from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange
 
 OPERATION = Operation(

@@ -17,7 +17,7 @@ from dwd.rest.blobs.describing import (
 )
 from dwd.rest.core.operations import BYTES, OCTETS, Answer, Content, Operation, Parameter, Place
 from dwd.rest.core.routing import Template
-from dwd.rest.core.scopes import Need, roles_for
+from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange
 
 HEADERS = {

@@ -9,7 +9,7 @@ from dwd.rest.blobs.describing import BLOB_PATH, BUCKET, IF_MATCH, KEY, TAG, VER
 from dwd.rest.blobs.get import HEADERS, UNLESS_MATCH
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.rest.core.scopes import Need, roles_for
+from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange
 
 OPERATION = Operation(
