@@ -1,0 +1,1 @@
+"""dwctl sql: runs queries, and shows those of everybody."""

@@ -1,0 +1,55 @@
+"""Prompts for one query after the other, with line editing and a history."""
+
+from __future__ import annotations
+
+import readline
+from collections.abc import Callable
+from contextlib import suppress
+
+from dwctl.context import state_directory
+from dwctl.output import Output
+from dwd.base.errors import DwError
+
+HISTORY_MAX = 1_000
+_QUIT = frozenset({"\\q", "quit", "exit"})
+
+
+def converse(run: Callable[[str], None], sink: Output) -> None:
+    """Returns at Ctrl-D. A query that fails or is cancelled ends only itself."""
+    history = state_directory() / "sql_history"
+    readline.set_history_length(HISTORY_MAX)
+    with suppress(OSError):  # the prompt works without its history
+        history.parent.mkdir(parents=True, exist_ok=True)
+        history.touch(mode=0o600)  # queries may hold secrets
+        readline.read_history_file(history)
+    sink.note("End a query with a semicolon. SHOW TABLES; lists the tables. Ctrl-D leaves.")
+    try:
+        while (text := _next_query(sink)) is not None:
+            try:
+                with suppress(KeyboardInterrupt):
+                    run(text)
+            except DwError as error:
+                sink.error(error)
+    finally:
+        with suppress(OSError):
+            readline.write_history_file(history)
+
+
+def _next_query(sink: Output) -> str | None:
+    """Returns the lines up to one that ends in a semicolon, or None to leave. Ctrl-C drops what was typed."""
+    lines: list[str] = []
+    while not (lines and lines[-1].rstrip().endswith(";")):
+        try:
+            line = input("  -> " if lines else "sql> ")
+        except KeyboardInterrupt:
+            lines.clear()
+            sink.note("")
+            continue
+        except EOFError:
+            sink.note("")
+            return None
+        if not lines and line.strip(" ;").lower() in _QUIT:
+            return None
+        if lines or line.strip():
+            lines.append(line)
+    return "\n".join(lines)

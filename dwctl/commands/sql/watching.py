@@ -1,0 +1,122 @@
+"""dwctl sql running, history, cancel and usage."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.output import Output
+from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.tables import Column, table
+from dwctl.text import when
+from dwd.base.units import first_few, format_bytes, format_duration
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import sql_pb2
+
+app = typer.Typer()
+
+LISTED_MAX = 1_000
+UserOption = Annotated[str, typer.Option(help="Only the queries of this account, like user/ann or operator/bob.")]
+_COLUMNS = (
+    Column(name="query", rank=2),
+    Column(name="began", rank=5),
+    Column(name="node", rank=6),
+    Column(name="user"),
+    Column(name="door", rank=7),
+    Column(name="state", is_state=True),
+    Column(name="time", rank=1, is_number=True),
+    Column(name="rows", rank=4, is_number=True),
+    Column(name="scanned", rank=3, is_number=True),
+    Column(name="text"),
+)
+
+
+@app.command(epilog="Example: dwctl sql running")
+def running(user: UserOption = "", context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the queries that wait or run on any node."""
+    with admin(context) as client:
+        found = client.ask(client.sql.ListQueries, client.sql_pb.ListQueriesRequest(user=user, limit=LISTED_MAX))
+    # The id stays at any width, because `cancel` needs it.
+    _show(output(as_json), "queries under way", (Column(name="query"), *_COLUMNS[1:]), found)
+
+
+@app.command(epilog="Example: dwctl sql history --user user/ann")
+def history(
+    user: UserOption = "",
+    suspicious: Annotated[bool, typer.Option("--suspicious", help="Only those that look like injections.")] = False,
+    limit: Annotated[int, typer.Option(min=1, max=LISTED_MAX, help="Show this many of the latest.")] = 20,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """List the latest queries of all nodes, without their literals.
+
+    A node forgets them when it restarts. The audit trail keeps them: `dwctl audit query --action sql:Query`.
+    """
+    with admin(context) as client:
+        request = client.sql_pb.ListQueriesRequest(ended=True, user=user, suspicious=suspicious, limit=limit)
+        found = client.ask(client.sql.ListQueries, request)
+    _show(output(as_json), "queries", _COLUMNS, found)
+
+
+@app.command(epilog="Example: dwctl sql cancel 3f1c0a9d5e7b2c41")
+def cancel(
+    query: Annotated[str, typer.Argument(help="Its id, as `dwctl sql running` shows it.")],
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """End a query that waits or runs. Its client gets an error."""
+    with admin(context) as client:
+        ended = client.change(client.sql.CancelQuery, client.sql_pb.CancelQueryRequest(id=query))
+    told = f"cancelled the query {ended.id} of {ended.user} on {ended.node} after {format_duration(ended.seconds)}"
+    output(as_json).value(as_document(ended), told)
+
+
+@app.command(epilog="Example: dwctl sql usage --days 7")
+def usage(
+    days: Annotated[int, typer.Option(min=1, max=31, help="Show this many days, today included.")] = 1,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show the queries and scanned bytes that each user was charged. Days are in UTC."""
+    with admin(context) as client:
+        found = client.ask(client.sql.GetSqlUsage, client.sql_pb.GetSqlUsageRequest(days=days))
+    columns = ("user", "day", *(Column(name=name, is_number=True) for name in ("queries", "scanned", "left")))
+    rows = (
+        (
+            one.user,
+            one.day,
+            str(one.queries),
+            format_bytes(one.scanned_bytes),
+            format_bytes(max(0, found.daily_bytes - one.scanned_bytes)) if found.HasField("daily_bytes") else "-",
+        )
+        for one in found.charges
+    )
+    output(as_json).table(table("charges", columns, rows), as_document(found))
+
+
+def _show(sink: Output, title: str, columns: tuple[Column, ...], found: sql_pb2.ListQueriesReply) -> None:
+    rows = (
+        (
+            one.id,
+            when(one.began_unix_ms),
+            one.node,
+            one.user,
+            one.door,
+            one.state,
+            format_duration(one.seconds),
+            str(one.rows),
+            format_bytes(one.scanned_bytes),
+            _text(one),
+        )
+        for one in found.queries
+    )
+    sink.table(table(title, columns, rows), as_document(found))
+    if found.silent_nodes:
+        sink.note(f"no answer from {first_few(found.silent_nodes)}; their queries are missing")
+
+
+def _text(query: sql_pb2.QueryInfo) -> str:
+    remarks = ", ".join(filter(None, (query.code, *query.techniques)))
+    return f"{query.shape} [{remarks}]" if remarks else query.shape

@@ -1,0 +1,1 @@
+"""The Sql service: runs the queries of operators, and shows those of everybody."""

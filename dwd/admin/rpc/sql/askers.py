@@ -1,0 +1,26 @@
+"""Tells who asks, for a query that comes with a call of the admin API."""
+
+from __future__ import annotations
+
+from dwd.admin.context import OPERATOR, AdminContext
+from dwd.base.errors import PermissionDenied, Unauthenticated
+from dwd.doors import current
+from dwd.security.peers import Peer
+from dwd.sql.ports import Asker
+
+
+def operator_asker(context: AdminContext, peer: Peer) -> Asker:
+    """Call it in the handler, before that yields anything. Raises PermissionDenied for who is no operator."""
+    role = context.role_of(peer)
+
+    async def confirm() -> None:
+        await context.meta.freshness.ensure()
+        try:
+            in_force = context.role_of(peer) is role and context.clock.unix_ms() < peer.expires_unix_ms
+        except PermissionDenied as error:
+            raise Unauthenticated(error.code, error.message, hint=error.hint) from None
+        if not in_force:
+            message = f"{peer} has expired, or has another role now"
+            raise Unauthenticated("operator.changed", message, hint="send the query again")
+
+    return Asker(request=current.request(), caller=OPERATOR, role=role, confirm=confirm)

@@ -1,0 +1,81 @@
+"""Builds the SQL of this node. It starts no process before the first query."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+
+import structlog
+
+from dwd.admin.context import AdminContext
+from dwd.base.errors import DwError
+from dwd.node.background import Background
+from dwd.runtime.tasks import Tasks
+from dwd.sql.core.catalogue import Catalogue, File
+from dwd.sql.core.errors import Failure
+from dwd.sql.engine.pool import WorkerPool
+from dwd.sql.ports import Asker, Sources
+from dwd.sql.service.queries import QueryService
+from dwd.sql.service.suspicions import Suspicions
+from dwd.sql.service.telemetry import OPEN
+from dwd.sql.service.usage import Usage
+
+LAST_SAVE_SECONDS = 1.0
+"""A node that stops waits this long for control to take its charges."""
+_log = structlog.get_logger("dwd.sql")
+
+
+class _Nothing:
+    """Implements `Files` and `Tables` for a query that can reach none."""
+
+    async def find(self, pattern: str) -> tuple[File, ...]:
+        raise Failure.NOT_SUPPORTED.error(f"no file can be read, so neither {pattern!r}")
+
+    async def read(self, path: str, offset: int, length: int) -> bytes:
+        raise Failure.NOT_SUPPORTED.error(f"no file can be read, so neither {length} bytes of {path!r} at {offset}")
+
+    def scan(self, request: bytes) -> AsyncIterator[bytes]:
+        raise Failure.NOT_SUPPORTED.error(f"no table can be scanned, whatever {len(request)} bytes ask")
+
+
+@asynccontextmanager
+async def serving_sql(background: Background, context: AdminContext) -> AsyncIterator[QueryService]:
+    """Yields what the doors call. Its queries end with the block."""
+    essentials, meta, clock = background.essentials, context.meta, context.clock
+
+    async def sources(asker: Asker) -> Sources:
+        return Sources(
+            catalogue=Catalogue(user=asker.caller.user or asker.request.who),
+            files=_Nothing(),
+            tables=_Nothing(),
+        )
+
+    usage, suspicions = Usage(meta, meta.view, clock), Suspicions(background.metadata.trail, meta, clock)
+    engine = WorkerPool(essentials.paths.sql, clock)
+    async with AsyncExitStack() as stack:
+        stack.callback(suspicions.close_period)
+        stack.push_async_callback(_save, usage)
+        stack.push_async_callback(engine.close)
+        tasks = Tasks("sql", lambda task, error: _log.error("a task failed", task=task, exc_info=error))
+        queries = QueryService(
+            node=context.node,
+            engine=engine,
+            sources=sources,
+            stored=meta.view.topology,
+            seam=essentials.seam,
+            usage=usage,
+            suspicions=suspicions,
+            tasks=await stack.enter_async_context(tasks),
+            clock=clock,
+        )
+        stack.callback(OPEN.watch(queries.readings))
+        background.workers.add(usage)
+        background.workers.add(suspicions)
+        yield queries
+
+
+async def _save(usage: Usage) -> None:
+    with suppress(DwError, TimeoutError):
+        async with asyncio.timeout(LAST_SAVE_SECONDS):
+            await usage.save()

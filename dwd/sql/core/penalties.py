@@ -1,0 +1,74 @@
+"""Delays the queries of whoever fails too often. Probing takes thousands of failures, and a typo takes one.
+
+Each failure adds to a score of its user and of its address, and scores fall with time. Above the allowed score,
+queries start one at a time, and the pause between them doubles with each further failure.
+
+Invariants: an address delays only users who have failed lately themselves, so nobody suffers for a neighbour.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from dataclasses import dataclass
+
+FORGIVEN_SECONDS = 10.0
+"""A score falls by one in this time."""
+ADDRESS_TIMES = 3
+"""An address is allowed this many times the failures of a user."""
+PAUSE_SECONDS_MIN = 0.1
+PAUSE_SECONDS_MAX = 10.0
+EXCESS_MAX = 30
+"""A score rises no further above what is allowed, so every penalty ends five minutes after the last failure."""
+SCORES_MAX = 10_000
+"""Beyond so many, the score that rose longest ago is forgotten."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Score:
+    zero_at: float
+    """When it will have fallen to nothing."""
+    started_at: float
+    """When the last query failed or was given its start."""
+
+    def value(self, now: float) -> float:
+        return max(0.0, self.zero_at - now) / FORGIVEN_SECONDS
+
+
+class Penalties:
+    """The scores of one node. Times are monotonic seconds, and `allowed` is the score that a user may have."""
+
+    def __init__(self) -> None:
+        self._scores: OrderedDict[str, _Score] = OrderedDict()
+
+    def __len__(self) -> int:
+        return len(self._scores)
+
+    def fail(self, user: str, address: str, now: float, *, allowed: int, weight: int = 1) -> None:
+        """Counts a query that failed through its asker's fault."""
+        for name, free in _names(user, address, allowed):
+            score = self._scores.pop(name, None) or _Score(zero_at=now, started_at=now)
+            score.zero_at = now + FORGIVEN_SECONDS * min(score.value(now) + weight, free + EXCESS_MAX)
+            score.started_at = max(score.started_at, now)
+            self._scores[name] = score
+        while len(self._scores) > SCORES_MAX:
+            self._scores.popitem(last=False)
+
+    def delay(self, user: str, address: str, now: float, *, allowed: int) -> float:
+        """Returns how long a query must wait. Up to PAUSE_SECONDS_MAX, that start is then taken."""
+        if user not in self._scores or not self._scores[user].value(now):
+            return 0.0
+        scores = [(self._scores[name], free) for name, free in _names(user, address, allowed) if name in self._scores]
+        excesses = [(score, excess) for score, free in scores if (excess := score.value(now) - free) > 0]
+        delay = max([0.0, *(score.started_at - now + _pause(excess) for score, excess in excesses)])
+        if delay <= PAUSE_SECONDS_MAX:
+            for score, _ in excesses:
+                score.started_at = now + delay
+        return delay
+
+
+def _names(user: str, address: str, allowed: int) -> tuple[tuple[str, int], ...]:
+    return (user, allowed), (f"address/{address}", allowed * ADDRESS_TIMES)
+
+
+def _pause(excess: float) -> float:
+    return min(PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN * 2.0 ** (min(excess, EXCESS_MAX) - 1))

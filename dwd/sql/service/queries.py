@@ -1,0 +1,254 @@
+"""Takes each query of a node through its steps, whichever door it came by.
+
+    confirm the asker -> the seam -> delay after failures -> a slot -> the engine -> record
+
+Invariants: every query is recorded once, in the trail and in the history, before its door learns how it ended. Nothing
+that is recorded holds a literal of its text or the value of a parameter.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import aclosing, asynccontextmanager
+from dataclasses import replace
+from functools import partial
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, NotFound, PermissionDenied
+from dwd.base.ids import NodeId
+from dwd.base.units import format_bytes
+from dwd.doors.request import Effect
+from dwd.doors.seam import Seam
+from dwd.observability import sampling, tracing
+from dwd.runtime.tasks import Tasks
+from dwd.settings.declaration import Stored
+from dwd.sql.core.answers import Batch, Head, Part, Summary
+from dwd.sql.core.errors import Failure, sqlstate
+from dwd.sql.core.findings import Finding
+from dwd.sql.core.penalties import PAUSE_SECONDS_MAX, Penalties
+from dwd.sql.core.statements import Mode, Statement
+from dwd.sql.ports import Asker, Engine, Sources
+from dwd.sql.service import settings, telemetry
+from dwd.sql.service.history import Entry, State
+from dwd.sql.service.meter import metered
+from dwd.sql.service.run import Run
+from dwd.sql.service.settings import Answer
+from dwd.sql.service.shapes import shape_of
+from dwd.sql.service.slots import Slots
+from dwd.sql.service.suspicions import Suspicions
+from dwd.sql.service.usage import Usage
+
+ACTION = "sql:Query"
+LOOK_SECONDS = 1.0
+"""So often a query's asker is confirmed, and its time and the settings are looked at."""
+HISTORY_MAX = 1_000
+INJECTION_WEIGHT = 4
+"""A query that the watch refuses counts as so many failed ones."""
+_ASKERS_FAULTS = (InvalidArgument, NotFound, PermissionDenied)
+_log = structlog.get_logger("dwd.sql")
+
+
+class QueryService:
+    """Implements `dwd.sql.ports.Queries`. `stored` tells the cluster's settings, and `tasks` owns the queries."""
+
+    def __init__(
+        self,
+        *,
+        node: NodeId,
+        engine: Engine,
+        sources: Callable[[Asker], Awaitable[Sources]],
+        stored: Callable[[], Stored],
+        seam: Seam,
+        usage: Usage,
+        suspicions: Suspicions,
+        tasks: Tasks,
+        clock: Clock,
+        look_seconds: float = LOOK_SECONDS,
+    ) -> None:
+        self._node, self._engine, self._sources, self._stored = node, engine, sources, stored
+        self._seam, self._suspicions, self._tasks = seam, suspicions, tasks
+        self._clock, self._look_seconds = clock, look_seconds
+        self.usage = usage
+        self._slots = Slots(lambda: (settings.SLOTS.of(stored(), node=node), settings.USER_SLOTS.of(stored())))
+        self._penalties = Penalties()
+        self._open: dict[Run, asyncio.Task[None]] = {}
+        self.history: deque[Entry] = deque(maxlen=HISTORY_MAX)
+        """The queries that have ended last."""
+
+    @asynccontextmanager
+    async def run(self, asker: Asker, statement: Statement) -> AsyncIterator[AsyncIterator[Part]]:
+        request = asker.request.next(ACTION, Effect.QUERY)
+        entry = Entry(
+            id=request.id,
+            user=request.who,
+            door=request.door.value,
+            address=request.address,
+            shape=shape_of(statement.text, parsed=False),
+            began_unix_ms=self._clock.unix_ms(),
+        )
+        run = Run(replace(asker, request=request), statement, entry, self._clock.monotonic())
+        task = self._open[run] = self._tasks.spawn(self._carry_out(run), name="query")
+        try:
+            async with aclosing(run.parts()) as parts:
+                yield parts
+        finally:
+            if not task.done():
+                run.stop(Failure.CANCELLED.error("the client has left the query"))
+                await asyncio.wait({task})
+
+    def under_way(self) -> list[Entry]:
+        """Returns the queries that wait or run."""
+        return [replace(run.entry, seconds=self._clock.monotonic() - run.began) for run in self._open]
+
+    def readings(self) -> list[tuple[float, dict[str, str]]]:
+        """Feeds the gauge of open queries."""
+        running = self._slots.running
+        return [(running, {"state": State.RUNNING.value}), (len(self._open) - running, {"state": State.WAITING.value})]
+
+    async def cancel(self, query: str, *, user: str = "") -> Entry | None:
+        """Ends the query of this id, and returns it. With `user`, it has to be theirs."""
+        for run, task in self._open.items():
+            if run.entry.id == query and user in {"", run.entry.user}:
+                run.stop(Failure.CANCELLED.error("the query was cancelled"))
+                await asyncio.wait({task})
+                return run.entry
+        return None
+
+    async def _carry_out(self, run: Run) -> None:
+        trace = sampling.begin_request(self._clock)
+        outcome: Summary | DwError = Failure.STOPPING.error("this node is shutting down")
+        try:
+            async with run.stoppable():
+                outcome = await self._answer(run)
+        except Exception as error:  # noqa: BLE001 - whatever it is, this asker gets an answer and others go on
+            outcome = _told(error, run.entry.id)
+        finally:
+            del self._open[run]
+            run.end(outcome)
+            self._record(run, outcome)
+            telemetry.ended(run.entry, trace, own_fault=not isinstance(outcome, (Summary, Busy, *_ASKERS_FAULTS)))
+
+    async def _answer(self, run: Run) -> Summary:
+        await self._look_at(run)
+        await self._seam.admit(run.asker.request)
+        self._require_allowance(run)
+        watch = self._tasks.spawn(self._watch(run), name="watch")
+        try:
+            waiting = tracing.begin("sql.wait")
+            await self._delay(run.entry)
+            async with self._slots.held(run.entry.user, wait_seconds=settings.QUEUE_TIME.of(self._stored())):
+                if waiting is not None:
+                    waiting.end()
+                with tracing.span("sql.run"):
+                    return await self._execute(run)
+        finally:
+            watch.cancel()
+
+    async def _execute(self, run: Run) -> Summary:
+        entry, statement, limits = run.entry, run.statement, settings.limits_of(self._stored(), self._node)
+        entry.state = State.RUNNING
+        # The engine ends a query on time unless its client has stopped reading.
+        seconds = min(limits.seconds, statement.timeout_seconds or math.inf)
+        run.deadline = self._clock.monotonic() + seconds + self._look_seconds
+        self.usage.charge(entry.user, queries=statement.mode is not Mode.DESCRIBE)
+        sources = metered(await self._sources(run.asker), partial(self._count, run))
+        async with self._engine.run(statement, sources, limits, judge=partial(self._judge, run)) as parts:
+            async for part in parts:
+                if isinstance(part, Summary):
+                    entry.rows = part.rows
+                    return part
+                if isinstance(part, Head):
+                    entry.shape = shape_of(statement.text, parsed=True)
+                await run.hand(part)
+                if isinstance(part, Batch):
+                    entry.rows += part.rows
+        raise InvariantViolation("the engine has ended an answer without a summary")
+
+    async def _watch(self, run: Run) -> None:
+        try:
+            while True:
+                await asyncio.sleep(self._look_seconds)
+                await self._look_at(run)
+        except Exception as error:  # noqa: BLE001 - a query that cannot be watched does not go on
+            run.stop(_told(error, run.entry.id))
+
+    async def _look_at(self, run: Run) -> None:
+        """Raises why the query may not go on."""
+        if self._clock.monotonic() >= run.deadline:
+            raise Failure.TIMEOUT.error("the time of the query ran out before its client had taken the rows")
+        await run.asker.confirm()
+        if not settings.ENABLED.of(self._stored(), node=self._node):
+            raise Failure.DISABLED.error("SQL is switched off on this node")
+        if settings.DAILY_BYTES.of(self._stored()) is not None:
+            run.bytes_elsewhere = self.usage.bytes_elsewhere(run.entry.user)
+
+    async def _delay(self, entry: Entry) -> None:
+        if (allowed := settings.FAILURES.of(self._stored())) is None:
+            return
+        if seconds := self._penalties.delay(entry.user, entry.address, self._clock.monotonic(), allowed=allowed):
+            telemetry.DELAYED.add()
+            if seconds > PAUSE_SECONDS_MAX:
+                error = Failure.TOO_MANY_FAILURES.error("too many of your queries have failed lately")
+                error.fields["retry_after_seconds"] = math.ceil(seconds)
+                raise error
+            await asyncio.sleep(seconds)
+
+    def _count(self, run: Run, size: int) -> None:
+        run.entry.scanned_bytes += size
+        self.usage.charge(run.entry.user, scanned_bytes=size)
+        telemetry.SCANNED.add(size)
+        self._require_allowance(run)
+
+    def _require_allowance(self, run: Run) -> None:
+        allowance = settings.DAILY_BYTES.of(self._stored())
+        if allowance is not None and run.bytes_elsewhere + self.usage.bytes_here(run.entry.user) > allowance:
+            raise Failure.ALLOWANCE.error(f"your queries have read the {format_bytes(allowance)} that a day allows")
+
+    def _judge(self, run: Run, findings: tuple[Finding, ...]) -> None:
+        if not findings:
+            return
+        techniques = run.entry.techniques = tuple(dict.fromkeys(one.technique for one in findings))
+        answer, in_text = settings.ANSWER.of(self._stored()), any(not one.parameter for one in findings)
+        refused = answer is Answer.REFUSE_ALL or (answer is Answer.REFUSE and in_text)
+        self._suspicions.report(run.asker.request, findings, refused=refused)
+        if refused:
+            place = "the text" if in_text else "a parameter"
+            raise Failure.INJECTION.error(f"{place} of the query looks like SQL injection: {', '.join(techniques)}")
+
+    def _record(self, run: Run, outcome: Summary | DwError) -> None:
+        entry, request = run.entry, run.asker.request
+        entry.seconds, entry.state = self._clock.monotonic() - run.began, State.DONE
+        if isinstance(outcome, DwError):
+            # Of a flood of refusals the trail keeps only the count.
+            request.refused = request.refused or isinstance(outcome, Busy)
+            request.fail(outcome)
+            entry.code, entry.state = outcome.code, State.REFUSED if request.refused else State.FAILED
+            if outcome.code == Failure.CANCELLED.code:
+                entry.state = State.CANCELLED
+            elif isinstance(outcome, _ASKERS_FAULTS):
+                self._penalize(entry)
+        request.target, request.size = entry.shape, entry.scanned_bytes
+        request.notes += f"mode={run.statement.mode} parameters={len(run.statement.parameters)} rows={entry.rows}"
+        if entry.techniques:
+            request.notes += f" suspicious={','.join(entry.techniques)}"
+        self._seam.finish(request)
+        self.history.append(entry)
+
+    def _penalize(self, entry: Entry) -> None:
+        if (allowed := settings.FAILURES.of(self._stored())) is not None:
+            weight = INJECTION_WEIGHT if entry.code == Failure.INJECTION.code else 1
+            self._penalties.fail(entry.user, entry.address, self._clock.monotonic(), allowed=allowed, weight=weight)
+
+
+def _told(error: Exception, query: str) -> DwError:
+    """Returns the error for the asker, with its SQLSTATE. A bug is only logged."""
+    if not isinstance(error, DwError) or isinstance(error, InvariantViolation):
+        _log.error("a query met a bug", query=query, exc_info=error)
+        return Failure.INTERNAL.error(f"the node failed unexpectedly; its log tells more under the id {query}")
+    error.fields["sqlstate"] = sqlstate(error)
+    return error

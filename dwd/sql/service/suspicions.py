@@ -1,0 +1,126 @@
+"""Tells the alert, the trail and the history of events what the injection watch has found.
+
+The trail gets a finding as the monitor writes them, so `dwctl security events` and the sinks of a SIEM show it.
+
+Invariants: in each period, one user causes one finding at once, and one more that counts the rest. A node sends
+control one event in EVENT_SECONDS at most, and control keeps one for each user and quarter of an hour.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+import structlog
+
+from dwd.audit.ports import Trail
+from dwd.base.audit.acts import Act, Kind, Outcome
+from dwd.base.clock import Clock
+from dwd.doors.request import Request
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
+from dwd.meta.events import Proposing, record
+from dwd.meta.records import CALL_SECONDS
+from dwd.monitor.findings import ACTION
+from dwd.observability.metrics import Audience, counter
+from dwd.runtime.worker import Progress
+from dwd.sql.core.findings import Finding, Technique
+
+DETECTOR = "sql_injection"
+PERIOD_SECONDS = 60.0
+EVENT_SECONDS = 5.0
+EVENT_KEPT_MS = 15 * 60 * 1000
+USERS_MAX = 64
+"""So many users are told of in a period. The queries of further ones still have their own records in the trail."""
+
+_SEEN = counter(
+    "dwd.sql.suspicious",
+    "Queries in which the injection watch found something, by the first technique that it found",
+    "{query}",
+    labels=("technique",),
+    needed_by=Audience.ON_CALL,
+)
+_log = structlog.get_logger("dwd.sql")
+
+
+@dataclass(slots=True, kw_only=True)
+class _Told:
+    """A user's first finding in this period, and how many followed it."""
+
+    act: Act
+    more: int = 0
+
+
+class Suspicions:
+    """One a node. As a worker it sends the events and ends the periods."""
+
+    name = "sql.watch"
+    idle_seconds = EVENT_SECONDS
+
+    def __init__(self, trail: Trail, meta: Proposing, clock: Clock) -> None:
+        self._trail, self._meta, self._clock = trail, meta, clock
+        self._told: dict[str, _Told] = {}
+        self._period_began = clock.monotonic()
+        self._events: dict[str, RecordEvent] = {}
+        """By user, what control does not have yet."""
+        for technique in Technique:  # Prometheus sees no increase in a series that begins with its first finding
+            _SEEN.add(0, technique=technique.value)
+
+    def report(self, request: Request, findings: tuple[Finding, ...], *, refused: bool) -> None:
+        """Tells of one query. Neither the names nor the values of its parameters are told."""
+        _SEEN.add(1, technique=findings[0].technique.value)
+        user = request.who
+        if user in self._told:
+            self._told[user].more += 1
+        elif len(self._told) < USERS_MAX:
+            places = {(one.technique.value, "a parameter" if one.parameter else "the text") for one in findings}
+            seen = ", ".join(f"{technique} in {place}" for technique, place in sorted(places))
+            act = _finding(request, f"a query looks like SQL injection: {seen}", self._clock.unix_ms(), refused=refused)
+            self._told[user] = _Told(act=act)
+            self._trail.note(act)
+            _log.warning("an attack was seen", detector=DETECTOR, subject=user, seen=act.detail, answer=act.after)
+            if len(self._events) < USERS_MAX:
+                self._events.setdefault(user, _event(act, seen))
+
+    async def work(self) -> Progress:
+        if self._clock.monotonic() - self._period_began >= PERIOD_SECONDS:
+            self.close_period()
+        if user := next(iter(self._events), None):
+            await record(self._meta, self._events[user], deadline=self._clock.monotonic() + CALL_SECONDS)
+            del self._events[user]
+        return Progress.IDLE
+
+    def close_period(self) -> None:
+        """Records how many findings followed the first ones. The node calls it once more when it stops."""
+        for told in self._told.values():
+            if told.more:
+                detail = f"further queries look like SQL injection: count={told.more}"
+                self._trail.note(replace(told.act, at_ms=self._clock.unix_ms(), request_id="", detail=detail))
+        self._told, self._period_began = {}, self._clock.monotonic()
+
+
+def _finding(request: Request, detail: str, now_ms: int, *, refused: bool) -> Act:
+    return Act(
+        at_ms=now_ms,
+        kind=Kind.SYSTEM,
+        outcome=Outcome.OK,
+        action=ACTION,
+        door=request.door,
+        user=request.who,
+        credential=request.credential,
+        address=request.address,
+        target=request.who,
+        request_id=request.id,
+        code=DETECTOR,
+        after="refuse" if refused else "alert",
+        detail=detail,
+    )
+
+
+def _event(finding: Act, seen: str) -> RecordEvent:
+    return RecordEvent(
+        kind="sql.suspicious",
+        text=f"a query of {finding.user} looks like SQL injection: {seen}",
+        about=(finding.user,),
+        severity=Severity.WARNING,
+        by=finding.user,
+        key=f"sql.suspicious/{finding.user}/{finding.at_ms // EVENT_KEPT_MS}",
+    )
