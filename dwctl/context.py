@@ -61,6 +61,11 @@ def config_home() -> Path:
     return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config") / "dwctl"
 
 
+def state_home() -> Path:
+    """Returns where dwctl keeps what it remembers from one run to the next."""
+    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "dwctl"
+
+
 def find_cluster(chosen: str | None) -> ClusterContext:
     """The cluster meant by `--context` (a name or a path), the environment, or the current context."""
     wanted = chosen or os.environ.get(ENVIRONMENT) or _current()

@@ -45,6 +45,7 @@ GROUPS = {
     "access": ("dwctl.commands.access", "Who may do what with buckets and objects: explain, show, new-buckets."),
     "profile": ("dwctl.commands.profile", "How data survives losses: profiles, and which is chosen."),
     "object": ("dwctl.commands.object_", "Objects: put, get, list, stat, cp, delete."),
+    "sql": ("dwctl.commands.sql.verbs", "Read-only SQL over objects and the cluster: query, table, history, usage."),
     "lifecycle": ("dwctl.commands.lifecycle", "Lifecycle rules of buckets: show, set-day."),
     "region": ("dwctl.commands.region", "Regions: found a federation, join it, change it."),
     "failover": ("dwctl.commands.failover", "Fail over a leader, a node, a zone or a region, and back."),

@@ -116,6 +116,8 @@ class Output:
                 parts.DownloadColumn(binary_units=True),
                 parts.TransferSpeedColumn(),
             )
+        elif unit == "share":
+            counts = (parts.TaskProgressColumn(),)
         else:
             counts = (parts.MofNCompleteColumn(), parts.TextColumn(unit))
         return parts.Progress(
@@ -213,6 +215,12 @@ def print_exact(text: str) -> None:
     """Prints text that a program may read, or that is laid out already. No line of it is broken."""
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
+
+
+def print_bytes(data: bytes) -> None:
+    """Prints what a node has encoded already."""
+    sys.stdout.buffer.write(data)
+    sys.stdout.buffer.flush()
 
 
 def can_ask() -> bool:

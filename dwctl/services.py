@@ -54,6 +54,7 @@ if TYPE_CHECKING:
         shards_pb2_grpc,
         siem_pb2_grpc,
         slos_pb2_grpc,
+        sql_pb2_grpc,
         tokens_pb2_grpc,
         topology_pb2_grpc,
         validation_pb2_grpc,
@@ -148,6 +149,8 @@ class Services:
     topology: cached_property[topology_pb2_grpc.TopologyStub] = _stub("topology", "TopologyStub")
     slos_pb = _messages("slos")
     slos: cached_property[slos_pb2_grpc.SlosStub] = _stub("slos", "SlosStub")
+    sql_pb = _messages("sql")
+    sql: cached_property[sql_pb2_grpc.SqlStub] = _stub("sql", "SqlStub")
     tokens_pb = _messages("tokens")
     tokens: cached_property[tokens_pb2_grpc.TokensStub] = _stub("tokens", "TokensStub")
     shards_pb = _messages("shards")

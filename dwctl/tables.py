@@ -173,7 +173,12 @@ def printable(cell: str) -> str:
     """Returns the cell on one line, and without characters that would steer a terminal."""
     if cell.isprintable():
         return cell
-    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in " ".join(cell.split()))
+    return escaped(" ".join(cell.split()))
+
+
+def escaped(text: str) -> str:
+    """Returns the text with an escape for each character that would steer a terminal, line breaks included."""
+    return text if text.isprintable() else "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
 
 
 def _cells(found: Table) -> list[list[str]]:

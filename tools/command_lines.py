@@ -81,7 +81,9 @@ def _fault(line: Line) -> str:
         program, *words = shlex.split(re.sub(r"\$\([^()]*\)", "$_", line.text).replace("\\|", "|"))
     except ValueError as error:
         return str(error).lower()
-    return _fault_of(_roots()[program], words[1:] if words[:1] == ["help"] else words, whole=line.whole)
+    return _fault_of(
+        _roots()[program], words[1:] if words[:1] == ["help"] else tree.spelled_out(words), whole=line.whole
+    )
 
 
 def _fault_of(root: Any, words: Sequence[str], *, whole: bool) -> str:

@@ -26,6 +26,7 @@ def run(load: Load, words: Sequence[str]) -> int:
     """Returns the exit code. Raises InvalidArgument for a line that is not understood."""
     if words[:1] == ["help"]:
         words = [*words[1:], HELP[0]]
+    words = tree.spelled_out(words)
     found = tree.find(tree.built(load(words[0] if words else HELP[0]), words), words)
     name, command, rest = " ".join(("dwctl", *found.path)), found.command, found.rest
     if tree.below(command) and rest and not rest[0].startswith("-"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass
@@ -11,6 +12,9 @@ import typer
 
 from dwctl.cmdline.plain import read_plainly
 from dwctl.cmdline.shared import equip
+
+IMPLIED = {"sql": "query"}
+"""The verb that a noun stands for when no verb follows it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,6 +63,14 @@ def find(root: Any, words: Sequence[str]) -> Found:
     while depth < len(words) and words[depth] in getattr(command, "commands", {}):
         command, depth = command.commands[words[depth]], depth + 1
     return Found(path=tuple(words[:depth]), command=command, rest=tuple(words[depth:]))
+
+
+def spelled_out(words: Sequence[str]) -> Sequence[str]:
+    """Returns the words with the verb that may be left out. One plain word is more likely a verb that is mistyped."""
+    noun, first = [*words, "", ""][:2]
+    if noun not in IMPLIED or first in {"--help", "-h"} or re.fullmatch(r"[a-z][a-z|-]*", first):
+        return words
+    return [noun, IMPLIED[noun], *words[1:]]
 
 
 def _only(app: typer.Typer, words: Sequence[str]) -> typer.Typer:

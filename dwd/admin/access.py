@@ -321,6 +321,10 @@ METHODS: Mapping[str, Access] = {
         "Slos/ExplainObjective": _LOOK,
         "Slos/ListSloReports": _LOOK,
         "Slos/GetSloReport": _LOOK,
+        "Sql/RunQuery": _READ,  # the query and all that it reads are requests of their own
+        "Sql/ListQueries": _READ_TOO,
+        "Sql/CancelQuery": Access(roles=EVERYBODY, nodes=True, effect=Effect.ADMIN),
+        "Sql/GetSqlUsage": _READ,
         "Tokens/CreateToken": _ADMIN,
         "Tokens/ListTokens": _READ,
         "Tokens/GetToken": _READ,

@@ -37,6 +37,10 @@ _WITHOUT_BUCKET = frozenset(
         "Compliance/SignIn",
         "Jobs/GetJob",
         "Jobs/WatchJob",
+        "Sql/RunQuery",
+        "Sql/ListQueries",
+        "Sql/CancelQuery",
+        "Sql/GetSqlUsage",
     }
 )
 _JOBS = frozenset({"object.delete", "bucket.empty"})
@@ -62,7 +66,7 @@ def covers(scope: Sequence[str], bucket: str) -> bool:
 def require_scope(view: ControlView, request: Request) -> None:
     """Is a check of the seam. Raises PermissionDenied access.scope."""
     kind, _, name = request.who.partition("/")
-    if kind != PeerKind.OPERATOR.value or request.action in _WITHOUT_BUCKET:
+    if kind != PeerKind.OPERATOR.value or request.action in _WITHOUT_BUCKET or request.effect is Effect.QUERY:
         return
     if not (scope := scope_of(view, name, bytes.fromhex(request.certificate))):
         return

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 
+from dwd.base.errors import InvariantViolation
 from dwd.doors.request import Effect, Request
 from dwd.doors.seam import Seam
 
@@ -27,6 +28,13 @@ def serving(seam: Seam, request: Request) -> Iterator[None]:
 def is_serving() -> bool:
     """Returns whether `changed` is heard. Where it is not, nobody needs to find out what was there before."""
     return _current.get(None) is not None
+
+
+def served() -> Request:
+    """Returns the request that is being served."""
+    if (current := _current.get(None)) is None:
+        raise InvariantViolation("asked for the request outside of one")
+    return current[1]
 
 
 def changed(name: str, before: object, after: object) -> None:

@@ -40,10 +40,12 @@ class Effect(StrEnum):
     ADMIN = "admin"
     """It changes the cluster."""
     SIGN_IN = "sign-in"
+    QUERY = "query"
+    """It runs a statement of SQL. Each object and table that this reads is a request of its own."""
 
 
 CHANGES = frozenset({Effect.WRITE, Effect.DELETE, Effect.POLICY, Effect.ADMIN})
-ALWAYS_RECORDED = frozenset({Effect.POLICY, Effect.INSPECT, Effect.ADMIN, Effect.SIGN_IN})
+ALWAYS_RECORDED = frozenset({Effect.POLICY, Effect.INSPECT, Effect.ADMIN, Effect.SIGN_IN, Effect.QUERY})
 OF_OBJECTS = frozenset({Effect.LIST, Effect.READ, Effect.WRITE, Effect.DELETE})
 
 
@@ -76,7 +78,7 @@ class Request:
     """By lower-case name. gRPC gives its metadata here, and an upload form its fields."""
     query: Mapping[str, str] = field(default_factory=dict, repr=False)
     action: str = ""
-    """Such as "PutObject" (S3), "put_blob" (REST), "Admin/CreateUser" (admin API) or "SignIn"."""
+    """Such as "PutObject" (S3), "put_blob" (REST), "Admin/CreateUser" (admin API), "sql:Query" or "SignIn"."""
     effect: Effect = Effect.LOOK
     bucket: str = ""
     key: str = ""

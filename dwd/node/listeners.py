@@ -48,6 +48,7 @@ from dwd.node.servicers import servicers
 from dwd.node.siem import siem_courier
 from dwd.node.signals import watching_state
 from dwd.node.slo import counting
+from dwd.node.sql import serving_sql
 from dwd.node.tls import ReloadingTls, tls_for
 from dwd.node.token_listener import token_server
 from dwd.objects.credentials import ControlCredentials
@@ -86,7 +87,8 @@ class Listeners:
             admin_context = await _admin_context(background, history, alerts, crew, lag, stack)
             stack.enter_context(watching_state(admin_context))
             declare_settings()
-            services = servicers(admin_context)
+            queries = await stack.enter_async_context(serving_sql(background, admin_context))
+            services = servicers(admin_context, queries)
             seam, door = essentials.seam, _open_seam(network, metadata, background, admin_context, stack)
             background.dr.admin.plug(LocalAdmin(admin_context, services, seam))
             for servicer in services:

@@ -24,6 +24,7 @@ data_dir/      node.json           whose data this is, written once
                slo/                counts of SLOs that control does not have yet (dwd.slo.spool)
                audit/              acts that the audit trail does not have yet (dwd.audit.spool)
                scratch/            what backups and drills need for a while (dwd.dr)
+               sql/                what queries put aside when their memory is full (dwd.sql.engine)
 """
 
 from __future__ import annotations
@@ -92,6 +93,10 @@ class Paths:
     @property
     def scratch(self) -> Path:
         return self.data / "scratch"
+
+    @property
+    def sql(self) -> Path:
+        return self.data / "sql"
 
     @property
     def removed(self) -> Path:

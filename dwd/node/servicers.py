@@ -48,11 +48,13 @@ from dwd.admin.rpc.servicer import AdminServicer
 from dwd.admin.rpc.shards import ShardsServicer
 from dwd.admin.rpc.siem import SiemServicer
 from dwd.admin.rpc.slo.servicer import SlosServicer
+from dwd.admin.rpc.sql.servicer import SqlServicer
 from dwd.admin.rpc.tokens import TokensServicer
 from dwd.admin.rpc.topology import TopologyServicer
 from dwd.admin.rpc.validation import ValidationServicer
 from dwd.advisories.rpc.servicer import AdvisoriesServicer
 from dwd.console.rpc.servicer import ConsoleServicer
+from dwd.sql.service.queries import QueryService
 
 
 class Servicer(Protocol):
@@ -61,7 +63,7 @@ class Servicer(Protocol):
     def register(self, server: grpc.aio.Server) -> None: ...
 
 
-def servicers(context: AdminContext) -> tuple[Servicer, ...]:
+def servicers(context: AdminContext, queries: QueryService) -> tuple[Servicer, ...]:
     return (
         AccessReviewsServicer(context),
         AdminServicer(context),
@@ -106,6 +108,7 @@ def servicers(context: AdminContext) -> tuple[Servicer, ...]:
         ShardsServicer(context),
         SiemServicer(context),
         SlosServicer(context),
+        SqlServicer(context, queries),
         TokensServicer(context),
         TopologyServicer(context),
         ValidationServicer(context),

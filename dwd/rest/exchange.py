@@ -8,6 +8,7 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import TypeVar
 
+from dwd.access.token_scopes import Need, reaches, require
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, InvariantViolation, PermissionDenied
 from dwd.doors.request import Effect, Request
@@ -22,7 +23,6 @@ from dwd.rest.core.digests import content_sha256
 from dwd.rest.core.models import Wish
 from dwd.rest.core.operations import JSON, Operation
 from dwd.rest.core.problems import encode
-from dwd.access.token_scopes import Need, reaches, require
 from dwd.rest.options import RestOptions
 from dwd.rest.principal import Principal
 from dwd.runtime.budget import ByteBudget

@@ -7,7 +7,9 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Protocol
 
+from dwd.access.token_scopes import Need, require
 from dwd.doors.request import Request
+from dwd.meta.core.control.api_token_rows import TokenRole, TokenScope
 from dwd.meta.core.control.rows import Role
 from dwd.objects.values import Caller
 from dwd.sql.core.answers import Part
@@ -31,6 +33,12 @@ class Asker:
     """The role of an operator or of an operator's token. It is None for a user."""
     confirm: Callable[[], Awaitable[None]]
     """Raises Unauthenticated once their key, token or certificate is no longer in force."""
+    scopes: tuple[TokenScope, ...] = ()
+    """Where a user's token reaches. Without any it reaches everywhere."""
+
+    def require(self, need: Need, bucket: str, start: str = "") -> None:
+        """Raises PermissionDenied unless their role and their token allow it for the keys that begin with `start`."""
+        require(TokenRole.READER if self.role is None else TokenRole(self.role), self.scopes, need, bucket, start)
 
 
 class Queries(Protocol):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
-import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -14,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from dwctl.commands.security.findings import Row, findings_table
-from dwctl.context import ClusterContext
+from dwctl.context import ClusterContext, state_home
 from dwctl.files import blaming, write_whole
 from dwctl.forms import json_line
 from dwctl.output import Output
@@ -170,5 +169,4 @@ def _report(path: Path) -> Scan:
 
 
 def _kept_at(target: Target) -> Path:
-    state = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state")
-    return state / "dwctl" / "scans" / f"{hashlib.sha256(repr(sorted(target.names)).encode()).hexdigest()[:32]}.json"
+    return state_home() / "scans" / f"{hashlib.sha256(repr(sorted(target.names)).encode()).hexdigest()[:32]}.json"

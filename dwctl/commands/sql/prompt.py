@@ -6,7 +6,7 @@ import readline
 from collections.abc import Callable
 from contextlib import suppress
 
-from dwctl.context import state_directory
+from dwctl.context import state_home
 from dwctl.output import Output
 from dwd.base.errors import DwError
 
@@ -16,7 +16,7 @@ _QUIT = frozenset({"\\q", "quit", "exit"})
 
 def converse(run: Callable[[str], None], sink: Output) -> None:
     """Returns at Ctrl-D. A query that fails or is cancelled ends only itself."""
-    history = state_directory() / "sql_history"
+    history = state_home() / "sql_history"
     readline.set_history_length(HISTORY_MAX)
     with suppress(OSError):  # the prompt works without its history
         history.parent.mkdir(parents=True, exist_ok=True)

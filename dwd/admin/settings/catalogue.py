@@ -20,6 +20,7 @@ from dwd.settings.declaration import TIER, AnySetting
 from dwd.settings.frameworks import ENABLED
 from dwd.sharding.core.rules import SETTINGS as SHARD_SETTINGS
 from dwd.slo.core.slo_settings import HOLD_RISKY_WORK, TIME_ZONE
+from dwd.sql.service.settings import SETTINGS as SQL_SETTINGS
 from dwd.survival.core.dead import AUTOPILOT, GRACE
 
 _DECLARED: tuple[AnySetting, ...] = (
@@ -48,6 +49,7 @@ _DECLARED: tuple[AnySetting, ...] = (
     PERIOD_DAYS,
     REVIEW_INTERVAL,
     *SHARD_SETTINGS,
+    *SQL_SETTINGS,
     TIER,
     TIME_ZONE,
     VERSION_MAX,

@@ -19,6 +19,7 @@ KINDS = {
     Effect.INSPECT: Kind.ADMIN,
     Effect.ADMIN: Kind.ADMIN,
     Effect.SIGN_IN: Kind.SIGN_IN,
+    Effect.QUERY: Kind.READ,
 }
 
 
@@ -63,7 +64,9 @@ def names_of(request: Request) -> tuple[str, str, str, str, str]:
 
 
 def action_of(request: Request) -> str:
-    """A method of the admin API has one name, whichever door it is called through."""
+    """A method of the admin API has one name, whichever door it is called through. So has an action with a colon."""
+    if ":" in request.action and "/" not in request.action:
+        return request.action
     _, of_service, method = request.action.rpartition("/")
     return f"admin:{method}" if of_service or request.door is Door.GRPC else f"{request.door}:{method}"
 

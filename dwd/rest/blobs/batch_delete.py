@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.access.token_scopes import Need, roles_for
 from dwd.base.errors import DwError
 from dwd.doors.request import Effect
 from dwd.gateway.exchange import Reply
@@ -11,7 +12,6 @@ from dwd.rest.blobs.describing import BUCKET, IDEMPOTENCY_KEY, LIST_PATH, TAG
 from dwd.rest.core.models import Document, json_content, schemas_of
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange, json_reply
 
 AT_ONCE = 32

@@ -6,6 +6,7 @@ import base64
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
+from dwd.access.token_scopes import Need, roles_for
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.units import KIB
 from dwd.doors.request import Effect
@@ -17,7 +18,6 @@ from dwd.rest.core.models import Document, json_content, schemas_of
 from dwd.rest.core.operations import JSON_LINES, TEXT, Answer, Content, Operation
 from dwd.rest.core.problems import encode
 from dwd.rest.core.routing import Template
-from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange
 from dwd.runtime.budget import LEND_SECONDS
 from dwd.runtime.files import Buffer

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.access.token_scopes import Need
 from dwd.base.errors import AlreadyExists
 from dwd.gateway.exchange import Reply
 from dwd.rest.blobs.buckets import EXAMPLE, TAG, BlobBucket, bucket_of
@@ -9,7 +10,6 @@ from dwd.rest.blobs.describing import BUCKET, LIST_PATH
 from dwd.rest.core.models import json_content, schemas_of
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.access.token_scopes import Need
 from dwd.rest.exchange import Exchange, json_reply
 
 OPERATION = Operation(

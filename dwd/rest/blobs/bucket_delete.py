@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from dwd.access.token_scopes import Need, roles_for
 from dwd.gateway.exchange import Reply
 from dwd.rest.blobs.buckets import TAG
 from dwd.rest.blobs.describing import BUCKET, LIST_PATH
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange
 
 OPERATION = Operation(

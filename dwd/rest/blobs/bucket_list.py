@@ -6,13 +6,13 @@ from typing import Annotated
 
 from pydantic import Field
 
+from dwd.access.token_scopes import Need, reaches, roles_for
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.gateway.exchange import Reply
 from dwd.rest.blobs.buckets import EXAMPLE, TAG, BlobBucket, bucket_of
 from dwd.rest.core.models import DIGITS, Document, Query, json_content, query_parameters, schemas_of
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.access.token_scopes import Need, reaches, roles_for
 from dwd.rest.exchange import Exchange, json_reply
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from dwd.access.token_scopes import Need, roles_for
 from dwd.base.errors import InvalidArgument
 from dwd.gateway.core.conditions import write_precondition
 from dwd.gateway.exchange import Reply
 from dwd.rest.blobs.describing import BLOB_PATH, BUCKET, IDEMPOTENCY_KEY, IF_MATCH, KEY, TAG, VERSION, version_header
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange
 
 OPERATION = Operation(

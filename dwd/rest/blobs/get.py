@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.access.token_scopes import Need, roles_for
 from dwd.gateway.core.conditions import read_conditions
 from dwd.gateway.core.ranges import parse_range
 from dwd.gateway.exchange import Reply
@@ -17,7 +18,6 @@ from dwd.rest.blobs.describing import (
 )
 from dwd.rest.core.operations import BYTES, OCTETS, Answer, Content, Operation, Parameter, Place
 from dwd.rest.core.routing import Template
-from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange
 
 HEADERS = {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.access.token_scopes import Need, roles_for
 from dwd.gateway.core.conditions import Verdict, read_conditions
 from dwd.gateway.exchange import Reply
 from dwd.gateway.opening import not_modified
@@ -9,7 +10,6 @@ from dwd.rest.blobs.describing import BLOB_PATH, BUCKET, IF_MATCH, KEY, TAG, VER
 from dwd.rest.blobs.get import HEADERS, UNLESS_MATCH
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange
 
 OPERATION = Operation(

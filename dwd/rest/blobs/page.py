@@ -6,6 +6,7 @@ from typing import Annotated
 
 from pydantic import Field
 
+from dwd.access.token_scopes import Need, roles_for
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.gateway.core.documents import decode_token, encode_token
@@ -15,7 +16,6 @@ from dwd.rest.blobs.describing import BUCKET, EXAMPLE, LIST_PATH, TAG, Blob, blo
 from dwd.rest.core.models import DIGITS, Document, Query, json_content, query_parameters, schemas_of
 from dwd.rest.core.operations import Answer, Operation
 from dwd.rest.core.routing import Template
-from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange, json_reply
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.access.token_scopes import Need, roles_for
 from dwd.gateway.core.conditions import write_precondition
 from dwd.gateway.exchange import Reply
 from dwd.rest.blobs.describing import (
@@ -22,7 +23,6 @@ from dwd.rest.blobs.describing import (
 from dwd.rest.core.models import json_content, schemas_of
 from dwd.rest.core.operations import BYTES, OCTETS, Answer, Content, Operation, Parameter, Place
 from dwd.rest.core.routing import Template
-from dwd.access.token_scopes import Need, roles_for
 from dwd.rest.exchange import Exchange, json_reply
 
 _TOLD = {"ETag": "Of what was stored.", "X-Version": "The new version's name, where the bucket keeps them."}

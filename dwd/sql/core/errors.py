@@ -64,6 +64,10 @@ class Failure(Enum):
     TOO_MANY_ROWS = ("54000", InvalidArgument, "add LIMIT, or aggregate")
     TOO_MANY_BYTES = ("54000", InvalidArgument, "read fewer files or columns")
     BUSY = ("53300", Busy, "try again in a moment")
+    TOO_MANY_FAILURES = ("53400", Busy, "wait a little; queries that succeed are soon no longer delayed")
+    ALLOWANCE = ("53400", PermissionDenied, "a new day begins at 00:00 UTC; an operator can raise sql.daily_bytes")
+    DISABLED = ("55000", Conflict, "ask another node, or have an operator switch sql.enabled on")
+    STOPPING = ("57P01", Unavailable, "ask another node")
     WORKER_LOST = ("58000", Unavailable, "try again; if it happens again, the query may need too much memory")
     INTERNAL = (INTERNAL_STATE, Unavailable, "report this with the text of the query")
 

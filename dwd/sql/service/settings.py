@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from dwd.base.units import GIB, KIB, MIB, TIB
+from dwd.base.ids import NodeId
+from dwd.base.units import KIB, MIB, TIB
 from dwd.settings.declaration import AnySetting, Level, Setting, Stored
 from dwd.settings.kinds import SWITCH, Duration, OneOf, OrWord, Size, Whole
-from dwd.base.ids import NodeId
 from dwd.sql.core.statements import Limits
 
 SLOTS_MAX = 64

@@ -72,7 +72,9 @@ class Usage:
     def bytes_elsewhere(self, user: str) -> int:
         """Returns what other nodes and earlier runs have charged the user today, by this node's copy of control."""
         day = self._day()
-        others = (kept.value.users for kept in self._records.known(self._copy, f"{day}/") if not self._is_own(kept.name))
+        others = (
+            kept.value.users for kept in self._records.known(self._copy, f"{day}/") if not self._is_own(kept.name)
+        )
         return sum(users[user].scanned_bytes for users in others if user in users)
 
     async def report(self, days: int) -> dict[tuple[str, str], Charge]:

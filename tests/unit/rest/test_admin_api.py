@@ -36,6 +36,7 @@ NOT_OFFERED = {
     "Admin/DeleteObject",
     "Admin/ListNeighbours",
     "Admin/ListObjects",
+    "Sql/RunQuery",  # POST /api/v1/sql does it, for users too
     *(name.removeprefix(PREFIX) for name in METHODS if name.startswith(f"{PREFIX}Bulk/")),
     *(name.removeprefix(PREFIX) for name in METHODS if name.startswith(f"{PREFIX}Browsing/")),  # the console's
     "Audit/ExportAudit",  # a stream of bytes
@@ -108,7 +109,7 @@ async def api(jobs: JobsServicer) -> AsyncIterator[Rest]:
 
 
 def test_every_method_that_operators_may_call_has_a_place_or_is_known_to_need_none() -> None:
-    services: Any = servicers(Mock())
+    services: Any = servicers(Mock(), Mock())
     offered = {endpoint.operation.name for endpoint in admin_endpoints(services)}
     wanted = {name.removeprefix(PREFIX) for name, access in METHODS.items() if access.roles} - NOT_OFFERED
     assert {name.replace("_", "") for name in offered} == {name.split("/")[1].lower() for name in wanted}
@@ -117,7 +118,7 @@ def test_every_method_that_operators_may_call_has_a_place_or_is_known_to_need_no
 
 
 async def test_description_lets_requests_leave_out_what_answers_always_tell() -> None:
-    services: Any = servicers(Mock())
+    services: Any = servicers(Mock(), Mock())
     async with rest(more=admin_endpoints(services)) as api:
         document = (await api.call("GET", "/api/v1/openapi.json", token="")).json
     told = document["components"]["schemas"]
@@ -127,7 +128,7 @@ async def test_description_lets_requests_leave_out_what_answers_always_tell() ->
 
 @pytest.mark.parametrize("method", EXAMPLES)
 def test_example_is_a_request(method: str) -> None:
-    services: Any = servicers(Mock())
+    services: Any = servicers(Mock(), Mock())
     operation = next(
         endpoint.operation
         for endpoint in admin_endpoints(services)

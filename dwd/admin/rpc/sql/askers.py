@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.admin.context import OPERATOR, AdminContext
 from dwd.base.errors import PermissionDenied, Unauthenticated
-from dwd.doors import current
+from dwd.doors.current import served
 from dwd.security.peers import Peer
 from dwd.sql.ports import Asker
 
@@ -23,4 +23,4 @@ def operator_asker(context: AdminContext, peer: Peer) -> Asker:
             message = f"{peer} has expired, or has another role now"
             raise Unauthenticated("operator.changed", message, hint="send the query again")
 
-    return Asker(request=current.request(), caller=OPERATOR, role=role, confirm=confirm)
+    return Asker(request=served(), caller=OPERATOR, role=role, confirm=confirm)

@@ -57,7 +57,9 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
             return pb.ListQueriesReply()
         request.user = request.user or own
         entries = self._queries.history if request.ended else self._queries.under_way()
-        wanted = [one for one in entries if request.user in {"", one.user} and (one.techniques or not request.suspicious)]
+        wanted = [
+            one for one in entries if request.user in {"", one.user} and (one.techniques or not request.suspicious)
+        ]
         found = [self._info(entry) for entry in wanted[-limit:]]
         answers, silent = await self._ask_others(peer, lambda stub: stub.ListQueries, request)
         found += [query for answer in answers for query in answer.queries]

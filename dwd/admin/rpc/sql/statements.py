@@ -24,7 +24,10 @@ def statement_of(request: pb.RunQueryRequest) -> Statement:
     if mode not in tuple(Mode) or encoding not in _ENCODINGS or not request.timeout_seconds >= 0:
         hint = f"the modes are {', '.join(Mode)}; the encodings are {', '.join(_ENCODINGS)}"
         raise InvalidArgument("sql.invalid_request", "the mode, encoding or time-out is none that exists", hint=hint)
-    if len(request.parameters) > VALUES_MAX or sum(1 + len(one.items) for one in request.parameters.values()) > VALUES_MAX:
+    if (
+        len(request.parameters) > VALUES_MAX
+        or sum(1 + len(one.items) for one in request.parameters.values()) > VALUES_MAX
+    ):
         message = f"the parameters hold more than {VALUES_MAX} values"
         raise Failure.TOO_LONG.error(message, hint="store a long list as an object, and join it")
     return Statement(

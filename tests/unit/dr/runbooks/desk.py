@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 from dwd.admin.access import PREFIX, require_method
 from dwd.admin.rpc.dr.local_admin import LocalAdmin
@@ -88,7 +89,7 @@ class Desk:
             custody=SimpleNamespace(history=None),
             regions=SimpleNamespace(webhooks=hooks),
         )
-        self._servicers = {type(one).__name__: one for one in servicers(self.context)}
+        self._servicers = {type(one).__name__: one for one in servicers(self.context, Mock())}
         self.seam = Seam()
         parts.admin.plug(LocalAdmin(self.context, self._servicers.values(), self.seam))
 
