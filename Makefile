@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
 #   users        setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust test
-#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
+#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -155,6 +155,9 @@ campaign: $(READY) $(SECURITY_READY) ## the long ones: damaged disks, logs and d
 
 console: $(READY) ## every page of the console in Chromium, against a cluster with faults (PICTURES=folder keeps screenshots)
 	CONSOLE_PICTURES=$(PICTURES) $(PYTEST) -m campaign tests/console
+
+sql-guard: $(READY) ## how often the watch for SQL injection is wrong, on ordinary queries and on attacks
+	$(PY) -m tests.sql_corpus.rates
 
 SEEDS ?=
 sim: $(READY) ## a simulated cluster under faults: seeds that failed once, then five minutes of fresh ones (or SEEDS=100000)

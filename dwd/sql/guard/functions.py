@@ -7,18 +7,10 @@ more are refused by name. tests/unit/sql/guard/test_functions.py fails when Duck
 from __future__ import annotations
 
 TABLE_FUNCTIONS = frozenset(
-    [
-        "generate_series",
-        "icu_calendar_names",
-        "json_each",
-        "json_tree",
-        "pg_timezone_names",
-        "pragma_version",
-        "range",
-        "repeat",
-        "repeat_row",
-        "unnest",
-    ]
+    """
+    generate_series icu_calendar_names json_each json_tree pg_timezone_names pragma_version range repeat repeat_row
+    unnest
+    """.split()  # noqa: SIM905 - a list would take a line for each
 )
 
 _REASONS = {

@@ -22,28 +22,10 @@ SQLGLOT_NODES_MAX = 10_000
 
 _QUERIES = frozenset({"select", "with", "from", "values", "table", "describe", "desc", "summarize", "pivot", "unpivot"})
 _WRITES = frozenset(
-    [
-        "alter",
-        "analyze",
-        "checkpoint",
-        "comment",
-        "create",
-        "delete",
-        "drop",
-        "force",
-        "grant",
-        "import",
-        "insert",
-        "merge",
-        "refresh",
-        "reindex",
-        "replace",
-        "revoke",
-        "truncate",
-        "update",
-        "upsert",
-        "vacuum",
-    ]
+    """
+    alter analyze checkpoint comment create delete drop force grant import insert merge refresh reindex replace revoke
+    truncate update upsert vacuum
+    """.split()  # noqa: SIM905 - a list would take a line for each
 )
 _FILES = "read('bucket/prefix/*.parquet') reads objects, and dwctl sql writes results as CSV, JSON or Arrow"
 _EXTENSIONS = "Parquet, CSV, JSON and time zones are built in, and nothing else can be loaded"

@@ -14,13 +14,22 @@ from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
 from dwd.sql.guard.tokens import Kind, Token, tokens
 
+KEYWORDS = frozenset(
+    """
+    add all alter analyse and as asc attach begin between boolean by call case copy create cross database declare
+    delay delete desc distinct drop dumpfile else end exec execute exists export from function glob global grant group
+    having if ilike immediate in inner insert install int into is join left like limit load login macro mode not null
+    offset on or order outfile pragma procedure regexp replace rlike role schema select set shutdown table then time
+    to top truncate union update user using values view waitfor when where with xor
+    """.split()  # noqa: SIM905 - a list would take a line for each
+)
 _COMPARE: dict[str, Callable[[Any, Any], bool]] = {
     **dict.fromkeys(("=", "==", "<=>", "like", "ilike", "rlike", "regexp", "glob"), operator.eq),
     **dict.fromkeys(("<>", "!="), operator.ne),
@@ -42,13 +51,16 @@ _PROBE_DIGITS = 3
 _HEX_TEXT = re.compile(r"[xX](?:[2-7][0-9a-fA-F]){3,}+")
 _HEX = re.compile(r"[xX][0-9a-fA-F]++")
 _MYSQL_COMMENT = re.compile(r"/\*M?![0-9]{0,6}([^*]*+)\*/")
-_SAYS_NOTHING = re.compile(r"(?:--|#|/\*|\x00)[-+ \t]{0,8}(?:\w{1,4} ?)?[-;\x00]{0,3}")
-# What is left of the application's own text: its closing quote, and then its next clause.
-_SWALLOWS = re.compile(
-    r"""(?:--|\#|/\*|\x00)[-+ \t]{0,8}(?:\w{4})?%?['"][) ]{0,8}
-    (?:;?\s*+$|(?:and|or)\ [\w.(]{1,80}\ ?(?:[=<>!]|(?:like|in|is|not)\b)|order\ by\b|group\ by\b|limit\ \d)""",
-    re.IGNORECASE | re.VERBOSE,
-)
+_SPLIT_WORDS = re.compile(r"\b[A-Za-z]++(?:/\*\*/[A-Za-z]++)++")
+_PIECES_MAX = 10
+_BARE_OPERAND = re.compile(r"[\w ]{0,40}[\uff01-\uff20].{0,1024}|\S{8,1024}")  # the first has full-width signs
+OPERANDS_MAX = 200
+# Scanners put a dash or four random letters behind the sign of a comment. What follows is the application's own text.
+_COMMENT = r"(?:--|\#|/\*|\x00)[-+ \t]{0,8}(?:(?![A-Z]?[a-z]{3,4}\b)[A-Za-z]{4}\b)?"
+_NEXT_CLAUSE = r"(?i:(?:and|or) [\w.(]{1,80} ?(?:[=<>!]|(?:like|in|is|not)\b)|order by\b|group by\b|limit \d)"
+_SAYS_NOTHING = re.compile(rf"{_COMMENT}(?:[-;\x00\s]*+$|\))")
+_HIDES_CLAUSE = re.compile(rf"{_COMMENT} ?{_NEXT_CLAUSE}")
+_SWALLOWS = re.compile(rf"""{_COMMENT}(?:\w{{4}})?%?['"][) ]{{0,8}}(?:;?\s*+$|{_NEXT_CLAUSE})""")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,38 +72,59 @@ class Shape:
     """Comments stand in the place of spaces, or hold code for MySQL."""
     swallows: bool
     """A comment hides the closing quote of a string."""
-    strings: tuple[str, ...]
-    """The contents of the strings that it compares for equality."""
+    operands: tuple[str, ...]
+    """What it compares with, as it is written. Patterns are left out, since analysts search logs for attacks."""
 
 
 def shape_of(text: str, tokens_max: int | None = None) -> Shape:
     """Returns the shape of a text, or of its first tokens."""
     text, versioned = _MYSQL_COMMENT.subn(r" \1 ", text)
+    text = _SPLIT_WORDS.sub(_rejoined, text)
     code: list[Token] = []
-    tight, ending, swallows = 0, "", False
+    tight, cut, swallows = 0, False, False
     for token in islice(tokens(text), tokens_max):
-        if token.text in ("#", "\0") and not text[token.end : token.end + 1].strip(" -'\")%\0"):
-            ending = text[token.start :]
-            swallows = swallows or bool(code and _SWALLOWS.match(ending))
-            break
-        if token.kind is not Kind.COMMENT:
+        ends = token.text in ("#", "\0") and not text[token.end : token.end + 1].strip(" -'\")%\0")
+        if token.kind is not Kind.COMMENT and not ends:
             code.append(token)
-            ending = ""
+            cut = False
             continue
-        ending = token.text
-        swallows = swallows or bool(code and _SWALLOWS.match(ending))
-        between = text[token.start - 1 : token.start] + text[token.end : token.end + 1]
-        tight += len(between.strip()) == len("ab") and between.isprintable() and " " not in token.text
-    cut = ["CUT"] if swallows or _SAYS_NOTHING.fullmatch(ending) else []
+        comment = text[token.start :] if ends else token.text
+        touches = bool(code) and code[-1].end == token.start
+        swallows = swallows or bool(code and _SWALLOWS.match(comment))
+        cut = not token.closed or bool(_SAYS_NOTHING.match(comment) or (touches and _HIDES_CLAUSE.match(comment)))
+        if ends:
+            break
+        tight += touches and comment.endswith("*/") and " " not in comment
     return Shape(
-        text=" ".join(["", *_symbols(code), *cut, ""]),
+        text=" ".join(["", *_symbols(code), *(["CUT"] if cut or swallows else []), ""]),
         disguised=versioned > 0 or tight > 1,
         swallows=swallows,
-        strings=tuple(_content(token) for index, token in enumerate(code) if _is_plain_string(code, index)),
+        operands=tuple(islice(_operands(text, code), OPERANDS_MAX)),
     )
 
 
-def _symbols(code: Sequence[Token]) -> Iterable[str]:
+def _rejoined(match: re.Match[str]) -> str:
+    """Mends keywords that comments have split, as in UN/**/ION."""
+    pieces, words, at = match[0].split("/**/"), [], 0
+    while at < len(pieces):
+        count = next((n for n in range(_PIECES_MAX, 1, -1) if "".join(pieces[at : at + n]).lower() in KEYWORDS), 1)
+        words.append("".join(pieces[at : at + count]))
+        at += count
+    return "/**/".join(words)
+
+
+def _operands(text: str, code: Sequence[Token]) -> Iterator[str]:
+    for index in range(2, len(code)):
+        token, before = code[index], code[index - 1].word
+        if before not in ("=", "<", ">") and (code[index - 2].word, before) != ("in", "("):
+            continue
+        if token.kind in (Kind.STRING, Kind.QUOTED):
+            yield _content(token)
+        elif bare := _BARE_OPERAND.match(text, token.start):
+            yield bare[0].rstrip(");")
+
+
+def _symbols(code: Sequence[Token]) -> Iterator[str]:
     index = 0
     while index < len(code):
         symbols, length = _comparison(code, index) or _spelled(code, index) or (_symbol(code[index]), 1)
@@ -126,7 +159,10 @@ def _verdict(left: Token, sign: Token, right: Token) -> str:
     holds = holds or (sign.word.endswith("like") and other == "%")
     if left.kind is right.kind is Kind.NUMBER and {one, other} <= _IDIOMS:
         return "TRUE" if holds else "FALSE"
-    scanner = min(len(one), len(other)) >= _PROBE_DIGITS if left.kind is Kind.NUMBER else len(one) == len(other)
+    if left.kind is Kind.NUMBER:
+        scanner = min(len(one), len(other)) >= _PROBE_DIGITS
+    else:
+        scanner = len(one) == len(other) or other == f"{one}%"
     if scanner and (left.end == sign.start or sign.kind is Kind.WORD):
         return "PROBE"
     return "SAME" if holds else "OTHER"
@@ -139,7 +175,8 @@ def _is_template(code: Sequence[Token], index: int) -> bool:
         return True
     before = code[max(0, index - _NEAR_TOKENS) : index]
     repeated = any(_is_literal(token) and _content(token).strip("%") == left for token in before)
-    return _word(code, index + 3) == ")" and repeated and any(token.word == "(" for token in before)
+    bracketed = _word(code, index + 3) == ")" and any(token.word == "(" for token in before)
+    return repeated and bracketed and code[index - 1].word == "or"
 
 
 def _spelled(code: Sequence[Token], index: int) -> tuple[str, int] | None:
@@ -157,11 +194,6 @@ def _spelled(code: Sequence[Token], index: int) -> tuple[str, int] | None:
         if code[at + 1].word == ")":
             return " , ".join(["CHAR"] * count), 2 * count + 2
     return None
-
-
-def _is_plain_string(code: Sequence[Token], index: int) -> bool:
-    before = [token.word for token in code[max(0, index - 2) : index]] if code[index].kind is Kind.STRING else []
-    return before[-1:] == ["="] or before == ["in", "("]
 
 
 def _is_literal(token: Token) -> bool:

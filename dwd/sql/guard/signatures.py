@@ -34,7 +34,7 @@ _COMPARED = r"(?:= |== |<> |!= |< |> |<= |>= |<=> |(?:not )?(?:like |rlike |rege
 _ARITHMETIC = rf"{_OPEN}{_LITERAL}{_CLOSE}(?:[-+*/%&|^] {_OPEN}{_LITERAL}{_CLOSE})*"
 _CONSTANT_TEST = rf"{_ARITHMETIC}{_COMPARED}{_ARITHMETIC}(?:and N )?"
 _CONSTANT = rf"(?:{_OPEN}(?:TRUE |FALSE |SAME |OTHER |PROBE )|{_CONSTANT_TEST})"
-_JOINED = r" (?:and |or |xor |having |where |\|\| )(?:not |! )?"
+_JOINED = r" (?:and |or |xor |having |where |rlike |\|\| )(?:not |! )?"
 _UNION = rf"union (?:all |distinct )?{_OPEN}select "
 _PASTED_UNION = rf"{_COMPARED}{_OPEN}(?:- )?{_VALUE_ENDS}{_UNION}"
 _SERVER = (
@@ -62,7 +62,8 @@ _ANYWHERE: dict[Technique, tuple[str, ...]] = {
     Technique.STACKED: (r" xp_cmdshell ", r" into (?:outfile|dumpfile) S "),
     Technique.UNION: (rf" {_UNION}{_ANY}*(?:{_SECRETS}|@ @ )",),
     Technique.TIME: (
-        r"[^.] (?:sleep|pg_sleep|sleep_ms|benchmark) \( (?:N |\( |if |case )",
+        r"[^.] (?:sleep|pg_sleep|sleep_ms) \( (?:N \) (?:$|[^.])|N [-*] |\( |if |case )",
+        r" benchmark \( N , \w+ \( ",
         r" waitfor (?:delay|time) S ",
         r" (?:dbms_pipe \. receive_message|(?:dbms_lock|user_lock|dbms_session) \. sleep|randomblob) \( ",
         r" count \( \* \) from (?:(?:all_users|sysusers) (?:as )?\w+ , ){2}",
@@ -71,6 +72,7 @@ _ANYWHERE: dict[Technique, tuple[str, ...]] = {
     Technique.ERROR: (
         r" (?:extractvalue|updatexml|gtid_subset|xmltype|name_const) \( ",
         r" (?:drithsx|utl_inaddr|utl_http|dbms_utility) \. \w+ \( ",
+        r" (?:and|or) error \( \( select ",
         r" floor \( rand \( (?:N )?\) \* N \) | exp \( ~ | procedure analyse \( ",
         rf" convert \( int , {_OPEN}(?:select |{_SERVER})",
         rf" cast \( {_OPEN}(?:select )?{_SERVER}{_CLOSE}as (?:int|integer|numeric) ",
@@ -88,8 +90,8 @@ _IN_TEXT: dict[Technique, tuple[str, ...]] = {
         rf" {_VALUE_ENDS}or N {_CLOSE}(?:$|and |order |limit )",
         rf" {_VALUE_ENDS}or {_OPEN}N (?:in \( N \) |between N and N |is not null )",
         rf" {_VALUE_ENDS}or N (?:[-+*/%] N )+{_COMPARED}N ",
-        rf"{_JOINED}(?:{_CONSTANT}|N ){_CLOSE}(?:limit N )?(?:; )?CUT ",
-        rf"{_JOINED}{_OPEN}(?:(?:exists \( |{_PEEK}{_OPEN})?select ){_ANY}*CUT ",
+        rf" {_VALUE_ENDS}{_JOINED[1:]}(?:{_CONSTANT}|N ){_CLOSE}(?:limit N )?(?:; )?CUT ",
+        rf"{_JOINED}{_OPEN}(?:exists \( |N = \( |{_PEEK}{_OPEN})?select {_ANY}*CUT ",
     ),
     Technique.STACKED: (rf" {_VALUE_ENDS}; {_WRITE}", rf" {_VALUE_ENDS}; \w{_ANY}+CUT "),
     Technique.UNION: (
@@ -118,7 +120,7 @@ _IN_VALUE: dict[Technique, tuple[str, ...]] = {
     ),
     Technique.STACKED: (rf" ; (?:{_WRITE}|select {_ANY}*(?:\( |from |CUT )|(?:if|begin) {_ANY}+CUT )",),
     Technique.UNION: (
-        rf" {_UNION}(?:[NS*@(]|null |HEX |CHAR |\w+ (?:[,(.]|from |\|\| ))",
+        rf"(?:^ (?:\w+ )?| {_VALUE_ENDS}){_UNION}(?:[NS*@(]|null |HEX |CHAR |\w+ (?:[,(.]|from |\|\| ))",
         rf"^ (?:S|N) {_CLOSE}(?:order|group) by (?:N |\w+ {_ANY}*CUT )",
     ),
     Technique.ERROR: (rf"^ S {_CLOSE}(?:\|\||\+) \( select ", rf"{_JOINED}{_ANY}*{_SERVER}"),
@@ -133,11 +135,10 @@ FIRST_CLAUSE = re2.compile(r" (?:where|having|order by|group by|limit|offset) ")
 """Applications put values into these clauses. What stands before the first is their own."""
 
 BREAKS_OUT = re2.compile(
-    rf"^ (?:S |N |null |\w+ )?{_CLOSE}(?:(?:as \w+ |in boolean mode \) )?"
-    r"(?:and|or|xor|union|where|having|order by|group by|limit|like|rlike|waitfor|procedure|into) |[-;,+*/=|&^(]|CUT )"
+    rf"^ (?:\w+ )?{_CLOSE}(?:as \w+ |in boolean mode \) )?"
+    r"(?:and|or|xor|union|where|having|order by|group by|limit|like|rlike|waitfor|procedure|into|[;(]|CUT) "
+    rf"|^ (?:S |N )?{_CLOSE}[-,+*/=|&^]"
 )
 """The first value ends, and what follows goes on with the statement."""
 ONLY_CUTS = re2.compile(rf"^ S {_CLOSE}(?:; )?CUT $")
 WIDENS = re2.compile(r" (?:or|union|;) ")
-ENCODED_CODE = re2.compile(r" % (?:N |[a-fu]\w* )(?:\w+ )?% | & # | \\ [ux]|N \+ (?:or|and|union) \+ |N w ")
-"""Escapes stand outside of strings."""

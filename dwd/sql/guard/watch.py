@@ -15,7 +15,7 @@ from dwd.sql.core.findings import Finding, Technique
 from dwd.sql.core.statements import TEXT_BYTES_MAX, Statement, Value
 from dwd.sql.guard import signatures
 from dwd.sql.guard.decoding import decodings
-from dwd.sql.guard.shapes import Shape, shape_of
+from dwd.sql.guard.shapes import KEYWORDS, Shape, shape_of
 
 FINDINGS_MAX = 32
 VALUE_CHARACTERS_MAX = 16 << 10
@@ -25,98 +25,6 @@ VALUES_CHARACTERS_MAX = 128 << 10
 """Of all values of one statement. The watch does not look beyond these bounds."""
 
 _QUERIES = (" select ", " with ", " from ", " ( ")
-_KEYWORDS = frozenset(
-    [
-        "all",
-        "analyse",
-        "and",
-        "as",
-        "asc",
-        "attach",
-        "begin",
-        "between",
-        "boolean",
-        "by",
-        "call",
-        "case",
-        "copy",
-        "create",
-        "cross",
-        "database",
-        "declare",
-        "delay",
-        "delete",
-        "desc",
-        "distinct",
-        "drop",
-        "dumpfile",
-        "else",
-        "end",
-        "exec",
-        "execute",
-        "exists",
-        "export",
-        "from",
-        "global",
-        "glob",
-        "grant",
-        "group",
-        "having",
-        "if",
-        "ilike",
-        "immediate",
-        "in",
-        "inner",
-        "insert",
-        "install",
-        "into",
-        "is",
-        "join",
-        "left",
-        "like",
-        "limit",
-        "load",
-        "mode",
-        "not",
-        "null",
-        "offset",
-        "on",
-        "or",
-        "order",
-        "outfile",
-        "pragma",
-        "procedure",
-        "regexp",
-        "rlike",
-        "select",
-        "set",
-        "shutdown",
-        "table",
-        "then",
-        "time",
-        "to",
-        "top",
-        "truncate",
-        "union",
-        "update",
-        "user",
-        "using",
-        "values",
-        "waitfor",
-        "when",
-        "where",
-        "with",
-        "xor",
-        "alter",
-        "schema",
-        "role",
-        "view",
-        "function",
-        "macro",
-        "login",
-        "replace",
-    ]
-)
 _SENTENCE_TOKENS = 8
 _PROSE_WORDS = 3
 _PLAIN = re.compile(r"[\w./:@-]*+")
@@ -135,12 +43,8 @@ def _in_text(text: str) -> set[Technique]:
     shape = shape_of(text)
     if found := _in_query(shape):
         return found
-    # Decoding also unwraps strings, and those may hold a pattern that an analyst searches logs for.
-    for plain in decodings(text) if signatures.ENCODED_CODE.search(shape.text) else ():
-        if found := _in_query(shape_of(plain)):
-            return found | {Technique.ENCODING}
-    strings = _within_bounds(("", string) for string in shape.strings)
-    return next(filter(None, (_in_encoded_value(string) for _, string in strings)), set())
+    operands = _within_bounds(("", operand) for operand in shape.operands)
+    return next(filter(None, (_in_encoded_value(operand) for _, operand in operands)), set())
 
 
 def _in_query(shape: Shape) -> set[Technique]:
@@ -184,19 +88,19 @@ def _in_plain_value(text: str) -> set[Technique]:
 
 def _pasted(text: str) -> Iterator[str]:
     """Yields what a parser would see of the value in the place of a number, in single quotes and in double quotes."""
-    yield text
+    yield text.removeprefix("-")
     if "'" in text:
         yield "'" + text
     if '"' in text:
         # Other databases take double quotes for strings.
-        yield "'" + text.translate({ord('"'): "'", ord("'"): '"'})
+        yield "'' " + text.partition('"')[2].replace('"', "'")
 
 
 def _is_prose(shape: str) -> bool:
     """Says whether three words that are no keywords follow each other early on. SQL never has that."""
     run = 0
     for symbol in shape.split(maxsplit=_SENTENCE_TOKENS)[:_SENTENCE_TOKENS]:
-        run = run + 1 if symbol.isalpha() and symbol.islower() and symbol not in _KEYWORDS else 0
+        run = run + 1 if symbol.isalpha() and symbol.islower() and symbol not in KEYWORDS else 0
         if run == _PROSE_WORDS:
             return True
     return False
