@@ -9,15 +9,14 @@ import duckdb
 
 from dwd.sql.core.frames import LANES
 from dwd.sql.core.statements import Limits
+from dwd.sql.worker.files.system import SCHEME, FoundFiles
 
-SCHEME = "dwd"
-"""DuckDB may open only paths that begin with `dwd://`."""
 ACCOUNTED_SHARE = 0.7
 """The share of a query's memory at which DuckDB spills. The rest is for what DuckDB does not count."""
 _SPILLS = "spills"
 
 
-def connect() -> duckdb.DuckDBPyConnection:
+def connect(files: FoundFiles) -> duckdb.DuckDBPyConnection:
     """Returns an empty database that has no threads yet."""
     connection = duckdb.connect(
         config={
@@ -33,6 +32,7 @@ def connect() -> duckdb.DuckDBPyConnection:
             "temp_file_encryption": True,
         }
     )
+    connection.register_filesystem(files)  # first, or DuckDB takes the allowed directory for a local one
     connection.execute("SET allowed_directories = ?", [[f"{SCHEME}://"]])
     connection.execute(
         """

@@ -15,7 +15,7 @@ from dwd.base.errors import KINDS, DwError
 from dwd.base.units import format_bytes
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.statements import Limits
-from dwd.sql.worker.database import SCHEME
+from dwd.sql.worker.files.system import SCHEME
 
 ORIGIN_FRAMES = 8
 _REPORT = re.compile(r"(?P<kind>[A-Za-z ]{2,30}) Error: (?P<text>.*)", re.DOTALL)

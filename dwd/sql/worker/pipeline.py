@@ -13,20 +13,28 @@ from dwd.sql.worker import database, sandbox
 from dwd.sql.worker.answering import Compiled, answer
 from dwd.sql.worker.daemon import Daemon
 from dwd.sql.worker.failures import explained
+from dwd.sql.worker.files.binding import bind_files
+from dwd.sql.worker.files.system import FoundFiles
 from dwd.sql.worker.query import Query
 
 
 def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
     limits = Limits()
     try:
-        connection = database.connect()
+        files = FoundFiles(daemon.read)
+        connection = database.connect(files)
         daemon.tell(Kind.READY, to_json(Ready(process=os.getpid(), protections=protections)))
         order = daemon.order()
         limits = order.limits
         sandbox.limit(limits)
         database.lock(connection, limits)
         query = Query(
-            connection=connection, daemon=daemon, statement=order.statement, catalogue=order.catalogue, limits=limits
+            connection=connection,
+            files=files,
+            daemon=daemon,
+            statement=order.statement,
+            catalogue=order.catalogue,
+            limits=limits,
         )
         answer(query, compiled(query))
     except Exception as error:  # noqa: BLE001 - the caller is told of every kind
@@ -37,6 +45,7 @@ def compiled(query: Query) -> Compiled:
     """Has the statement watched and checked, and binds all that it names."""
     query.daemon.tell(Kind.FINDINGS, to_json(Findings(findings=inspect(query.statement))))
     checked = check(query.statement, query.catalogue)
+    bind_files(query, checked)
     return Compiled(
         text=checked.text,
         values=checked.values,

@@ -18,6 +18,7 @@ from dwd.sql.core.statements import Encoding, Limits, Statement
 from dwd.sql.worker import database
 from dwd.sql.worker.answering import answer
 from dwd.sql.worker.daemon import Daemon
+from dwd.sql.worker.files.system import FoundFiles
 from dwd.sql.worker.pipeline import compiled
 from dwd.sql.worker.query import Query
 
@@ -46,15 +47,21 @@ def preload() -> None:
 def _rehearse() -> None:
     """Runs a query in each encoding. Its answers stay in a socket that nobody reads."""
     line, unread = socket.socketpair()
-    with line, unread, database.connect() as connection:
+    daemon = Daemon(line, ())
+    files = FoundFiles(daemon.read)
+    with line, unread, database.connect(files) as connection:
         for encoding in (Encoding.JSON, Encoding.CSV, Encoding.ARROW):
             statement = Statement(
                 text="SELECT ?, ?, ?, ?, ?, ?, ?, ?, ?",
                 parameters={str(number): value for number, value in enumerate(_VALUES, 1)},
                 encoding=encoding,
             )
-            daemon = Daemon(line, ())
             query = Query(
-                connection=connection, daemon=daemon, statement=statement, catalogue=Catalogue(), limits=Limits()
+                connection=connection,
+                files=files,
+                daemon=daemon,
+                statement=statement,
+                catalogue=Catalogue(),
+                limits=Limits(),
             )
             answer(query, compiled(query))

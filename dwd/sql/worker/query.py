@@ -9,6 +9,7 @@ from duckdb import DuckDBPyConnection
 from dwd.sql.core.catalogue import Catalogue
 from dwd.sql.core.statements import Limits, Statement
 from dwd.sql.worker.daemon import Daemon
+from dwd.sql.worker.files.system import FoundFiles
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -17,6 +18,7 @@ class Query:
 
     connection: DuckDBPyConnection
     """Its settings are locked."""
+    files: FoundFiles
     daemon: Daemon
     statement: Statement
     catalogue: Catalogue
