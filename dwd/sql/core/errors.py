@@ -95,6 +95,7 @@ class Failure(Enum):
         return self.kind(self.code, message, hint=hint or self.hint, **fields)
 
 
+CODES = frozenset(failure.code for failure in Failure)
 _STATE_OF_CODE = {failure.code: failure.state for failure in Failure}
 _STATE_OF_KIND: dict[type, str] = {
     InvalidArgument: "22023",

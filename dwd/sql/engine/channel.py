@@ -41,9 +41,7 @@ class Channel:
 
     @property
     def hung_up(self) -> bool:
-        poll = select.poll()
-        poll.register(self._socket, select.POLLHUP)
-        return bool(poll.poll(0))
+        return has_hung_up(self._socket)
 
     async def receive(self, sizes: Mapping[Kind, int]) -> Frame:
         """Returns a frame of one of the kinds in `sizes`, and of at most its size. Raises HungUp."""
@@ -81,6 +79,13 @@ class Channel:
         if length > JOINED_ON_THE_LOOP_BYTES_MAX:
             return await asyncio.to_thread(b"".join, pieces)  # it lets go of the GIL
         return b"".join(pieces)
+
+
+def has_hung_up(end: socket.socket) -> bool:
+    """Tells whether the other end is closed, without reading what it has sent."""
+    poll = select.poll()
+    poll.register(end, select.POLLHUP)
+    return bool(poll.poll(0))
 
 
 def message(shape: type[V], payload: bytes) -> V:

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import pickle
-import re
 from collections.abc import AsyncGenerator, Callable
 from typing import TypeAlias
 
@@ -22,7 +21,7 @@ from dwd.base.units import format_bytes
 from dwd.runtime.processes import anonymous_bytes
 from dwd.runtime.tasks import Tasks
 from dwd.sql.core.answers import Batch, Head, Part, Progress, Summary
-from dwd.sql.core.errors import Failure
+from dwd.sql.core.errors import CODES, Failure
 from dwd.sql.core.findings import Finding
 from dwd.sql.core.frames import FRACTION_WHOLE, LINE_BYTES_MAX, Failed, Findings, Kind, Order, Ready
 from dwd.sql.engine.channel import Frame, HungUp, broke_protocol, message, text
@@ -32,7 +31,6 @@ from dwd.sql.engine.template import Worker
 LOOK_SECONDS = 0.025
 """How often the clock and the worker's memory are looked at."""
 PROGRESS_SECONDS = 0.25
-_CODE = re.compile(r"[a-z_]{1,20}\.[a-z_]{1,40}")
 _FIELDS = ("sqlstate", "position")
 
 Judge: TypeAlias = Callable[[tuple[Finding, ...]], None]
@@ -144,7 +142,7 @@ def not_started() -> DwError:
 
 def _error(failed: Failed) -> DwError:
     kind = KINDS.get(failed.kind)
-    if kind is None or not _CODE.fullmatch(failed.code):
+    if kind is None or failed.code not in CODES:
         return broke_protocol()
     fields = {name: failed.fields[name] for name in _FIELDS if name in failed.fields}
     error = kind(failed.code, failed.message, hint=failed.hint, **fields)

@@ -18,7 +18,7 @@ from pathlib import Path
 from dwd.base.version import VERSION
 from dwd.runtime.processes import ended
 from dwd.sql.core.frames import COMMAND, LANES
-from dwd.sql.engine.channel import Channel
+from dwd.sql.engine.channel import Channel, has_hung_up
 
 EXIT_SECONDS = 5.0
 _INHERITED = ("LD_LIBRARY_PATH", "PYTHONDONTWRITEBYTECODE")
@@ -50,7 +50,7 @@ class Template:
 
     @property
     def alive(self) -> bool:
-        return self._process.poll() is None
+        return not has_hung_up(self._control)
 
     def fork(self) -> Worker:
         """Orders a worker. Its line says READY once it is there. Raises OSError."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 import duckdb
 import pyarrow as pa
-from duckdb import DuckDBPyRelation
+from duckdb import DuckDBPyRelation, StatementType
 
 from dwd.base.json_form import to_json
 from dwd.base.units import MIB
@@ -45,9 +45,8 @@ class Compiled:
 def answer(query: Query, compiled: Compiled) -> None:
     mode, plan = query.statement.mode, ""
     with _telling_fractions(query):
+        _require_query(query, compiled)
         relation = _bound(query, compiled)
-        if relation is None:
-            raise Failure.READ_ONLY.error("the statement is not a query")
         if mode in {Mode.EXPLAIN, Mode.ANALYZE}:
             _tell_head(query, compiled, relation)
             plan = _plan(query, compiled, mode)
@@ -61,7 +60,14 @@ def answer(query: Query, compiled: Compiled) -> None:
     query.daemon.tell(Kind.DONE, plan.encode())
 
 
-def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation | None:
+def _require_query(query: Query, compiled: Compiled) -> None:
+    """This backs up the guard: DuckDB only binds a query, but runs any other statement at once."""
+    kinds = [statement.type for statement in query.connection.extract_statements(compiled.text)]
+    if kinds not in ([StatementType.SELECT], [StatementType.MULTI]):  # a PIVOT that finds its own columns is MULTI
+        raise Failure.READ_ONLY.error("the statement is not a query")
+
+
+def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
     try:
         # nosemgrep: sql-from-values - the caller's own statement, which the guard has checked
         return query.connection.sql(compiled.text, params=dict(compiled.values))

@@ -57,7 +57,7 @@ class Daemon:
         order: Order = pickle.loads(_exactly(self._line, length))  # noqa: S301 - the worker trusts its daemon
         return order
 
-    def tell(self, kind: Kind, payload: bytes = b"", number: int = 0) -> None:
+    def tell(self, kind: Kind, payload: bytes | memoryview = b"", number: int = 0) -> None:
         """Sends a frame of the answer. It waits while the caller is behind."""
         with self._telling:
             _send(self._line, kind, payload, number, LINE_BYTES_MAX[kind])
@@ -113,7 +113,7 @@ def _short(text: str) -> str:
     return text.encode(errors="replace").decode()
 
 
-def _send(end: socket.socket, kind: Kind, payload: bytes, number: int, bytes_max: int) -> None:
+def _send(end: socket.socket, kind: Kind, payload: bytes | memoryview, number: int, bytes_max: int) -> None:
     if len(payload) > bytes_max:
         raise Failure.TOO_LONG.error(
             f"{_WHAT.get(kind, 'a part of the query')} is larger than {format_bytes(bytes_max)}", hint="ask for less"

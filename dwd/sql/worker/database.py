@@ -29,7 +29,6 @@ def connect(files: FoundFiles) -> duckdb.DuckDBPyConnection:
             "allow_persistent_secrets": False,
             "python_enable_replacements": False,
             "temp_directory": _SPILLS,
-            "temp_file_encryption": True,
         }
     )
     connection.register_filesystem(files)  # first, or DuckDB takes the allowed directory for a local one

@@ -11,9 +11,9 @@ from pathlib import Path
 import duckdb
 import pyarrow as pa
 
-from dwd.base.errors import KINDS, DwError
+from dwd.base.errors import DwError
 from dwd.base.units import format_bytes
-from dwd.sql.core.errors import Failure
+from dwd.sql.core.errors import CODES, Failure
 from dwd.sql.core.statements import Limits
 from dwd.sql.worker.files.system import SCHEME
 
@@ -22,6 +22,7 @@ _REPORT = re.compile(r"(?P<kind>[A-Za-z ]{2,30}) Error: (?P<text>.*)", re.DOTALL
 _INTERNALS = re.compile(
     r"\s*(\nLINE \d+:|\nStack Trace:|\nAt:\n|Possible (fixes|solutions?):).*", re.DOTALL | re.IGNORECASE
 )
+"""The rewritten query, stack traces, and advice on settings that a caller cannot change."""
 _BY_KIND = {
     "parser": Failure.SYNTAX,
     "syntax": Failure.SYNTAX,
@@ -53,17 +54,27 @@ _OWN_MISTAKES = (ImportError, AttributeError, NameError)
 
 def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
     """Returns the error for the caller and, if it is a bug, its origin for the log."""
-    if isinstance(error, DwError) and type(error).__name__ in KINDS:
+    if isinstance(error, DwError) and error.code in CODES:
         return error, ""
     if isinstance(error, MemoryError):
         return _out_of_memory(limits), ""
     if isinstance(error, RecursionError):
         return Failure.TOO_COMPLEX.error("the query or its data is nested too deeply"), ""
     # An error in mid-result comes through Arrow, which keeps only its text.
-    report = _REPORT.match(str(error)) if isinstance(error, duckdb.Error | pa.ArrowException | OSError) else None
-    if report and (known := _of_duckdb(report["kind"].lower(), _sentences(report["text"]), limits)):
+    kind, text = _report(str(error)) if isinstance(error, duckdb.Error | pa.ArrowException | OSError) else ("", "")
+    if known := _of_duckdb(kind, text, limits):
         return known, ""
-    return Failure.INTERNAL.error("the query met a bug"), _origin(error, report["kind"] if report else "")
+    return Failure.INTERNAL.error("the query met a bug"), _origin(error, kind)
+
+
+def _report(error: str) -> tuple[str, str]:
+    """Returns the kind and the text of an error of DuckDB, which has written it in words, in JSON, or in both."""
+    worded = _REPORT.match(error)
+    kind, text = (worded["kind"], worded["text"]) if worded else ("", error)
+    with suppress(ValueError, KeyError, TypeError, RecursionError):
+        document, _ = json.JSONDecoder().raw_decode(text)
+        kind, text = kind or str(document["exception_type"]), str(document["exception_message"])
+    return kind.lower(), text
 
 
 def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
@@ -79,16 +90,7 @@ def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
     failure = _BY_KIND.get(kind)
     if failure is Failure.INVALID_QUERY:
         failure = next((finer for words, finer in _BY_WORDS if words.search(text)), failure)
-    return None if failure is None else failure.error(text)
-
-
-def _sentences(text: str) -> str:
-    """Returns DuckDB's message without the rewritten query, stack traces, and advice on settings."""
-    with suppress(ValueError, KeyError, TypeError):
-        text = str(json.JSONDecoder().raw_decode(text)[0]["exception_message"])
-    if "max_temp_directory_size" in text:
-        return text
-    return _INTERNALS.sub("", text).replace(f"{SCHEME}://", "").strip()
+    return None if failure is None else failure.error(_INTERNALS.sub("", text).replace(f"{SCHEME}://", "").strip())
 
 
 def _out_of_memory(limits: Limits) -> DwError:

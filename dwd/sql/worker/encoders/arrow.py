@@ -6,13 +6,15 @@ import io
 
 import duckdb
 import pyarrow as pa
-from duckdb import DuckDBPyRelation
+from duckdb import CaseExpression, ConstantExpression, DuckDBPyRelation, Expression, FunctionExpression
 from duckdb.sqltypes import VARCHAR, DuckDBPyType
 
-from dwd.sql.worker.encoders.base import columns_of
+from dwd.sql.worker.encoders.base import columns_of, with_leaves
 
-_AS_TEXT = frozenset({"time with time zone", "bit", "bignum", "enum"})
-"""Arrow would drop the zone or show DuckDB's inner form. Each batch of an enumeration would repeat its dictionary."""
+_AS_TEXT = frozenset({"time with time zone", "bit", "bignum", "enum", "interval"})
+"""Arrow would drop the zone, show DuckDB's inner form, repeat a dictionary, or overflow where nothing can check it."""
+_HOURS_MAX = 2_562_046
+"""Arrow counts the time of an interval in 64 bits of nanoseconds."""
 _AS_DECIMAL = frozenset({"hugeint", "uhugeint"})
 """Arrow would wrap a value of 39 digits round in silence. The cast refuses it."""
 
@@ -27,8 +29,7 @@ class ArrowEncoder:
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
         self._names = relation.columns
-        columns = zip(columns_of(relation), relation.types, strict=True)
-        self._selected = relation.project(*(column.cast(_portable(kind)) for column, kind in columns))
+        self._selected = relation.project(*map(_exact, columns_of(relation), relation.types))
         return self._selected
 
     def encode(self, batch: pa.RecordBatch) -> bytes:
@@ -49,6 +50,15 @@ class ArrowEncoder:
         self._sink.seek(0)
         self._sink.truncate()
         return written
+
+
+def _exact(column: Expression, kind: DuckDBPyType) -> Expression:
+    if kind.id == "interval":
+        too_long = FunctionExpression("abs", FunctionExpression("hour", column)) > ConstantExpression(_HOURS_MAX)
+        refusal = ConstantExpression("an interval has more hours than Arrow can hold; cast it to VARCHAR")
+        return CaseExpression(too_long, FunctionExpression("error", refusal)).otherwise(column)
+    portable = with_leaves(kind, _portable)
+    return column if str(portable) == str(kind) else column.cast(portable)
 
 
 def _portable(kind: DuckDBPyType) -> DuckDBPyType:

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from collections.abc import Callable
+from typing import Any, Protocol, TypeAlias, cast
 
+import duckdb
 import pyarrow as pa
 from duckdb import DuckDBPyRelation, Expression, SQLExpression
+from duckdb.sqltypes import DuckDBPyType
+
+Encoded: TypeAlias = bytes | memoryview
 
 
 class Encoder(Protocol):
@@ -15,7 +20,7 @@ class Encoder(Protocol):
         """Returns the same rows in the form that `encode` takes."""
         ...
 
-    def encode(self, batch: pa.RecordBatch) -> bytes:
+    def encode(self, batch: pa.RecordBatch) -> Encoded:
         """Writes some rows of the selected relation, and before the first of all whatever precedes them."""
         ...
 
@@ -27,3 +32,30 @@ class Encoder(Protocol):
 def columns_of(relation: DuckDBPyRelation) -> list[Expression]:
     """Returns the columns by their positions, because two may have the same name."""
     return [SQLExpression(f"#{position}") for position in range(1, len(relation.columns) + 1)]
+
+
+def with_leaves(kind: DuckDBPyType, replace: Callable[[DuckDBPyType], DuckDBPyType]) -> DuckDBPyType:
+    """Returns a type of the same shape, in which each type that is not nested has gone through `replace`."""
+    if kind.id not in {"list", "array", "map", "struct", "tuple", "union"}:
+        return replace(kind)
+    children: list[tuple[str, Any]] = kind.children[1:] if kind.id == "union" else kind.children  # without the tag
+    inner = [(name, with_leaves(child, replace)) for name, child in children if isinstance(child, DuckDBPyType)]
+    if all(str(new) == str(old) for (_, new), (_, old) in zip(inner, children, strict=False)):
+        return kind
+    return _nested(kind, inner)
+
+
+def _nested(kind: DuckDBPyType, inner: list[tuple[str, DuckDBPyType]]) -> DuckDBPyType:
+    match kind.id:
+        case "list":
+            return duckdb.list_type(inner[0][1])
+        case "array":
+            return duckdb.array_type(inner[0][1], cast("int", kind.children[1][1]))
+        case "map":
+            return duckdb.map_type(inner[0][1], inner[1][1])
+        case "union":
+            return duckdb.union_type(dict(inner))
+        case "struct":
+            return duckdb.struct_type(dict(inner))
+        case _:
+            return duckdb.sqltype(f"TUPLE({', '.join(str(child) for _, child in inner)})")

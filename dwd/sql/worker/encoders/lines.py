@@ -1,39 +1,46 @@
-"""JSON and CSV. DuckDB makes one line of each row, and the lines lie end to end in Arrow's buffer.
+"""JSON and CSV. DuckDB turns each value into text, and Arrow escapes the texts and joins them into lines.
+
+DuckDB could write whole lines, but it needs ten times a value's size for that, and Arrow needs twice.
 
 Source: RFC 8259, RFC 4180.
 """
 
 from __future__ import annotations
 
+import json
 import re
 
 import pyarrow as pa
-from duckdb import CaseExpression, ConstantExpression, DuckDBPyRelation, Expression, FunctionExpression
-from duckdb.sqltypes import DOUBLE, VARCHAR
+import pyarrow.compute as pc
+from duckdb import DuckDBPyRelation, Expression, FunctionExpression
+from duckdb.sqltypes import DOUBLE, VARCHAR, DuckDBPyType
 
-from dwd.sql.worker.encoders.base import columns_of
+from dwd.sql.worker.encoders.base import Encoded, columns_of, with_leaves
 
-_STRING_OR_NOT_FINITE = re.compile(rb'("(?:[^"\\]++|\\.)*+")|(NaN|-?Infinity)')
+_TEXTS = frozenset({"varchar", "blob"})
+_ESCAPES = {character: json.dumps(character)[1:-1] for character in ("\\", '"', *map(chr, range(0x20)))}
+"""The backslash comes first, because the other escapes bring their own."""
+_STRING_OR_NOT_FINITE = re.compile(r'("(?:[^"\\]++|\\.)*+")|(NaN|-?Infinity)')
 _NEEDS_QUOTES = r'^$|[",\r\n]'
 """An empty text is quoted, which tells it from NULL."""
 
 
 class JsonEncoder:
-    """Integers and decimals keep all their digits. JSON has no NaN and no infinity, so those become strings."""
+    """Integers and decimals keep all their digits. NaN, the infinities and values of the type JSON are strings."""
+
+    def __init__(self) -> None:
+        self._texts: list[bool] = []
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
-        values = (
-            # Widened directly, the FLOAT 0.1 would be written as 0.10000000149011612.
-            column.cast(VARCHAR).cast(DOUBLE) if kind.id == "float" else column
-            for column, kind in zip(columns_of(relation), relation.types, strict=True)
-        )
-        return relation.project(_line(FunctionExpression("json_array", *values), "\n"))
+        self._texts = [kind.id in _TEXTS for kind in relation.types]
+        return relation.project(*map(_as_json, columns_of(relation), relation.types))
 
-    def encode(self, batch: pa.RecordBatch) -> bytes:
-        lines = _joined(batch)
-        if b"NaN" in lines or b"Infinity" in lines:
-            return _STRING_OR_NOT_FINITE.sub(lambda found: found[1] or b'"%s"' % found[2], lines)
-        return lines
+    def encode(self, batch: pa.RecordBatch) -> Encoded:
+        pieces: list[pa.StringArray | str] = []
+        for column, is_text in zip(batch.columns, self._texts, strict=True):
+            pieces.append("," if pieces else "[")
+            pieces += _quoted(_escaped(column), pc.is_valid(column)) if is_text else [_finite(column)]
+        return _lines([*pieces, "]\n"], null="null")
 
     def finish(self) -> bytes:
         return b""
@@ -46,38 +53,61 @@ class CsvEncoder:
         self._names = b""
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
-        self._names = f"{','.join(map(_quoted_name, relation.columns))}\r\n".encode()
-        fields = (_field(column.cast(VARCHAR)) for column in columns_of(relation))
-        return relation.project(_line(FunctionExpression("concat_ws", ConstantExpression(","), *fields), "\r\n"))
+        self._names = bytes(_records([pa.array([name], pa.string()) for name in relation.columns], ""))
+        return relation.project(*(column.cast(VARCHAR) for column in columns_of(relation)))
 
-    def encode(self, batch: pa.RecordBatch) -> bytes:
-        return self.finish() + _joined(batch)
+    def encode(self, batch: pa.RecordBatch) -> Encoded:
+        names = self.finish().decode()  # they go in with the first row, so that its bytes are not copied again
+        return _records(batch.columns, pa.array([names, *[""] * (batch.num_rows - 1)], pa.string()) if names else "")
 
     def finish(self) -> bytes:
         names, self._names = self._names, b""
         return names
 
 
-def _line(text: Expression, ending: str) -> Expression:
-    return FunctionExpression("concat", text, ConstantExpression(ending))
+def _as_json(column: Expression, kind: DuckDBPyType) -> Expression:
+    if kind.id in _TEXTS:
+        return column.cast(VARCHAR)
+    # DuckDB would round the numbers inside a JSON value, and write the FLOAT 0.1 as 0.10000000149011612.
+    as_text = with_leaves(kind, lambda leaf: VARCHAR if leaf.id in {"float", "varchar"} else leaf)
+    widened = with_leaves(kind, lambda leaf: {"float": DOUBLE, "varchar": VARCHAR}.get(leaf.id, leaf))
+    return FunctionExpression("to_json", column if str(as_text) == str(kind) else column.cast(as_text).cast(widened))
 
 
-def _field(text: Expression) -> Expression:
-    quote = ConstantExpression('"')
-    doubled = FunctionExpression("replace", text, quote, ConstantExpression('""'))
-    special = FunctionExpression("regexp_matches", text, ConstantExpression(_NEEDS_QUOTES))
-    return CaseExpression(special, FunctionExpression("concat", quote, doubled, quote)).otherwise(_line(text, ""))
+def _escaped(texts: pa.StringArray) -> pa.StringArray:
+    if pc.any(pc.match_substring_regex(texts, r'["\\\x00-\x1f]')).as_py():
+        for character, escape in _ESCAPES.items():
+            if pc.any(pc.match_substring(texts, character)).as_py():
+                texts = pc.replace_substring(texts, character, escape)
+    return texts
 
 
-def _quoted_name(name: str) -> str:
-    return '"{}"'.format(name.replace('"', '""')) if re.search(_NEEDS_QUOTES, name) else name
+def _finite(values: pa.StringArray) -> pa.StringArray:
+    """DuckDB writes NaN and Infinity bare, which JSON does not allow."""
+    if not pc.any(pc.match_substring_regex(values, "NaN|Infinity")).as_py():
+        return values
+    quoted = (
+        value and _STRING_OR_NOT_FINITE.sub(lambda found: found[1] or f'"{found[2]}"', value)
+        for value in values.to_pylist()
+    )
+    return pa.array(quoted, pa.string())
 
 
-def _joined(batch: pa.RecordBatch) -> bytes:
-    """Source: Arrow columnar format, "Variable-size Binary Layout"."""
-    lines = batch.column(0)
-    _, offsets, data = lines.buffers()
-    if offsets is None or data is None:
-        return b""
-    starts = memoryview(offsets).cast("B").cast("i")
-    return bytes(memoryview(data)[starts[lines.offset] : starts[lines.offset + len(lines)]])
+def _records(columns: list[pa.StringArray], before: pa.StringArray | str) -> memoryview:
+    pieces: list[pa.StringArray | str] = []
+    for column in columns:
+        special = pc.fill_null(pc.match_substring_regex(column, _NEEDS_QUOTES), False)
+        pieces.append("," if pieces else before)
+        pieces += _quoted(pc.replace_substring(column, '"', '""'), special) if pc.any(special).as_py() else [column]
+    return _lines([*pieces, "\r\n"], null="")
+
+
+def _quoted(texts: pa.StringArray, which: pa.BooleanArray) -> list[pa.StringArray]:
+    quotes = pc.if_else(which, '"', "")
+    return [quotes, texts, quotes]
+
+
+def _lines(pieces: list[pa.StringArray | str], *, null: str) -> memoryview:
+    """The lines lie end to end in Arrow's buffer. Source: Arrow columnar format, "Variable-size Binary Layout"."""
+    lines = pc.binary_join_element_wise(*pieces, "", null_handling="replace", null_replacement=null)
+    return memoryview(lines.buffers()[2])[: pc.sum(pc.binary_length(lines)).as_py()].cast("B")

@@ -1,0 +1,39 @@
+"""With the grammar out of the way, DuckDB refuses. With DuckDB out of the way, the kernel does."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import dwd
+
+STOPS = {
+    "own-user": {"read", "write", "environment", "root"},
+    "empty-root": {"read", "write", "environment", "program"},
+    "landlock": {"read", "write", "environment", "program"},
+    "no-network": {"udp"},
+}
+
+
+@pytest.fixture(scope="module")
+def reports() -> list[Any]:
+    command = [sys.executable, "-m", "tests.unit.sql.engine.breakout"]
+    done = subprocess.run(command, cwd=Path(dwd.__file__).parents[1], stdout=subprocess.PIPE, check=True, timeout=120)
+    return [json.loads(line) for line in done.stdout.splitlines()]
+
+
+def test_duckdb_refuses_files_extensions_and_settings_when_the_grammar_is_bypassed(reports: list[Any]) -> None:
+    assert reports[0] == []
+
+
+@pytest.mark.parametrize("way", [1, 2, 3], ids=["as it is", "without privileges", "without namespaces"])
+def test_each_protection_that_is_reported_stops_code_in_the_worker(reports: list[Any], way: int) -> None:
+    has, passed = reports[way]["has"], set(reports[way]["passed"])
+    assert "no-new-privileges" in has
+    assert "spill" in passed
+    assert not passed & {"descriptor"}.union(*(STOPS.get(protection, ()) for protection in has))
