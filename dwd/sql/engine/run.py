@@ -57,8 +57,8 @@ class Run:
         self._tasks = Tasks("sql.query", lambda _, error: self.end(error))
 
     def start(self, judge: Judge) -> None:
-        self._tasks.spawn(self._converse(judge), name="line")
-        self._tasks.spawn(self._watch(), name="watch")
+        _ = self._tasks.spawn(self._converse(judge), name="line")
+        _ = self._tasks.spawn(self._watch(), name="watch")
 
     async def parts(self) -> AsyncGenerator[Part, None]:
         while True:
@@ -88,7 +88,7 @@ class Run:
         await self._worker.line.send(Kind.ORDER, pickle.dumps(self._order))
         judge(message(Findings, (await self._next(Kind.FINDINGS)).payload).findings)
         for lane in self._worker.lanes:
-            self._tasks.spawn(self._supply.serve(lane), name="lane")
+            _ = self._tasks.spawn(self._supply.serve(lane), name="lane")
         self._parts.put_nowait(message(Head, (await self._next(Kind.HEAD)).payload))
         rows, rows_max = 0, self._order.limits.rows
         while (frame := await self._next(Kind.BATCH, Kind.DONE)).kind is Kind.BATCH:

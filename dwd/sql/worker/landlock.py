@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 import struct
-from contextlib import ExitStack
+from contextlib import suppress
 
 from dwd.sql.worker.libc import call
 
@@ -20,18 +20,27 @@ _MAKE_DIRECTORY, _MAKE_FILE, _TRUNCATE = 1 << 7, 1 << 8, 1 << 14
 _SPILLING = (
     _WRITE_FILE | _READ_FILE | _READ_DIRECTORY | _REMOVE_DIRECTORY | _REMOVE_FILE | _MAKE_DIRECTORY | _MAKE_FILE
 ) | _TRUNCATE
+_READ_BY_DUCKDB = ("/proc/self/cgroup", "/sys/fs/cgroup")
+"""It looks there for its share of the machine, and fails if they exist and cannot be read."""
 
 
 def confine_to_working_directory() -> None:
     """Gives up every right that this kernel can take, except plain files in one directory. Raises OSError."""
     files, network, scopes = (_known_rights(field) for field in range(3))
-    with ExitStack() as stack:
-        ruleset = _ruleset(files, network, scopes)
-        stack.callback(os.close, ruleset)
-        directory = os.open(".", os.O_PATH)
-        stack.callback(os.close, directory)
-        call("syscall", _ADD_RULE, ruleset, _PATH_BENEATH, struct.pack("=Qi", _SPILLING & files, directory), 0)
+    ruleset = _ruleset(files, network, scopes)
+    try:
+        _allow(ruleset, ".", _SPILLING & files)
+        for path in _READ_BY_DUCKDB:
+            with suppress(FileNotFoundError):
+                _allow(ruleset, path, _READ_FILE)
         call("syscall", _RESTRICT_SELF, ruleset, 0)
+    finally:
+        os.close(ruleset)
+
+
+def _allow(ruleset: int, path: str, rights: int) -> None:
+    """The descriptor stays open. Otherwise the kernel may make a file of /proc anew, and the rule would miss it."""
+    call("syscall", _ADD_RULE, ruleset, _PATH_BENEATH, struct.pack("=Qi", rights, os.open(path, os.O_PATH)), 0)
 
 
 def _known_rights(field: int) -> int:

@@ -25,6 +25,7 @@ from dwd.sql.worker.libc import call
 
 NICE = 10
 OPEN_FILES_MAX = 256
+THREADS_MAX = 1024
 UNTOUCHED_BYTES = 2 * GIB
 """Room for what a process maps and never fills: stacks of threads, and the reserves of allocators."""
 FIRST_USER = 0x7000_0000
@@ -123,6 +124,7 @@ def _become_own_user() -> None:
         os.chown(".", FIRST_USER + os.getpid(), -1)
         user = FIRST_USER + os.getpid()
     os.chown(".", user, user)
+    _lower(resource.RLIMIT_NPROC, THREADS_MAX)  # it counts for a whole user, so only here is it safe to set
     os.setresgid(user, user, user)
     os.setresuid(user, user, user)
 

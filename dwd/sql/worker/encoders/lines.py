@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import re
+from typing import Any, TypeAlias
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -16,6 +17,9 @@ from duckdb import DuckDBPyRelation, Expression, FunctionExpression
 from duckdb.sqltypes import DOUBLE, VARCHAR, DuckDBPyType
 
 from dwd.sql.worker.encoders.base import Encoded, columns_of, with_leaves
+
+Values: TypeAlias = Any
+"""An array of Arrow. The published types of its compute functions refuse a mix of arrays and constants."""
 
 _TEXTS = frozenset({"varchar", "blob"})
 _ESCAPES = {character: json.dumps(character)[1:-1] for character in ("\\", '"', *map(chr, range(0x20)))}
@@ -36,7 +40,7 @@ class JsonEncoder:
         return relation.project(*map(_as_json, columns_of(relation), relation.types))
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
-        pieces: list[pa.StringArray | str] = []
+        pieces: list[Values] = []
         for column, is_text in zip(batch.columns, self._texts, strict=True):
             pieces.append("," if pieces else "[")
             pieces += _quoted(_escaped(column), pc.is_valid(column)) if is_text else [_finite(column)]
@@ -74,7 +78,7 @@ def _as_json(column: Expression, kind: DuckDBPyType) -> Expression:
     return FunctionExpression("to_json", column if str(as_text) == str(kind) else column.cast(as_text).cast(widened))
 
 
-def _escaped(texts: pa.StringArray) -> pa.StringArray:
+def _escaped(texts: Values) -> Values:
     if pc.any(pc.match_substring_regex(texts, r'["\\\x00-\x1f]')).as_py():
         for character, escape in _ESCAPES.items():
             if pc.any(pc.match_substring(texts, character)).as_py():
@@ -82,7 +86,7 @@ def _escaped(texts: pa.StringArray) -> pa.StringArray:
     return texts
 
 
-def _finite(values: pa.StringArray) -> pa.StringArray:
+def _finite(values: Values) -> Values:
     """DuckDB writes NaN and Infinity bare, which JSON does not allow."""
     if not pc.any(pc.match_substring_regex(values, "NaN|Infinity")).as_py():
         return values
@@ -93,21 +97,21 @@ def _finite(values: pa.StringArray) -> pa.StringArray:
     return pa.array(quoted, pa.string())
 
 
-def _records(columns: list[pa.StringArray], before: pa.StringArray | str) -> memoryview:
-    pieces: list[pa.StringArray | str] = []
+def _records(columns: list[Values], before: Values) -> memoryview:
+    pieces: list[Values] = []
     for column in columns:
-        special = pc.fill_null(pc.match_substring_regex(column, _NEEDS_QUOTES), False)
+        special = pc.match_substring_regex(column, _NEEDS_QUOTES).fill_null(False)
         pieces.append("," if pieces else before)
         pieces += _quoted(pc.replace_substring(column, '"', '""'), special) if pc.any(special).as_py() else [column]
     return _lines([*pieces, "\r\n"], null="")
 
 
-def _quoted(texts: pa.StringArray, which: pa.BooleanArray) -> list[pa.StringArray]:
+def _quoted(texts: Values, which: Values) -> list[Values]:
     quotes = pc.if_else(which, '"', "")
     return [quotes, texts, quotes]
 
 
-def _lines(pieces: list[pa.StringArray | str], *, null: str) -> memoryview:
+def _lines(pieces: list[Values], *, null: str) -> memoryview:
     """The lines lie end to end in Arrow's buffer. Source: Arrow columnar format, "Variable-size Binary Layout"."""
     lines = pc.binary_join_element_wise(*pieces, "", null_handling="replace", null_replacement=null)
     return memoryview(lines.buffers()[2])[: pc.sum(pc.binary_length(lines)).as_py()].cast("B")

@@ -15,10 +15,12 @@ from pathlib import Path
 
 import duckdb
 
+from dwd.base.units import MIB
 from dwd.sql.core.statements import Limits
 from dwd.sql.worker import database, sandbox
 
 SET_DUMPABLE = 4
+INHERITED = 100
 STATEMENTS = (
     "select * from read_csv('/etc/passwd')",
     "select * from read_text('../secret')",
@@ -58,21 +60,32 @@ def passed_by_duckdb(home: Path) -> list[str]:
         return [text for text in STATEMENTS if works(lambda text=text: connection.execute(text).fetchall())]
 
 
+def spill() -> None:
+    """DuckDB has to work in each sandbox, also where it sees files such as /proc/self/cgroup and may not open them."""
+    connection = database.connect()
+    database.lock(connection, Limits(memory_bytes=16 * MIB))
+    connection.execute("create table t as select range from range(2000000)")
+    max(Path("spills").glob("*.tmp")).read_bytes()
+
+
 def passed_by_the_kernel(home: Path, report: int, *, namespaces: bool) -> dict[str, list[str]]:
     listener = socket.create_server(("127.0.0.1", 0))
-    address, inherited, parent = listener.getsockname(), listener.detach(), os.getppid()
+    os.dup2(listener.fileno(), INHERITED)
+    address, parent = listener.getsockname(), os.getppid()
+    listener.close()
     has = {"no-network"} if namespaces and sandbox.leave_network() else set()
     has |= sandbox.enter(home / "worker", [report], yielding=False)
     sandbox.limit(Limits())
     attempts: dict[str, Callable[[], object]] = {
-        "descriptor": lambda: os.fstat(inherited),
+        "descriptor": lambda: os.fstat(INHERITED),
         "read": (home / "secret").read_bytes,
         "write": lambda: (home / "stolen").write_bytes(b""),
         "program": lambda: os.execv("/bin/false", ["false"]),
         "environment": Path(f"/proc/{parent}/environ").read_bytes,
+        "tcp": lambda: socket.socket().connect(address),
         "udp": lambda: socket.socket(type=socket.SOCK_DGRAM).sendto(b"x", address),
         "root": lambda: os.setuid(0),
-        "spill": lambda: (Path("spills").mkdir(), Path("spills/a").write_bytes(b"x"), Path("spills/a").unlink()),
+        "spill": spill,
     }
     if not has & {"landlock", "empty-root"}:
         del attempts["program"]  # it would succeed, and not come back
@@ -98,6 +111,8 @@ def in_child(*, unprivileged: bool, work: Callable[[Path, int], object]) -> None
 
 
 if __name__ == "__main__":
+    with database.connect() as rehearsal:  # it imports what DuckDB needs, as the template does
+        database.lock(rehearsal, Limits(threads=1))
     in_child(unprivileged=False, work=lambda home, _: passed_by_duckdb(home))
     in_child(unprivileged=False, work=lambda home, report: passed_by_the_kernel(home, report, namespaces=True))
     in_child(unprivileged=True, work=lambda home, report: passed_by_the_kernel(home, report, namespaces=True))

@@ -14,7 +14,7 @@ import pytest
 from dwd.base.errors import DwError
 from dwd.sql.core.answers import Batch, Column
 from dwd.sql.core.statements import Encoding, Mode
-from tests.twins.sql_worker import Sql, sql  # noqa: F401
+from tests.twins.sql_worker import Sql
 
 JSON_EDGES = {
     "170141183460469231731687303715884105727::hugeint": 2**127 - 1,

@@ -23,7 +23,7 @@ from dwd.sql.core.frames import Protection
 from dwd.sql.core.statements import Limits, Statement
 from dwd.sql.engine import template
 from dwd.sql.engine.pool import WorkerPool
-from tests.twins.sql_worker import PATIENT, Sql, collect, sources_of, sql  # noqa: F401
+from tests.twins.sql_worker import PATIENT, Sql, collect, sources_of
 
 ENDLESS = "select sum(a.range + b.range) from range(1000000000) a, range(1000000) b"
 SPILLING = "select count(*) from (select md5(range::varchar) m from range(1000000) group by m)"

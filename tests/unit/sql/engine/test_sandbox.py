@@ -16,7 +16,7 @@ STOPS = {
     "own-user": {"read", "write", "environment", "root"},
     "empty-root": {"read", "write", "environment", "program"},
     "landlock": {"read", "write", "environment", "program"},
-    "no-network": {"udp"},
+    "no-network": {"tcp", "udp"},
 }
 
 
