@@ -211,14 +211,14 @@ def print_line(text: str) -> None:
     print_exact(fitted(text, sys.stdout))
 
 
-def print_exact(text: str) -> None:
+def print_exact(text: str, *, end: str = "\n") -> None:
     """Prints text that a program may read, or that is laid out already. No line of it is broken."""
-    sys.stdout.write(text + "\n")
+    sys.stdout.write(text + end)
     sys.stdout.flush()
 
 
 def print_bytes(data: bytes) -> None:
-    """Prints what a node has encoded already."""
+    """Prints what is no text."""
     sys.stdout.buffer.write(data)
     sys.stdout.buffer.flush()
 

@@ -95,7 +95,7 @@ class Listeners:
                 network.server.add(servicer.register)
             _follow_keyring(essentials, metadata, stack)
             admin_tls, s3_tls = _certificates(background)
-            rest = rest_server(essentials, metadata, background.objects, services, health, admin_tls)
+            rest = rest_server(essentials, metadata, background.objects, services, queries, health, admin_tls)
             mount_console(rest, settings, admin_context, services, seam)
             options = gateway_options(settings, essentials.descriptors.s3, s3_tls)
             background.workers.add(await stack.enter_async_context(siem_courier(essentials, metadata)))

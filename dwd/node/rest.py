@@ -19,6 +19,9 @@ from dwd.rest.options import RestOptions
 from dwd.rest.probes import probes, region_probe
 from dwd.rest.rpc.table import admin_endpoints, admin_tags
 from dwd.rest.server import RestServer
+from dwd.rest.sql.endpoints import sql_endpoints
+from dwd.rest.sql.pages import Pages
+from dwd.sql.ports import Queries
 from dwd.validation.rates import Rate
 
 
@@ -27,18 +30,20 @@ def rest_server(
     metadata: Metadata,
     objects: ObjectService,
     servicers: Sequence[object],
+    queries: Queries,
     health: Health,
     tls: ReloadingTls | None,
 ) -> RestServer:
     """Make the server of the REST API, not started yet. `servicers` are those of the admin API."""
     view = metadata.client.view
     region = region_probe(health, lambda: None if view.topology_or_none() is None else view.federation())
-    endpoints = (*ENDPOINTS, *admin_endpoints(servicers), *probes(health), region)
-    tokens = ControlTokens(metadata.client.view, metadata.client.freshness)
+    authenticator = Authenticator(ControlTokens(view, metadata.client.freshness), essentials.clock)
+    sql = sql_endpoints(queries, authenticator, Pages())
+    endpoints = (*ENDPOINTS, *sql, *admin_endpoints(servicers), *probes(health), region)
     return RestServer(
         (*endpoints, description(endpoints, VERSION, admin_tags(servicers))),
         objects,
-        Authenticator(tokens, essentials.clock),
+        authenticator,
         essentials.clock,
         _options(essentials, tls),
         essentials.seam,

@@ -77,6 +77,13 @@ class Authenticator:
             scopes=row.scopes,
         )
 
+    async def confirm(self, principal: Principal) -> None:
+        """Raises Unauthenticated unless the token is still in force, with the same rights. Raises Unavailable."""
+        row, user = await self._tokens.find(principal.peer.name, fresh=True)
+        if row is None or (row.user and (user is None or user.admin != principal.caller.admin)):
+            raise Unauthenticated("rest.revoked_token", f"the token {principal.peer.name} or its user has changed")
+        _require_standing(row, user, self._clock.unix_ms())
+
 
 def read_authorization(header: str) -> tuple[str, str]:
     """Returns the id of the token in the header, and its whole word. Raises Unauthenticated."""
@@ -93,11 +100,15 @@ def require_in_force(word: str, row: ApiTokenRow | None, user: UserRow | None, n
     """Returns the row if `word` is its secret and it is neither revoked nor expired. Raises Unauthenticated."""
     if row is None or not is_word_of(word, row.digest):
         raise Unauthenticated("rest.unknown_token", "the token is not known to this cluster")
+    _require_standing(row, user, now_ms)
+    return row
+
+
+def _require_standing(row: ApiTokenRow, user: UserRow | None, now_ms: int) -> None:
     if row.standing is not Standing.ENABLED or (user is not None and user.standing is not Standing.ENABLED):
         raise Unauthenticated("rest.revoked_token", f"the token {row.token} was revoked, or its user disabled")
     if row.expires_unix_ms <= now_ms:
         raise Unauthenticated("rest.expired_token", f"the token {row.token} has expired")
-    return row
 
 
 def bearer_of(row: ApiTokenRow) -> Peer:

@@ -39,6 +39,17 @@ SCANS: dict[str, Any] = {
 SCANS |= {"ScanFinding.severity": "high", "SoftwareComponent.name": "aiohttp", "ScanFinding.fixed_in": "3.9.2"}
 CONTROLS: dict[str, Any] = {"Control.paragraph": "164.312", "ControlStatus.state": "violated"}
 CONTROLS |= {"ControlCourse.state": "violated", "ControlCourse.enforced_share": 0.975}
+RESULT = [
+    {"head": {"columns": [{"name": "city", "type": "VARCHAR"}, {"name": "total", "type": "DECIMAL(38,2)"}]}},
+    {"rows": {"data": b'["Oslo",1204.50]\n[null,7.25]\n'}},
+    {"summary": {"id": ID, "rows": 2, "scanned_bytes": 5_368_709, "seconds": 0.5}},
+]
+QUERIES: dict[str, Any] = {
+    "QueryInfo.shape": "select sum(price) from read('?') where day > $day",
+    "QueryInfo.node": "n2",
+}
+QUERIES |= {"QueryInfo.user": "user/ann", "QueryInfo.state": "done", "QueryInfo.door": "rest"}
+QUERIES |= {"QueryInfo.code": "", "QueryInfo.techniques": []}
 
 
 @dataclass(frozen=True)
@@ -131,6 +142,10 @@ INSTEAD = (
     Line("slo apply file"),
     Line("slo explain availability", BUDGET),
     Line("slo status", BUDGET),
+    Line("sql query 'select city, sum(price) as total from sales group by all'", {"RunQuery": RESULT}),
+    Line("sql query 'select 1' --explain", {"RunQuery": [{"summary": {"plan": "Projection\n  Dummy Scan"}}]}),
+    Line("sql history", QUERIES),
+    Line("sql running", QUERIES | {"QueryInfo.state": "running"}),
     Line("top --once", BUSY),
     Line("top --since 1h", SERIES | {"QueryMetricsReply.results": range(20)}),
     Line("top", IDLE, piped=True),

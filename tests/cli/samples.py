@@ -77,6 +77,17 @@ class Waited(BaseException):
     """A verb sleeps, or asks again and again. The samples never change, so it would never end."""
 
 
+class _Stream(Iterator[Any]):
+    def __init__(self, messages: list[Any]) -> None:
+        self._messages = iter(messages)
+
+    def __next__(self) -> Any:
+        return next(self._messages)
+
+    def cancel(self) -> None:
+        self._messages = iter(())
+
+
 @dataclass
 class SampleNode:
     """A gRPC channel. `name` is what things are called; `sparse` leaves out every field that may be absent."""
@@ -94,9 +105,18 @@ class SampleNode:
     stream_unary = unary_unary
 
     def unary_stream(self, path: str, **_options: object) -> Callable[..., Iterator[Any]]:
-        return lambda _request, **_: iter([self._answer(path)])
+        return lambda _request, **_: _Stream(self._stream(path))
 
     stream_stream = unary_stream
+
+    def _stream(self, path: str) -> list[Any]:
+        """A stream has one sample, unless the fields of each message are given under the method's name."""
+        method = descriptor_pool.Default().FindMethodByName(path[1:].replace("/", "."))
+        if method.name not in self.given:
+            return [self._answer(path)]
+        messages = [message_factory.GetMessageClass(method.output_type)(**one) for one in self.given[method.name]]
+        self.served += [inner for message in messages for _, inner in message.ListFields()]
+        return messages
 
     def _answer(self, path: str) -> Any:
         method = descriptor_pool.Default().FindMethodByName(path[1:].replace("/", "."))

@@ -56,8 +56,10 @@ def ask(client: AdminClient, sink: Output, wishes: Wishes, text: str) -> None:
 
             summary = _print(client.stream(begin, request, seconds=CALL_SECONDS), printer, sink)
     except DwError as error:
+        printer.break_off()
         raise error if sink.form in DOCUMENTS else _for_people(error, text) from None
     except KeyboardInterrupt:
+        printer.break_off()
         sink.interrupted("the query was cancelled")
         raise
     figures = f"{format_bytes(summary.scanned_bytes)} scanned, {format_duration(summary.seconds)}"

@@ -1,7 +1,7 @@
 """Prints a result as it arrives, in the form that the command line chose.
 
-Invariants: only YAML holds a whole result in memory. Numbers keep all their digits, except in YAML. The JSON of a
-query that fails is never closed.
+Invariants: only YAML holds a whole result in memory. Numbers keep all their digits, except in YAML. The output of a
+query that fails after its first rows is not well-formed.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from dwctl import forms
@@ -17,44 +17,61 @@ from dwctl.invocation import Form
 from dwctl.output import Output, print_bytes, print_exact
 from dwctl.session import as_document
 from dwctl.tables import Column, escaped, table
+from dwd.base.arrow_streams import BROKEN_END
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_pb2
 
 NULL = "NULL"
+INCOMPLETE = b"error: the result is not complete\n"
 TABLE_ROWS_MAX = 1_000
 """A terminal gets a longer result as several tables."""
 _NUMBER = re.compile(r"U?(TINY|SMALL|BIG|HUGE)INT|U?INTEGER|BIGNUM|FLOAT|DOUBLE|DECIMAL\([\d, ]+\)")
-_STEERING = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]|\r(?!\n)|\xc2[\x80-\x9f]")
-"""The control characters in UTF-8, but for tabs and the ends of lines."""
+_STEERING = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]|\r(?!\n)")
+"""The control characters, but for tabs and the ends of lines."""
 
 
 class Printer:
-    """Writes the bytes of a result as they are."""
+    """The base of all forms. It asks the node for `encoding`."""
 
-    def __init__(self, sink: Output, encoding: str = "json") -> None:
-        self.encoding = encoding
+    encoding = "json"
+    _broken_end = b""
+
+    def __init__(self, sink: Output) -> None:
         self._sink = sink
+        self._begun = False
         self._columns: Sequence[sql_pb2.SqlColumn] = ()
 
     def begin(self, columns: Sequence[sql_pb2.SqlColumn]) -> None:
         self._columns = columns
 
     def add(self, data: bytes) -> None:
-        print_bytes(data)
+        """Takes the next piece of the rows."""
 
     def end(self, summary: sql_pb2.QuerySummary) -> None:
         """Is called only for a result that is complete."""
+
+    def break_off(self) -> None:
+        """Spoils what was printed of a result that is not complete, for readers who do not see the exit code."""
+        if self._begun and not sys.stdout.isatty():
+            print_bytes(self._broken_end)
 
 
 def printer_for(sink: Output, *, arrow: bool, plan: bool) -> Printer:
     if plan:
         return _Plan(sink)
     if arrow:
-        return Printer(sink, "arrow")
-    if sink.form is Form.CSV:
-        return _Lines(sink, "csv")
-    return {Form.JSON: _Json, Form.YAML: _Yaml}.get(sink.form, _Table)(sink)
+        return _Arrow(sink)
+    return {Form.CSV: _Csv, Form.JSON: _Json, Form.YAML: _Yaml}.get(sink.form, _Table)(sink)
+
+
+class _Arrow(Printer):
+    encoding = "arrow"
+    _broken_end = BROKEN_END
+
+    def add(self, data: bytes) -> None:
+        self._begun = True
+        print_bytes(data)
 
 
 class _Plan(Printer):
@@ -68,37 +85,41 @@ class _Plan(Printer):
 class _Lines(Printer):
     """Joins the pieces to whole lines."""
 
-    def __init__(self, sink: Output, encoding: str = "json") -> None:
-        super().__init__(sink, encoding)
+    def __init__(self, sink: Output) -> None:
+        super().__init__(sink)
         self._unfinished: list[bytes] = []
 
     def add(self, data: bytes) -> None:
         whole, end, rest = data.rpartition(b"\n")
         if end:
             lines, self._unfinished = b"".join((*self._unfinished, whole, end)), []
-            self._add_lines(lines)
+            self._add_lines(lines.decode(errors="replace"))
         self._unfinished.append(rest)
 
-    def _add_lines(self, lines: bytes) -> None:
-        print_bytes(_STEERING.sub(lambda found: b"\\u%04x" % found[0][-1], lines) if sys.stdout.isatty() else lines)
+    def _add_lines(self, lines: str) -> None:
+        self._begun = True
+        text = _STEERING.sub(lambda found: f"\\u{ord(found[0]):04x}", lines) if sys.stdout.isatty() else lines
+        print_exact(text, end="")
+
+
+class _Csv(_Lines):
+    encoding = "csv"
+    _broken_end = b'"' + INCOMPLETE  # a quote that never closes
 
 
 class _Json(_Lines):
     """One document on one line. Its rows are passed on unread."""
 
-    _begun = False
-
     def end(self, summary: sql_pb2.QuerySummary) -> None:
-        opening = b"" if self._begun else self._opening()
-        print_bytes(opening + f'], "summary": {json.dumps(as_document(summary))}}}\n'.encode())
+        opening = "" if self._begun else self._opening()
+        print_exact(f'{opening}], "summary": {json.dumps(as_document(summary))}}}')
 
-    def _add_lines(self, lines: bytes) -> None:
-        super()._add_lines((b", " if self._begun else self._opening()) + lines[:-1].replace(b"\n", b", "))
-        self._begun = True
+    def _add_lines(self, lines: str) -> None:
+        super()._add_lines((", " if self._begun else self._opening()) + lines[:-1].replace("\n", ", "))
 
-    def _opening(self) -> bytes:
+    def _opening(self) -> str:
         head = forms.json_line({"columns": [as_document(column) for column in self._columns]})
-        return f'{head[:-1]}, "rows": ['.encode()
+        return f'{head[:-1]}, "rows": ['
 
 
 class _Yaml(_Lines):
@@ -110,24 +131,25 @@ class _Yaml(_Lines):
         columns = [as_document(column) for column in self._columns]
         self._sink.value({"columns": columns, "rows": self._rows, "summary": as_document(summary)}, "")
 
-    def _add_lines(self, lines: bytes) -> None:
-        self._rows += map(json.loads, lines.splitlines())
+    def _add_lines(self, lines: str) -> None:
+        self._rows += map(json.loads, lines[:-1].split("\n"))
 
 
 class _Table(_Lines):
     """Aligned on a terminal, and separated by tabs in a pipe. With --quiet there is no header."""
 
+    _broken_end = INCOMPLETE
+
     def __init__(self, sink: Output) -> None:
         super().__init__(sink)
         self._rows: list[list[str]] = []
-        self._begun = False
 
     def end(self, summary: sql_pb2.QuerySummary) -> None:  # noqa: ARG002 - the footer tells it
         if self._rows or not self._begun:
             self._flush()
 
-    def _add_lines(self, lines: bytes) -> None:
-        for line in lines.splitlines():
+    def _add_lines(self, lines: str) -> None:
+        for line in lines[:-1].split("\n"):
             self._rows.append([_cell(value) for value in json.loads(line, parse_float=_Digits, parse_int=_Digits)])
             if len(self._rows) == TABLE_ROWS_MAX:
                 self._flush()
@@ -161,12 +183,8 @@ def _written(value: object) -> str:
         case _Digits():
             return value
         case list():
-            return f"[{_joined(map(_written, value))}]"
+            return "[" + ", ".join(map(_written, value)) + "]"
         case dict():
-            return f"{{{_joined(f'{name}: {_written(inner)}' for name, inner in value.items())}}}"
+            return "{" + ", ".join(f"{name}: {_written(inner)}" for name, inner in value.items()) + "}"
         case _:
             return json.dumps(value, ensure_ascii=False)
-
-
-def _joined(parts: Iterable[str]) -> str:
-    return ", ".join(parts)

@@ -127,6 +127,20 @@ RULES = (
         runbook="docs/how-to/answer-an-attack.md",
     ),
     Rule(
+        name="SqlInjectionSeen",
+        condition=Rate(gain("dwd.sql.suspicious", "technique", seconds=15 * MINUTE), 1, "Queries: {value}"),
+        severity=Severity.WARNING,
+        for_seconds=0,
+        clear_seconds=MINUTE,
+        summary="A query looks like SQL injection by {technique}",
+        meaning="Somebody attacks an application that sends queries, or probes with a key or token of their own.",
+        impact="No query reads more than its caller may. An application may show its own data to the wrong person.",
+        diagnosis="See whose queries they are, and whether they were refused.",
+        command="dwctl sql history --suspicious",
+        mitigation="Have the application send values as parameters. Revoke a key or token that may have leaked.",
+        runbook="docs/how-to/limit-and-watch-queries.md",
+    ),
+    Rule(
         name="SiemBehind",
         condition=Threshold(
             level("dwd.siem.lag", "sink", unit=Unit.SECONDS), Is.ABOVE, 15 * MINUTE, "A record has waited for {value}"

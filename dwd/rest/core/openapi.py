@@ -98,13 +98,17 @@ def _answer(answer: Answer) -> dict[str, object]:
     if answer.headers:
         found["headers"] = _headers(answer.headers)
     if answer.content is not None:
-        found["content"] = _content(answer.content)
+        found["content"] = _content(answer.content, *answer.alternatives)
     return found
 
 
-def _content(content: Content) -> dict[str, object]:
-    told: dict[str, object] = {"schema": content.schema}
-    return {content.media_type: told if content.example is None else {**told, "example": content.example}}
+def _content(*forms: Content) -> dict[str, object]:
+    return {
+        one.media_type: {"schema": one.schema}
+        if one.example is None
+        else {"schema": one.schema, "example": one.example}
+        for one in forms
+    }
 
 
 def _headers(headers: Mapping[str, str]) -> dict[str, object]:

@@ -58,6 +58,8 @@ class Answer:
     description: str
     content: Content | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
+    alternatives: tuple[Content, ...] = ()
+    """What comes instead of `content` for another Accept."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -63,6 +63,8 @@ _TOLD_TO_ALL = frozenset(
     {"geo.no_quorum", "geo.quorum_incomplete", "geo.bytes_away", "geo.relearning", "geo.strong_changing"}
 )
 """Applications choose their consistency level, so they are told which regions answered."""
+_OF_SQL = "sql."
+"""These errors tell only of the caller's own query."""
 _BY_CODE = {
     "geo.level_not_offered": 501,
     "objects.idempotency_key_reused": 422,
@@ -74,9 +76,12 @@ _BY_CODE = {
     "rest.body_too_large": 413,
     "rest.media_type": 415,
     "rest.method_not_allowed": 405,
+    "rest.not_acceptable": 406,
     "rest.request_timeout": 408,
     "rest.too_many_requests": 429,
     "security.slowed": 429,
+    "sql.timeout": 504,
+    "sql.too_many_failures": 429,
 }
 _TITLES = {
     400: "Bad Request",
@@ -84,6 +89,7 @@ _TITLES = {
     403: "Forbidden",
     404: "Not Found",
     405: "Method Not Allowed",
+    406: "Not Acceptable",
     408: "Request Timeout",
     409: "Conflict",
     412: "Precondition Failed",
@@ -160,7 +166,7 @@ def problem_of(error: DwError, request_id: str, *, for_operator: bool, repeatabl
         code, words = _SHARED[code]
         message = words or message
     kind = next((found for cause, found in _BY_KIND if isinstance(error, cause)), _FAILED)
-    hidden = bool(kind.told) and not for_operator and code not in _TOLD_TO_ALL
+    hidden = bool(kind.told) and not for_operator and code not in _TOLD_TO_ALL and not code.startswith(_OF_SQL)
     status = _BY_CODE.get(code, kind.status)
     return Problem(
         title=_TITLES[status],
@@ -170,7 +176,7 @@ def problem_of(error: DwError, request_id: str, *, for_operator: bool, repeatabl
         next=kind.next if hidden else error.hint or kind.next,
         retryable=error.retryable and (repeatable or not isinstance(error, errors.OutcomeUnknown)),
         request_id=request_id,
-        fields={} if hidden else error.fields,
+        fields={name: value for name, value in error.fields.items() if not hidden or name == "sqlstate"},
     )
 
 

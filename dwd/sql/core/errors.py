@@ -70,6 +70,7 @@ class Failure(Enum):
     TOO_MANY_FAILURES = ("53400", Busy, "wait a little; queries that succeed are soon no longer delayed")
     ALLOWANCE = ("53400", PermissionDenied, "a new day begins at 00:00 UTC; an operator can raise sql.daily_bytes")
     DISABLED = ("55000", Conflict, "ask another node, or have an operator switch sql.enabled on")
+    NO_SUCH_CURSOR = ("34000", NotFound, "ask the node that ran the query, or run the query again")
     STOPPING = ("57P01", Unavailable, "ask another node")
     WORKER_LOST = ("58000", Unavailable, "try again; if it happens again, the query may need too much memory")
     INTERNAL = (INTERNAL_STATE, Unavailable, "report this with the text of the query")

@@ -1,0 +1,129 @@
+"""Keeps the results that clients fetch page by page.
+
+A query runs to its end before its first page leaves. So it holds no slot while its client thinks, and no page belongs
+to a query that fails later.
+
+Invariants: a result is given only to the token that asked for it. Fetching a page again gives the same page.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+
+from dwd.base.numbers import parse_number
+from dwd.base.units import MIB, format_bytes
+from dwd.doors.request import Request
+from dwd.rest.core.problems import encode
+from dwd.rest.sql.documents import SqlPage, SqlResultColumn, SqlSummary, columns_of, summary_of
+from dwd.sql.core.answers import Batch, Head, Part, Summary
+from dwd.sql.core.errors import Failure
+
+PAGE_BYTES_MAX = MIB
+"""A page with a single row may be larger."""
+RESULT_BYTES_MAX = 16 * MIB
+KEPT_BYTES_MAX = 128 * MIB
+KEPT_MAX = 1_024
+USER_KEPT_MAX = 4
+"""A user's further result takes the place of the one that they used longest ago."""
+KEPT_SECONDS = 300.0
+"""A result stays this long after each fetch."""
+_STREAM = "add LIMIT, or ask for a stream with `Accept: application/x-ndjson`"
+
+
+@dataclass(slots=True, kw_only=True)
+class _Result:
+    user: str
+    token: str
+    columns: list[SqlResultColumn]
+    summary: SqlSummary
+    lines: bytearray
+    page_rows: int
+    timer: asyncio.TimerHandle | None = None
+    fetched: bool = False
+    """Its last page has left, so it stays only while there is room."""
+
+
+class Pages:
+    """The results of one node."""
+
+    def __init__(self, kept_seconds: float = KEPT_SECONDS) -> None:
+        self._kept_seconds = kept_seconds
+        self._kept: dict[str, _Result] = {}
+        """The one that was used last comes last."""
+
+    async def first(self, parts: AsyncIterator[Part], request: Request, page_rows: int) -> bytes:
+        """Takes a whole answer, and returns its first page. Raises what the query raises, and Busy."""
+        columns, lines = list[SqlResultColumn](), bytearray()
+        while not isinstance(part := await anext(parts), Summary):
+            if isinstance(part, Head):
+                columns = columns_of(part)
+            elif isinstance(part, Batch):
+                if len(lines) + len(part.data) > RESULT_BYTES_MAX:
+                    message = f"a result in pages has at most {format_bytes(RESULT_BYTES_MAX)}"
+                    raise Failure.TOO_MANY_BYTES.error(message, hint=_STREAM)
+                lines += part.data
+        result = _Result(
+            user=request.who,
+            token=request.credential,
+            columns=columns,
+            summary=summary_of(part, request.id),
+            lines=lines,
+            page_rows=page_rows,
+        )
+        name = secrets.token_hex(12)
+        page = _page(name, result, 0)
+        if not result.fetched:
+            self._make_room(result)
+            self._keep(name, result)
+        return page
+
+    def next(self, cursor: str, request: Request) -> bytes:
+        """Returns the page that a cursor names. Raises NotFound sql.no_such_cursor."""
+        name, _, digits = cursor.partition("-")
+        result, start = self._kept.get(name), parse_number(digits)
+        if (
+            result is None
+            or result.token != request.credential
+            or not start
+            or result.lines[start - 1 : start] != b"\n"
+        ):
+            raise Failure.NO_SUCH_CURSOR.error("this node keeps no such cursor for this token")
+        self._drop(name)
+        self._keep(name, result)
+        return _page(name, result, start)
+
+    def _make_room(self, new: _Result) -> None:
+        """Drops what has been fetched, or is the same user's. It never drops what another user is still fetching."""
+        own = [name for name, one in self._kept.items() if one.user == new.user]
+        if len(own) >= USER_KEPT_MAX:
+            self._drop(min(own, key=lambda name: not self._kept[name].fetched))
+        while (
+            len(self._kept) >= KEPT_MAX or sum(len(one.lines) for one in (new, *self._kept.values())) > KEPT_BYTES_MAX
+        ):
+            spare = next((name for name, one in self._kept.items() if one.fetched), None)
+            if spare is None:
+                raise Failure.BUSY.error("this node has no room for another result in pages", hint=_STREAM)
+            self._drop(spare)
+
+    def _keep(self, name: str, result: _Result) -> None:
+        self._kept[name] = result
+        result.timer = asyncio.get_running_loop().call_later(self._kept_seconds, self._drop, name)
+
+    def _drop(self, name: str) -> None:
+        if (timer := self._kept.pop(name).timer) is not None:
+            timer.cancel()
+
+
+def _page(name: str, result: _Result, start: int) -> bytes:
+    """The rows are JSON already, so they are put into the document unread."""
+    lines = result.lines
+    last = max(lines.rfind(b"\n", start, start + PAGE_BYTES_MAX), lines.find(b"\n", start))
+    *rows, rest = lines[start : last + 1].split(b"\n", result.page_rows)
+    end = last + 1 - len(rest)
+    more = start < end < len(lines)
+    result.fetched = result.fetched or not more
+    page = SqlPage(columns=result.columns, summary=result.summary, cursor=f"{name}-{end}" if more else None, rows=[])
+    return b"".join((encode(page.model_dump()).removesuffix(b"]}"), b",".join(rows), b"]}"))

@@ -1,0 +1,50 @@
+"""A result as a stream. Its status leaves with the first rows, so that a query which fails before has a problem.
+
+Invariants: a stream that fails later cannot be taken for whole. JSON lines end in an error instead of a summary. Arrow
+ends in the middle of a message, and its connection is broken.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+
+from dwd.base.arrow_streams import BROKEN_END
+from dwd.base.errors import DwError
+from dwd.rest.core.problems import encode, problem_of
+from dwd.rest.exchange import Exchange
+from dwd.rest.sql.documents import columns_of, summary_of
+from dwd.runtime.files import Buffer
+from dwd.sql.core.answers import Batch, Head, Progress
+from dwd.sql.ports import Answer
+
+
+async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncGenerator[Buffer, None]:
+    """Yields an empty piece once the status may leave, and then the body. What fails before that is raised."""
+    opening, begun = b"", False
+    try:
+        async with answer as parts:
+            async for part in parts:
+                if isinstance(part, Head) and not arrow:
+                    opening = _line("columns", [column.model_dump() for column in columns_of(part)])
+                if isinstance(part, Head | Progress):
+                    continue
+                if not begun:
+                    begun = True
+                    yield b""
+                    yield opening
+                if isinstance(part, Batch):
+                    yield part.data
+                elif not arrow:
+                    yield _line("summary", summary_of(part, exchange.request_id).model_dump())
+    except DwError as error:
+        if not begun:
+            raise
+        if arrow:
+            yield BROKEN_END
+            raise DwError(error.code, "the query failed") from None  # this is logged, and a message may quote data
+        problem = problem_of(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
+        yield _line("error", problem.model_dump())
+
+
+def _line(name: str, document: object) -> bytes:
+    return encode({name: document}) + b"\n"
