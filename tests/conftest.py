@@ -95,7 +95,9 @@ def six(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made = Cluster(tmp_path_factory.mktemp("six"), 6, profile="rs-4-2")
     running.append(made)
     try:
-        yield made.up()
+        # Many tests send queries that fail, and all as one operator.
+        made.up().dwctl("settings", "set", "sql.watch.failures", "off", "--yes").good()
+        yield made
     finally:
         made.down()
         running.remove(made)

@@ -540,6 +540,16 @@ groups:
       description: A caller with a valid key deletes many objects after a change of privileges, or encrypts them. Without versions or a backup those objects are gone. Unless the key was locked out, it goes on.
       command: dwctl security events --detector {{ $labels.detector }}
       runbook: docs/how-to/answer-an-attack.md
+  - alert: SqlInjectionSeen
+    expr: sum by (cluster, technique) (((dwd_sql_suspicious_total unless dwd_sql_suspicious_total offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_sql_suspicious_total[15m])) >= 1
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: A query looks like SQL injection by {{ $labels.technique }}
+      description: Somebody attacks an application that sends queries, or probes with a key or token of their own. No query reads more than its caller may. An application may show its own data to the wrong person.
+      command: dwctl sql history --suspicious
+      runbook: docs/how-to/limit-and-watch-queries.md
   - alert: SiemBehind
     expr: max by (cluster, sink) (dwd_siem_lag_seconds) > 900
     for: 1m

@@ -50,6 +50,10 @@ HISTORY_MAX = 1_000
 INJECTION_WEIGHT = 4
 """A query that the watch refuses counts as so many failed ones."""
 _ASKERS_FAULTS = (InvalidArgument, NotFound, PermissionDenied)
+_AFTER_PARSING = frozenset(
+    failure.code
+    for failure in (Failure.NO_SUCH_TABLE, Failure.NO_SUCH_COLUMN, Failure.NO_SUCH_FUNCTION, Failure.INVALID_QUERY)
+)
 _log = structlog.get_logger("dwd.sql")
 
 
@@ -68,11 +72,9 @@ class QueryService:
         suspicions: Suspicions,
         tasks: Tasks,
         clock: Clock,
-        look_seconds: float = LOOK_SECONDS,
     ) -> None:
         self._node, self._engine, self._sources, self._stored = node, engine, sources, stored
-        self._seam, self._suspicions, self._tasks = seam, suspicions, tasks
-        self._clock, self._look_seconds = clock, look_seconds
+        self._seam, self._suspicions, self._tasks, self._clock = seam, suspicions, tasks, clock
         self.usage = usage
         self._slots = Slots(lambda: (settings.SLOTS.of(stored(), node=node), settings.USER_SLOTS.of(stored())))
         self._penalties = Penalties()
@@ -154,7 +156,7 @@ class QueryService:
         entry.state = State.RUNNING
         # The engine ends a query on time unless its client has stopped reading.
         seconds = min(limits.seconds, statement.timeout_seconds or math.inf)
-        run.deadline = self._clock.monotonic() + seconds + self._look_seconds
+        run.deadline = self._clock.monotonic() + seconds + LOOK_SECONDS
         self.usage.charge(entry.user, queries=statement.mode is not Mode.DESCRIBE)
         sources = metered(await self._sources(run.asker), partial(self._count, run))
         async with self._engine.run(statement, sources, limits, judge=partial(self._judge, run)) as parts:
@@ -172,7 +174,7 @@ class QueryService:
     async def _watch(self, run: Run) -> None:
         try:
             while True:
-                await asyncio.sleep(self._look_seconds)
+                await asyncio.sleep(LOOK_SECONDS)
                 await self._look_at(run)
         except Exception as error:  # noqa: BLE001 - a query that cannot be watched does not go on
             run.stop(_told(error, run.entry.id))
@@ -184,8 +186,6 @@ class QueryService:
         await run.asker.confirm()
         if not settings.ENABLED.of(self._stored(), node=self._node):
             raise Failure.DISABLED.error("SQL is switched off on this node")
-        if settings.DAILY_BYTES.of(self._stored()) is not None:
-            run.bytes_elsewhere = self.usage.bytes_elsewhere(run.entry.user)
 
     async def _delay(self, entry: Entry) -> None:
         if (allowed := settings.FAILURES.of(self._stored())) is None:
@@ -206,7 +206,7 @@ class QueryService:
 
     def _require_allowance(self, run: Run) -> None:
         allowance = settings.DAILY_BYTES.of(self._stored())
-        if allowance is not None and run.bytes_elsewhere + self.usage.bytes_here(run.entry.user) > allowance:
+        if allowance is not None and self.usage.bytes_today(run.entry.user) > allowance:
             raise Failure.ALLOWANCE.error(f"your queries have read the {format_bytes(allowance)} that a day allows")
 
     def _judge(self, run: Run, findings: tuple[Finding, ...]) -> None:
@@ -228,6 +228,8 @@ class QueryService:
             request.refused = request.refused or isinstance(outcome, Busy)
             request.fail(outcome)
             entry.code, entry.state = outcome.code, State.REFUSED if request.refused else State.FAILED
+            if outcome.code in _AFTER_PARSING:
+                entry.shape = shape_of(run.statement.text, parsed=True)
             if outcome.code == Failure.CANCELLED.code:
                 entry.state = State.CANCELLED
             elif isinstance(outcome, _ASKERS_FAULTS):

@@ -27,8 +27,6 @@ class Run:
         self.asker, self.statement, self.entry = asker, statement, entry
         self.began = now
         self.deadline = math.inf
-        self.bytes_elsewhere = 0
-        """What other nodes have charged its user today."""
         self._offered: Part | None = None
         self._outcome: Summary | DwError | None = None
         self._news, self._taken = asyncio.Event(), asyncio.Event()

@@ -9,7 +9,7 @@ Hazard: a node learns of the others' charges up to SAVE_SECONDS late, and a cras
 from __future__ import annotations
 
 import secrets
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -57,6 +57,9 @@ class Usage:
         """By day."""
         self._unsaved: set[str] = set()
         self._trimmed_on = ""
+        self._summed: object = None
+        self._elsewhere = Counter[str]()
+        """The bytes of each user in the records `_summed`, without those of this run."""
 
     def charge(self, user: str, *, queries: int = 0, scanned_bytes: int = 0) -> None:
         day = self._day()
@@ -64,18 +67,16 @@ class Usage:
         users.setdefault(_account(users, user), Charge()).add(Charge(queries=queries, scanned_bytes=scanned_bytes))
         self._unsaved.add(day)
 
-    def bytes_here(self, user: str) -> int:
-        """Returns what this run of the daemon has charged the user today."""
-        users = self._own.get(self._day(), Charges(users={})).users
-        return users.get(_account(users, user), Charge()).scanned_bytes
-
-    def bytes_elsewhere(self, user: str) -> int:
-        """Returns what other nodes and earlier runs have charged the user today, by this node's copy of control."""
+    def bytes_today(self, user: str) -> int:
+        """Returns what all nodes have charged the user today, by this node's copy of control."""
         day = self._day()
-        others = (
-            kept.value.users for kept in self._records.known(self._copy, f"{day}/") if not self._is_own(kept.name)
-        )
-        return sum(users[user].scanned_bytes for users in others if user in users)
+        if (rows := self._copy.records(f"{KIND}/{day}/")) is not self._summed:
+            self._summed, self._elsewhere = rows, Counter()
+            for kept in self._records.known(self._copy, f"{day}/"):
+                if not self._is_own(kept.name):
+                    self._elsewhere.update({name: one.scanned_bytes for name, one in kept.value.users.items()})
+        users = self._own[day].users if day in self._own else {}
+        return self._elsewhere[user] + users.get(_account(users, user), Charge()).scanned_bytes
 
     async def report(self, days: int) -> dict[tuple[str, str], Charge]:
         """Returns the charges of the last days, by day and user. Raises what reading control raises."""
