@@ -18,9 +18,11 @@ import duckdb
 from dwd.base.units import MIB
 from dwd.sql.core.statements import Limits
 from dwd.sql.worker import database, sandbox
+from dwd.sql.worker.files.system import FoundFiles
 
 SET_DUMPABLE = 4
 INHERITED = 100
+NO_FILES = FoundFiles(lambda *_: b"")
 STATEMENTS = (
     "select * from read_csv('/etc/passwd')",
     "select * from read_text('../secret')",
@@ -55,14 +57,14 @@ def works(attempt: Callable[[], object]) -> bool:
 def passed_by_duckdb(home: Path) -> list[str]:
     """No sandbox helps here, so that DuckDB's own refusals are what is tried."""
     os.chdir(home / "worker")
-    with database.connect() as connection:
+    with database.connect(NO_FILES) as connection:
         database.lock(connection, Limits(threads=1))
         return [text for text in STATEMENTS if works(lambda text=text: connection.execute(text).fetchall())]
 
 
 def spill() -> None:
     """DuckDB has to work in each sandbox, also where it sees files such as /proc/self/cgroup and may not open them."""
-    connection = database.connect()
+    connection = database.connect(NO_FILES)
     database.lock(connection, Limits(memory_bytes=16 * MIB))
     connection.execute("create table t as select range from range(2000000)")
     max(Path("spills").glob("*.tmp")).read_bytes()
@@ -111,7 +113,7 @@ def in_child(*, unprivileged: bool, work: Callable[[Path, int], object]) -> None
 
 
 if __name__ == "__main__":
-    with database.connect() as rehearsal:  # it imports what DuckDB needs, as the template does
+    with database.connect(NO_FILES) as rehearsal:  # it imports what DuckDB needs, as the template does
         database.lock(rehearsal, Limits(threads=1))
     in_child(unprivileged=False, work=lambda home, _: passed_by_duckdb(home))
     in_child(unprivileged=False, work=lambda home, report: passed_by_the_kernel(home, report, namespaces=True))
