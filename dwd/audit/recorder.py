@@ -29,8 +29,11 @@ from dwd.meta.core.tx import INTEGER_MAX
 from dwd.runtime.tasks import Tasks
 
 LINGER_SECONDS = 0.25
-GATHER_SECONDS = 0.004
-"""A batch stays open for the first time if nobody waits for it, and for the second if several waited for the last."""
+"""A batch for which nobody waits stays open for so long."""
+GLANCE_SECONDS = 0.001
+QUIET_GLANCES = 5
+GATHER_SECONDS_MAX = 0.05
+"""In a burst, a batch stays open until so many glances in a row find no new caller, and at most for so long."""
 RECORD_SECONDS = 5.0
 """`record` waits so long. A batch that has been on its way for longer makes the trail unavailable."""
 UNAVAILABLE_SECONDS = 1.0
@@ -193,11 +196,23 @@ class Recorder:
         """Leaves a batch open for further acts, for as long as that is worth it."""
         age = min(max(0, self._clock.unix_ms() - batch.since_ms) / 1000, LINGER_SECONDS)
         began = self._clock.monotonic() - age
-        while not batch.closed:
-            seconds = LINGER_SECONDS if batch not in self._waiting else GATHER_SECONDS if self._crowded else 0.0
-            left = began + seconds - self._clock.monotonic()
+        while not batch.closed and batch not in self._waiting:
+            left = began + LINGER_SECONDS - self._clock.monotonic()
             if left <= 0 or not await self._rest(left):
                 return
+        if self._crowded and (waiting := self._waiting.get(batch)):
+            await self._gather_burst(batch, waiting, until=began + GATHER_SECONDS_MAX)
+
+    async def _gather_burst(self, batch: Batch, waiting: _Waiting, *, until: float) -> None:
+        """A commit costs as much as many requests, so it waits for those that are still coming (ADR 0144).
+
+        A glance takes a whole turn of the event loop. So a busy node waits longer than an idle one.
+        """
+        quiet = 0
+        while quiet < QUIET_GLANCES and not batch.closed and self._clock.monotonic() < until:
+            callers = waiting.count
+            await asyncio.sleep(GLANCE_SECONDS)
+            quiet = quiet + 1 if waiting.count == callers else 0
 
     async def _rest(self, seconds: float | None) -> bool:
         """Returns whether something happened before the time was up."""

@@ -121,6 +121,22 @@ async def test_callers_wait_for_a_commit_and_at_most_five_milliseconds_more(worl
 
 
 @virtually
+async def test_burst_shares_a_commit_while_callers_keep_coming_but_none_waits_for_ever(world: World) -> None:
+    async def waited(recorder: Recorder, after: float) -> float:
+        await asyncio.sleep(after)
+        began = CLOCK.monotonic()
+        await recorder.record(act())
+        return CLOCK.monotonic() - began
+
+    async with world.daemon() as recorder:
+        await asyncio.gather(recorder.record(act()), recorder.record(act()))
+        await asyncio.gather(*(waited(recorder, number * 0.003) for number in range(10)))
+        assert world.commits == 2
+        waits = await asyncio.gather(*(waited(recorder, number * 0.003) for number in range(100)))
+        assert max(waits) <= limits.GATHER_SECONDS_MAX + 2 * limits.GLANCE_SECONDS + COMMIT_SECONDS
+
+
+@virtually
 async def test_batch_is_appended_once_when_answers_get_lost_even_across_a_restart(world: World) -> None:
     world.answers = False
     async with world.daemon() as recorder:
