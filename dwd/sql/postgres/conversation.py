@@ -1,0 +1,135 @@
+"""Serves one client that has signed in: it feeds the session's state machine, and does what that asks for.
+
+Invariant: a session ends when its key or token is no longer in force, and when it has been idle for too long.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, Unavailable
+from dwd.compliance.enforcer import PURPOSE_HEADER
+from dwd.runtime.tasks import Tasks
+from dwd.sql.core.answers import Part
+from dwd.sql.core.errors import Failure
+from dwd.sql.ports import Asker, Queries
+from dwd.sql.postgres.core.frontend import MESSAGE_BYTES_MAX, TERMINATE, Frame
+from dwd.sql.postgres.core.portals import Run, Steps, Stop
+from dwd.sql.postgres.core.session import Session
+from dwd.sql.postgres.core.settings import PURPOSE
+from dwd.sql.postgres.link import Link
+from dwd.sql.postgres.ports import Accounts
+from dwd.sql.postgres.running import Running
+from dwd.sql.postgres.sign_in import Visitor
+
+STEPS_A_TURN = 32
+"""A pipeline or a script of commands lets other work run after so many steps."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Means:
+    """What all conversations of a node share."""
+
+    queries: Queries
+    accounts: Accounts
+    clock: Clock
+    logoff_seconds: Callable[[], float]
+    """How long a session may go without a query. It is infinite unless a framework of compliance asks for a limit."""
+
+
+class Conversation:
+    def __init__(self, link: Link, visitor: Visitor, means: Means, tasks: Tasks) -> None:
+        self.who = visitor.request.who
+        self._link, self._visitor, self._means, self._tasks = link, visitor, means, tasks
+        self._runs: dict[Run, Running] = {}
+        self._current: Running | None = None
+        self._doubted = False
+        self._steps = 0
+        self._heard_at = self._queried_at = means.clock.monotonic()
+
+    async def serve(self, settings: Mapping[str, str], idle_seconds: float) -> None:
+        """Returns when the client says goodbye. Raises a DwError that is for the client, or TimeoutError."""
+        session = Session(settings)
+        try:
+            await self._link.send(session.ready())
+            while (frame := await self._frame(idle_seconds)).kind != TERMINATE:
+                await self._follow(session.receive(frame))
+                self._current, self._heard_at = None, self._means.clock.monotonic()
+        finally:
+            for running in self._runs.values():
+                running.cancel()
+
+    def cancel(self) -> None:
+        """Cancels the query that the client is waiting for, if there is one."""
+        if self._current is not None:
+            self._current.cancel()
+
+    def doubt(self) -> None:
+        """Has the session look whether its key or token is still in force."""
+        self._doubted = True
+        self._link.wake()
+
+    async def _frame(self, idle_seconds: float) -> Frame:
+        while True:
+            if self._doubted:
+                self._doubted = False
+                with suppress(Unavailable):  # each query looks again
+                    await self._asker("")
+                continue
+            # A pool's pings keep a connection open, but they are no sign of a person.
+            ends_at = min(self._heard_at + idle_seconds, self._queried_at + self._means.logoff_seconds())
+            if (left := ends_at - self._means.clock.monotonic()) <= 0:
+                raise Failure.IDLE.error("the session was idle for too long")
+            if (frame := self._link.inbox.frame(MESSAGE_BYTES_MAX)) is not None:
+                await self._count_step()
+                return frame
+            await self._link.wait(left)
+
+    async def _follow(self, steps: Steps[None]) -> None:
+        reply: Part | DwError | None = None
+        while True:
+            try:
+                step = steps.throw(reply) if isinstance(reply, DwError) else steps.send(reply)
+            except StopIteration:
+                return
+            reply = None
+            await self._count_step()
+            if isinstance(step, bytes):
+                await self._link.send(step)
+            elif isinstance(step, Stop):
+                if step.run in self._runs:
+                    await self._runs.pop(step.run).stop()
+            else:
+                reply = await self._part(step)
+
+    async def _part(self, run: Run) -> Part | DwError:
+        await self._link.flush()
+        if run not in self._runs:
+            try:
+                asker = await self._asker(run.statement.settings.get(PURPOSE, ""))
+            except DwError as error:
+                return error
+            self._runs[run] = Running(partial(self._means.queries.run, asker, run.statement), self._tasks)
+        self._current = self._runs[run]
+        part = await self._current.part()
+        self._queried_at = self._means.clock.monotonic()
+        if isinstance(part, DwError):
+            await self._runs.pop(run).stop()
+        return part
+
+    async def _asker(self, purpose: str) -> Asker:
+        first = self._visitor.request
+        request = first.next(first.action, first.effect)
+        request.id, request.headers = secrets.token_hex(8), {PURPOSE_HEADER: purpose} if purpose else {}
+        return await self._means.accounts.asker(request, self._visitor.secret)
+
+    async def _count_step(self) -> None:
+        self._steps += 1
+        if self._steps % STEPS_A_TURN == 0:
+            await asyncio.sleep(0)

@@ -1,0 +1,1 @@
+"""PostgreSQL's messages, types and session, without any I/O."""

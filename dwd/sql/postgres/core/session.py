@@ -1,0 +1,237 @@
+"""The state machine of a client that has signed in: simple and extended queries, pipelines and transactions.
+
+Invariants: each Query and each Sync that is not skipped gets exactly one ReadyForQuery. After an error in the extended
+protocol, nothing is done up to the next Sync. No portal outlives its transaction.
+Source: PostgreSQL manual, "Frontend/Backend Protocol", "Message Flow".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import assert_never
+
+from dwd.base.errors import DwError, Unauthenticated
+from dwd.base.units import MIB, format_bytes
+from dwd.sql.core.errors import Failure
+from dwd.sql.postgres.core import backend, frontend
+from dwd.sql.postgres.core.commands import Command, Verb, command_at
+from dwd.sql.postgres.core.frontend import Bind, Close, Describe, Execute, Frame, Message, Parse, Query
+from dwd.sql.postgres.core.parameters import values_of
+from dwd.sql.postgres.core.portals import Portal, Prepared, Steps
+from dwd.sql.postgres.core.settings import SETTINGS
+from dwd.sql.postgres.core.transaction import Status, Transaction
+
+STATEMENTS_MAX = 512
+PORTALS_MAX = 16
+KEPT_BYTES_MAX = 4 * MIB
+"""The messages that made a session's statements and portals have at most so many bytes together."""
+
+
+class Session:
+    """Give it one frame at a time, and follow the steps of each to their end."""
+
+    def __init__(self, settings: Mapping[str, str]) -> None:
+        self._transaction = Transaction(settings)
+        self._statements: dict[str, Prepared] = {}
+        self._portals: dict[str, Portal] = {}
+        self._reported: dict[str, str] = {}
+        self._skipping = False
+
+    def ready(self) -> bytes:
+        """Returns ReadyForQuery, and before it the settings that the client must hear of."""
+        now = {one.name: self._transaction.settings[name] for name, one in SETTINGS.items() if one.reported}
+        news = [backend.parameter_status(name, value) for name, value in now.items() if self._reported.get(name) != value]
+        self._reported = now
+        return b"".join(news) + backend.ready(self._transaction.status.value)
+
+    def receive(self, frame: Frame) -> Steps[None]:
+        """Answers one message. Raises a DwError only where the connection must end."""
+        if not frontend.is_known(frame):
+            raise frontend.violation(f"a message of the type {frame.kind.hex()} is not expected here")
+        if frame.kind == frontend.SYNC:
+            self._skipping = False
+            yield from self._sync()
+        elif frame.kind != frontend.FLUSH and not self._skipping:
+            simple = frame.kind in {frontend.QUERY, frontend.FUNCTION_CALL}
+            try:
+                yield from self._answer(frontend.decode(frame), len(frame.body))
+            except Unauthenticated:
+                raise
+            except DwError as error:
+                self._skipping = not simple
+                self._transaction.fail()
+                yield from self._close_portals()
+                yield backend.error(error)
+            if simple:
+                yield from self._sync()
+
+    def _sync(self) -> Steps[None]:
+        self._transaction.settle()
+        if self._transaction.status is Status.IDLE:
+            yield from self._close_portals()
+        yield self.ready()
+
+    def _answer(self, message: Message, size: int) -> Steps[None]:
+        settings = self._transaction.settings
+        match message:
+            case Query():
+                yield from self._query(message.text)
+            case Parse():
+                yield self._parse(message, size)
+            case Bind():
+                yield from self._bind(message, size)
+            case Describe() if message.is_portal:
+                yield (yield from self._portal(message.name).describe(settings))
+            case Describe():
+                yield from self._statement(message.name).describe(settings)
+            case Execute():
+                yield from self._execute(self._portal(message.portal), message.rows_max)
+            case Close():
+                if message.is_portal:
+                    yield from self._close_portal(message.name)
+                else:
+                    self._statements.pop(message.name, None)
+                yield backend.CLOSED
+            case _:
+                assert_never(message)
+
+    def _query(self, text: str) -> Steps[None]:
+        """Answers the commands at the start of the text. All the rest is one query, so that the guard sees it whole."""
+        self._statements.pop("", None)
+        start: int | None = 0
+        while start is not None:
+            command, end = command_at(text, start) or (None, len(text))
+            self._require_usable(command)
+            # Spaces stand for the commands before, so that the position of an error is the client's.
+            prepared = Prepared(text="" if command else " " * start + text[start:], command=command)
+            yield from self._close_portal("")
+            portal = self._portals[""] = Portal(prepared=prepared)
+            if (description := (yield from portal.describe(self._transaction.settings))) != backend.NO_DATA:
+                yield description
+            yield from self._execute(portal, 0)
+            start = end if end < len(text) else None
+        yield from self._close_portal("")
+
+    def _parse(self, message: Parse, size: int) -> bytes:
+        if not message.name:
+            self._statements.pop("", None)
+        command, end = command_at(message.text, 0) or (None, len(message.text))
+        if end < len(message.text):
+            raise Failure.SEVERAL_STATEMENTS.error("a prepared statement is one statement", position=end + 1)
+        self._require_usable(command)
+        if message.name in self._statements:
+            raise Failure.DUPLICATE_STATEMENT.error(f"the statement {message.name[:64]!r} is prepared already")
+        self._require_room(len(self._statements), STATEMENTS_MAX, "prepared statements", size)
+        self._statements[message.name] = Prepared(text=message.text, command=command, oids=message.oids, size=size)
+        return backend.PARSED
+
+    def _bind(self, message: Bind, size: int) -> Steps[None]:
+        prepared = self._statement(message.statement)
+        if not message.portal:
+            yield from self._close_portal("")
+        elif message.portal in self._portals:
+            raise Failure.DUPLICATE_PORTAL.error(f"the portal {message.portal[:64]!r} is open already")
+        self._require_room(len(self._portals), PORTALS_MAX, "portals", size)
+        values = values_of(message, prepared.oids)
+        self._portals[message.portal] = Portal(prepared=prepared, values=values, binary=message.binary_columns, size=size)
+        yield backend.BOUND
+
+    def _execute(self, portal: Portal, rows_max: int) -> Steps[None]:
+        command = portal.prepared.command
+        if command is None or command.verb is Verb.SHOW:
+            yield from portal.execute(self._transaction.settings, rows_max)
+        elif command.verb is Verb.EMPTY:
+            yield backend.EMPTY_QUERY
+        else:
+            yield backend.complete((yield from self._obey(command)))
+
+    def _obey(self, command: Command) -> Steps[str]:
+        """Returns the tag of the answer."""
+        transaction, verb, name = self._transaction, command.verb, command.name
+        match verb:
+            case Verb.BEGIN:
+                transaction.set("transaction_isolation", command.value)
+                if transaction.status is Status.OPEN:
+                    yield backend.warning(Failure.IN_TRANSACTION.error("a transaction has begun already"))
+                transaction.status = Status.OPEN
+            case Verb.ROLLBACK if name:
+                transaction.roll_back_to(name)
+            case Verb.COMMIT | Verb.ROLLBACK:
+                return (yield from self._end(command))
+            case Verb.SAVEPOINT:
+                transaction.save(name)
+            case Verb.RELEASE:
+                transaction.release(name)
+            case Verb.SET | Verb.RESET if name:
+                transaction.set(name, command.value, local=command.local)
+            case Verb.SET | Verb.RESET:
+                transaction.reset_all()
+            case _:
+                return (yield from self._forget(command))
+        return verb
+
+    def _end(self, command: Command) -> Steps[str]:
+        transaction = self._transaction
+        before = transaction.status
+        if before is Status.IDLE:
+            yield backend.warning(Failure.NO_TRANSACTION.error("no transaction has begun"))
+        verb = Verb.ROLLBACK if before is Status.FAILED else command.verb
+        transaction.end(commit=verb is Verb.COMMIT)
+        yield from self._close_portals()
+        if command.chain and before is not Status.IDLE:
+            transaction.status = Status.OPEN
+        return verb
+
+    def _forget(self, command: Command) -> Steps[str]:
+        """Answers DEALLOCATE, CLOSE and DISCARD. A session has no plans, sequences or temporary tables to discard."""
+        verb, name = command.verb, command.name
+        if verb is Verb.DEALLOCATE and name:
+            self._statement(name)
+            del self._statements[name]
+        elif verb is Verb.DEALLOCATE:
+            self._statements.clear()
+        elif verb is Verb.CLOSE and name:
+            self._portal(name)
+            yield from self._close_portal(name)
+        elif verb is Verb.CLOSE:
+            yield from self._close_portals()
+        elif command.value == "all":
+            if self._transaction.status is not Status.IDLE:
+                raise Failure.IN_TRANSACTION.error("DISCARD ALL cannot run inside a transaction")
+            self._statements.clear()
+            self._transaction.reset_all()
+            yield from self._close_portals()
+        return verb if name else f"{verb} {(command.value or 'all').upper()}"
+
+    def _statement(self, name: str) -> Prepared:
+        if name not in self._statements:
+            raise Failure.NO_SUCH_STATEMENT.error(f"no statement {name[:64]!r} is prepared")
+        self._require_usable(self._statements[name].command)
+        return self._statements[name]
+
+    def _portal(self, name: str) -> Portal:
+        if name not in self._portals:
+            raise Failure.NO_SUCH_PORTAL.error(f"no portal {name[:64]!r} is open")
+        self._require_usable(self._portals[name].prepared.command)
+        return self._portals[name]
+
+    def _require_usable(self, command: Command | None) -> None:
+        mends = command is not None and command.verb in {Verb.COMMIT, Verb.ROLLBACK, Verb.EMPTY}
+        if self._transaction.status is Status.FAILED and not mends:
+            raise Failure.TRANSACTION_FAILED.error("a statement of this transaction has failed")
+
+    def _require_room(self, count: int, most: int, what: str, size: int) -> None:
+        # A portal keeps its statement, also after that was closed.
+        statements = {id(one): one for one in (*self._statements.values(), *(p.prepared for p in self._portals.values()))}
+        kept = sum(one.size for one in statements.values()) + sum(one.size for one in self._portals.values())
+        if count >= most or kept + size > KEPT_BYTES_MAX:
+            message = f"a session keeps at most {most} {what}, and {format_bytes(KEPT_BYTES_MAX)} of text and values"
+            raise Failure.TOO_LONG.error(message, hint="close those that are no longer needed")
+
+    def _close_portal(self, name: str) -> Steps[None]:
+        if name in self._portals:
+            yield from self._portals.pop(name).close()
+
+    def _close_portals(self) -> Steps[None]:
+        for name in list(self._portals):
+            yield from self._close_portal(name)
