@@ -93,6 +93,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, A
 def six(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Six nodes with rs-4-2, for the whole run. Tests use `cluster` or `clients`, which see that it is left healthy."""
     made = Cluster(tmp_path_factory.mktemp("six"), 6, profile="rs-4-2")
+    made.options = ("--sql",)
     running.append(made)
     try:
         # Many tests send queries that fail, and all as one operator.

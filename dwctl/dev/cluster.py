@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from dwctl.context import read_cluster, remember
 from dwctl.dev import processes
-from dwctl.dev.layout import DevFolder, DevNode, Plan, load_plan, make_plan, write_config
+from dwctl.dev.layout import DevFolder, DevNode, Plan, load_plan, make_plan, open_sql, write_config
 from dwctl.files import write_whole
 from dwctl.session import connected
 from dwd.base.errors import DwError, InvalidArgument, NotFound, Unavailable
@@ -54,6 +54,7 @@ def up(
     shards: int = 1,
     devices: int = 1,
     zones: int = 0,
+    sql: bool = False,
     command: Sequence[str] = (),
     founding: Sequence[str] = (),
 ) -> dict[str, Any]:
@@ -67,6 +68,9 @@ def up(
             report(f"{folder.root} holds a cluster of {len(plan.nodes)} nodes: going on with it")
     else:
         plan = make_plan(folder, nodes=nodes, profile=profile, shards=shards, devices=devices, zones=zones)
+    if sql and not all(node.sql for node in plan.nodes):
+        processes.require_down(folder, "without the door for PostgreSQL")
+        plan = open_sql(folder, plan)
     bring_up(folder, plan, report, command, founding)
     remember(folder.root.resolve().name, folder.cluster)
     return write_cluster(folder, plan)
@@ -319,6 +323,7 @@ def write_cluster(folder: DevFolder, plan: Plan) -> dict[str, Any]:
                 "grpc": view.node.called,
                 "s3": view.node.s3,
                 "admin": view.node.admin,
+                **({"sql": view.node.sql} if view.node.sql else {}),
                 "data_dir": str(folder.data(view.node.name).resolve()),
             }
             for view in views(folder, plan, probe=False)

@@ -72,6 +72,7 @@ def up(
     zones: Annotated[int, typer.Option(min=0, help="Zones of a new cluster; default: one for each node.")] = 0,
     directory: Annotated[Path, typer.Option("--dir", help="Where the cluster lives.")] = DEFAULT_DIR,
     tls: Annotated[bool, typer.Option("--tls", help="Serve S3 over TLS too, on the same ports, from now on.")] = False,
+    sql: Annotated[bool, typer.Option("--sql", help="Let clients of PostgreSQL connect, from now on.")] = False,
     from_backup: Annotated[str, typer.Option(help="Restore this repository, and return once that is proven.")] = "",
     identity: Annotated[str, typer.Option(help="The identity file that opens the repository.")] = "",
     at: AtOption = "",
@@ -89,6 +90,8 @@ def up(
         if names or folder.federation.exists():
             if tls:
                 raise InvalidArgument("dev.bad_tls", "a federation serves plain S3 only", hint="leave --tls out")
+            if sql:
+                raise InvalidArgument("dev.bad_sql", "--sql is for a single cluster", hint="use `dwctl sql` here")
             wish = Wish(
                 regions=names, witness=witness, nodes=nodes or 3, profile=profile, shards=shards, devices=devices
             )
@@ -104,6 +107,7 @@ def up(
                 shards=shards,
                 devices=devices,
                 zones=zones,
+                sql=sql,
                 founding=founding,
             )
         if founding:
@@ -122,10 +126,18 @@ def _serving(folder: DevFolder, document: dict[str, Any]) -> str:
         f"{counted(len(document['nodes']), 'node')} {'serves' if len(document['nodes']) == 1 else 'serve'}\n"
         f"  endpoint    {s3['endpoint']}\n  access key  {s3['access_key']}\n  secret key  {s3['secret_key']}\n"
         f"  region      {s3['region']}\n  directory   {folder.root}\n"
-        f"{trust}{restored_lines(document)}"
+        f"{trust}{_psql_line(document)}{restored_lines(document)}"
         f"{members}next: dwctl {'region list' if members else 'cluster status'}; for S3 clients: dwctl dev env; "
         f"stop it with: dwctl dev down --dir {folder.root}"
     )
+
+
+def _psql_line(document: dict[str, Any]) -> str:
+    s3, address = document["s3"], document["nodes"][0].get("sql")
+    if not address:
+        return ""
+    trust = f"?sslmode=verify-full&sslrootcert={s3['ca_bundle']}" if "ca_bundle" in s3 else ""
+    return f"  sql         psql 'postgresql://{s3['access_key']}@{address}/dwd{trust}'  # password: the secret key\n"
 
 
 def _check_zones(zones: int, nodes: int, *, federation: bool) -> None:

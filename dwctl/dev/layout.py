@@ -41,6 +41,8 @@ class DevNode:
     """What others are told to call, where that is not `grpc`."""
     regions: str = ""
     """Where it listens to other regions; empty outside a federation."""
+    sql: str = ""
+    """Where it listens to clients of PostgreSQL; empty until `up --sql`."""
 
     @property
     def called(self) -> str:
@@ -186,6 +188,14 @@ def make_plan(
     return plan
 
 
+def open_sql(folder: DevFolder, plan: Plan) -> Plan:
+    """Gives each node a port for clients of PostgreSQL, unless it has one."""
+    ports = zip(plan.nodes, free_ports(len(plan.nodes)), strict=True)
+    plan = replace(plan, nodes=tuple(replace(node, sql=node.sql or f"127.0.0.1:{port}") for node, port in ports))
+    write_plan(folder, plan)
+    return plan
+
+
 def write_plan(folder: DevFolder, plan: Plan) -> None:
     """Writes the plan. Nodes outside a federation have no key for one, so that an earlier dwctl reads them too."""
     nodes = [{key: value for key, value in asdict(node).items() if value} for node in plan.nodes]
@@ -255,7 +265,8 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "customer_keys_over_http = true",
         "signature_v2 = true",
         "",
-        *_tls_lines(folder),
+        *(["[sql]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
+        *_tls_lines(folder, node),
         "[blocks]",
         "layout_settle_seconds = 0.5",
         "layout_retire_seconds = 5.0",
@@ -268,12 +279,13 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
     write_whole(folder.config(node.name), "\n".join(lines))
 
 
-def _tls_lines(folder: DevFolder) -> list[str]:
+def _tls_lines(folder: DevFolder, node: DevNode) -> list[str]:
     """Plain HTTP stays open beside TLS, so that one can see a bucket refuse it."""
     if not folder.s3_certificate.exists():
         return []
     certificate, key = (json.dumps(str(path.resolve())) for path in (folder.s3_certificate, folder.s3_key))
-    return ["[tls]", f"s3_certificate = {certificate}", f"s3_key = {key}", "s3_plain_too = true", ""]
+    sql = [f"sql_certificate = {certificate}", f"sql_key = {key}"] if node.sql else []
+    return ["[tls]", f"s3_certificate = {certificate}", f"s3_key = {key}", "s3_plain_too = true", *sql, ""]
 
 
 def _device_lines(data: Path, devices: int) -> list[str]:

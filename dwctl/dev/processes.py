@@ -12,9 +12,9 @@ from contextlib import suppress
 from enum import Enum
 from pathlib import Path
 
-from dwctl.dev.layout import DevFolder
+from dwctl.dev.layout import DevFolder, daemon_names
 from dwctl.files import write_whole
-from dwd.base.errors import DwError, Unavailable
+from dwd.base.errors import Conflict, DwError, Unavailable
 
 STOP_SECONDS = 15.0
 COMMAND_SECONDS = 60.0
@@ -175,3 +175,10 @@ def log_tail(folder: DevFolder, name: str) -> str:
         return "\n".join(folder.log(name).read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:])
     except OSError:
         return ""
+
+
+def require_down(folder: DevFolder, how: str) -> None:
+    """Raises Conflict while a daemon runs. `how` says what it lacks."""
+    if any(live_pid(folder, name) for name in daemon_names(folder)):
+        hint = f"stop it first: `dwctl dev down --dir {folder.root}`"
+        raise Conflict("dev.running", f"this cluster is running {how}", hint=hint)

@@ -21,9 +21,7 @@ def offer_tls(folder: DevFolder) -> None:
     """Makes the certificate unless it is there. Raises Conflict while daemons run without it."""
     if folder.s3_certificate.exists():
         return
-    if any(processes.live_pid(folder, name) for name in daemon_names(folder)):
-        hint = f"stop it first: `dwctl dev down --dir {folder.root}`"
-        raise Conflict("dev.running", "this cluster is running without TLS", hint=hint)
+    processes.require_down(folder, "without TLS")
     key, certificate = _self_signed()
     folder.s3_certificate.parent.mkdir(parents=True, exist_ok=True)
     write_whole(folder.s3_key, key, mode=0o600)

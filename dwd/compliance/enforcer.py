@@ -26,7 +26,7 @@ from dwd.observability.metrics import Audience, counter
 PURPOSE_HEADER = "x-dwd-purpose"
 TLS_VERSIONS = frozenset({"1.2", "1.3"})
 _WITH_SESSIONS = frozenset({Door.GRPC, Door.REST})
-"""The console ends its own sessions, a runbook goes on without its starter, and S3 signs every request anew."""
+"""The console and PostgreSQL end their own sessions, a runbook goes on without its starter, and S3 has none."""
 _NEED_A_SESSION = frozenset({Effect.ADMIN, Effect.INSPECT, Effect.POLICY})
 _UNATTENDED = frozenset({"Operators/RenewOperator", "Runbooks/ClaimRunbookScript", "Runbooks/ReportRunbookScript"})
 """dwctl calls these by itself, so they are no sign of a person."""

@@ -100,6 +100,7 @@ def _certificates(settings: Settings, clock: Clock) -> Iterator[Fault]:
     for listener, certificate, key in (
         ("s3", tls.s3_certificate, tls.s3_key),
         ("admin", tls.admin_certificate, tls.admin_key),
+        ("sql", tls.sql_certificate, tls.sql_key),
     ):
         if certificate is None or key is None:
             continue
@@ -139,12 +140,12 @@ def _unreadable(path: Path) -> str | None:
 
 
 def _listeners(settings: Settings, own_ports: Container[int]) -> Iterator[Fault]:
-    for name, address in settings.listen.bound.items():
+    for name, address in settings.bound.items():
         if address.port in own_ports:
             continue
         reason = _cannot_bind(address)
         if reason is not None:
-            yield Fault(path=f"listen.{name}", message=f"cannot listen on {address}: {reason}", hint="see `ss -ltnp`")
+            yield Fault(path=name, message=f"cannot listen on {address}: {reason}", hint="see `ss -ltnp`")
 
 
 def _cannot_bind(address: Address) -> str | None:

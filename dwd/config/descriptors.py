@@ -1,7 +1,7 @@
 """Who may have how many of the process's file descriptors: the store what it can need, connections what is left.
 
     store   databases (3 of a writer, 2 of a reader), volumes held open, log, channels and lanes, and a reserve
-    s3, admin, grpc   connections: the settings, scaled down together where descriptors do not suffice for them
+    s3, admin, grpc, sql   connections: the settings, scaled down together where descriptors do not suffice for them
 
 Invariant: the connections of all listeners never take what the store can need, unless the limit is so low that they
 would have almost none; then `short` says so.
@@ -39,6 +39,7 @@ class Shares:
     s3: int
     grpc: int
     admin: int
+    sql: int = 0
 
     @property
     def short(self) -> bool:
@@ -53,6 +54,7 @@ def shares(settings: Settings, limit: int) -> Shares:
         "s3": bounds.s3_connections_max,
         "grpc": bounds.grpc_connections_max,
         "admin": bounds.admin_connections_max,
+        **({"sql": settings.sql.connections_max} if settings.sql.enabled else {}),
     }
     store = (
         settings.raft.open_databases * WRITER_FILES
@@ -73,5 +75,5 @@ def described(found: Shares) -> str:
     """One line for people."""
     return (
         f"{found.limit} file descriptors, {found.needed} needed at most: {found.store} for the store, connections "
-        f"{found.s3} S3, {found.grpc} gRPC, {found.admin} admin"
+        f"{found.s3} S3, {found.grpc} gRPC, {found.admin} admin{f', {found.sql} SQL' if found.sql else ''}"
     )

@@ -82,12 +82,6 @@ class Listen(Section):
         "always TLS. Default: nothing listens.",
     )
 
-    @property
-    def bound(self) -> dict[str, Address]:
-        """The addresses that the daemon listens on, by their keys."""
-        named = {"grpc": self.grpc, "s3": self.s3, "admin": self.admin, "regions": self.regions, "tokens": self.tokens}
-        return {name: address for name, address in named.items() if address is not None}
-
 
 class Cluster(Section):
     """How this node finds the others when none of them is where it was last."""
@@ -116,7 +110,7 @@ class Cluster(Section):
 
 
 class Tls(Section):
-    """Certificates for the two HTTP listeners (PEM files, re-read when they change); without them they talk plain HTTP.
+    """Certificates of the listeners for clients (PEM files, re-read when they change); without one there is no TLS.
 
     gRPC is not concerned: its certificates come from the cluster's own authority.
     """
@@ -130,6 +124,8 @@ class Tls(Section):
     )
     admin_certificate: Path | None = Field(default=None, description="Certificate chain for the admin listener.")
     admin_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
+    sql_certificate: Path | None = Field(default=None, description="Certificate chain for the listener of [sql].")
+    sql_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
 
 
 class Crypto(Section):

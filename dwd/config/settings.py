@@ -28,6 +28,7 @@ from dwd.config.sections import (
     Telemetry,
     Tls,
 )
+from dwd.config.sql_section import Sql
 from dwd.config.values import Address
 
 DEVICES_MAX = 64
@@ -48,6 +49,7 @@ class Settings(Section):
     gateway: Gateway = Field(default_factory=Gateway)
     rest: Rest = Field(default_factory=Rest)
     console: Console = Field(default_factory=Console)
+    sql: Sql = Field(default_factory=Sql)
     raft: Raft = Field(default_factory=Raft)
     blocks: Blocks = Field(default_factory=Blocks)
     repair: Repair = Field(default_factory=Repair)
@@ -65,6 +67,12 @@ class Settings(Section):
     def advertise(self) -> Address:
         """What other nodes are told to call (its port is 0 where the listener's is: then the bound one counts)."""
         return self.listen.advertise or self.listen.grpc
+
+    @property
+    def bound(self) -> dict[str, Address]:
+        """The addresses that the daemon listens on, by the paths of their settings."""
+        named = {f"listen.{name}": address for name, address in self.listen if address and name != "advertise"}
+        return {**named, "sql.listen": self.sql.listen} if self.sql.enabled else named
 
 
 def relations(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
@@ -99,10 +107,10 @@ def _addresses(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
         if seed.is_wildcard or seed.port == 0:
             yield _fault((f"cluster.seeds[{index}]",), f"{seed} is no address that can be called")
     taken: dict[int, list[tuple[str, Address]]] = {}
-    for name, address in listen.bound.items():
+    for name, address in settings.bound.items():
         for other, theirs in taken.get(address.port, []):
             if address.port and (address.host == theirs.host or address.is_wildcard or theirs.is_wildcard):
-                yield _fault((f"listen.{name}", f"listen.{other}"), f"{address} is taken by listen.{other} already")
+                yield _fault((name, other), f"{address} is taken by {other} already")
         taken.setdefault(address.port, []).append((name, address))
 
 
@@ -137,7 +145,14 @@ def _directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
 
 
 def _certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
-    for listener in ("s3", "admin"):
+    sql = settings.sql
+    if sql.enabled and not (sql.listen.is_loopback or sql.tls_proxy or settings.tls.sql_certificate):
+        yield _fault(
+            ("tls.sql_certificate", "sql.listen", "sql.enabled"),
+            f"is needed because other machines reach {sql.listen}",
+            hint="where something in front of dwd does TLS, set [sql] tls_proxy",
+        )
+    for listener in ("s3", "admin", "sql"):
         names = (f"{listener}_certificate", f"{listener}_key")
         given = [getattr(settings.tls, name) is not None for name in names]
         if given[0] != given[1]:

@@ -21,7 +21,6 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.connections.gate import Gate, Place
-from dwd.connections.protocol import GuardedProtocol
 from dwd.connections.sockets import listening_sockets
 from dwd.observability.metrics import Audience, counter, gauge
 from dwd.runtime.descriptors import RESERVED
@@ -57,7 +56,8 @@ _no_descriptor = counter(
 )
 _log = structlog.get_logger("dwd.connections")
 
-MakeProtocol = Callable[[Place], GuardedProtocol]
+MakeProtocol = Callable[[Place], asyncio.BaseProtocol]
+"""The protocol says how its place is cut, and leaves it when the connection is lost."""
 
 
 class Listener:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import socket
 from contextlib import ExitStack
 
@@ -29,3 +30,13 @@ async def listening_sockets(host: str, port: int, backlog: int, *, copies: int =
                 sockets.append(made)
         _ = failed.pop_all()
     return sockets
+
+
+def is_loopback(address: str) -> bool:
+    """Returns whether a caller at this address is on this machine."""
+    try:
+        found = ipaddress.ip_address(address.partition("%")[0])
+    except ValueError:
+        return False
+    mapped = found.ipv4_mapped if isinstance(found, ipaddress.IPv6Address) else None
+    return (mapped or found).is_loopback

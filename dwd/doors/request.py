@@ -18,6 +18,7 @@ class Door(StrEnum):
     REST = "rest"
     GRPC = "grpc"
     CONSOLE = "console"
+    POSTGRES = "postgres"
     RUNBOOK = "runbook"
     """A step of a runbook, which acts for the operator who started the run."""
 

@@ -83,6 +83,11 @@ class Seam:
         if self.witness is not None and (request.audit is _STRICT or request.effect in ALWAYS_RECORDED):
             await self.witness.conclude(request)
 
+    def masked(self, request: Request) -> DwError | None:
+        """Returns what to answer instead of the true reason, if authentication has failed and a mask hides why."""
+        hidden = (mask(request) for mask in self.masks if request.unproven)
+        return next((instead for instead in hidden if instead is not None), None)
+
     def finish(self, request: Request) -> None:
         for observer in self.observers:
             try:

@@ -99,9 +99,8 @@ async def answered(seam: Seam, request: Request, work: Awaitable[Reply]) -> Repl
             request.code = BROKEN_OFF
         if reply is not None and reply.stream is not None:
             await reply.stream.aclose()
-        for mask in seam.masks if request.unproven else ():
-            if (instead := mask(request)) is not None:
-                raise instead from None
+        if (instead := seam.masked(request)) is not None:
+            raise instead from None
         raise
     finally:
         seam.finish(request)

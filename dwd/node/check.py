@@ -31,8 +31,7 @@ def _own_ports(settings: Settings, paths: Paths) -> Container[int]:
     if daemon is None:
         return ()
     held = listening_ports(daemon)
-    listen = settings.listen
-    return {address.port for address in listen.bound.values()} if held is None else held
+    return {address.port for address in settings.bound.values()} if held is None else held
 
 
 def _data(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]:

@@ -1,4 +1,4 @@
-"""TLS of the HTTP listeners: a context whose certificate is read again when its files change, without a restart."""
+"""TLS of the listeners for clients: a context whose certificate is read again when its files change."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class ReloadingTls:
         self.context = server_context()
         self._seen = self._stamps()
         try:
-            self.context.load_cert_chain(certificate, key)
+            self.chain = self._load()
         except (OSError, ssl.SSLError) as error:
             raise InvalidArgument(
                 "node.bad_certificate",
@@ -40,13 +40,18 @@ class ReloadingTls:
         stamps = self._stamps()
         if stamps != self._seen:
             try:
-                self.context.load_cert_chain(self._certificate, self._key)
+                self.chain = self._load()
             except (OSError, ssl.SSLError) as error:
                 _log.error("keeping the old certificate", certificate=str(self._certificate), error=str(error))
             else:
                 _log.info("certificate reloaded", certificate=str(self._certificate))
             self._seen = stamps
         return Progress.IDLE
+
+    def _load(self) -> bytes:
+        """Returns the certificates as PEM."""
+        self.context.load_cert_chain(self._certificate, self._key)
+        return self._certificate.read_bytes()
 
     def _stamps(self) -> tuple[tuple[int, int], ...]:
         found = []

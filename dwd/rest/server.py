@@ -9,7 +9,6 @@ Invariants: every answer carries X-Request-Id; a failure is a problem document; 
 
 from __future__ import annotations
 
-import ipaddress
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 
@@ -21,6 +20,7 @@ from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, 
 from dwd.connections.gate import Gate
 from dwd.connections.http import HttpLimits, HttpServer, Sender, can_be_kept, joined_headers, sender_of
 from dwd.connections.listener import Listener
+from dwd.connections.sockets import is_loopback
 from dwd.doors.request import Door, Effect, Request
 from dwd.doors.seam import Seam
 from dwd.gateway import telemetry as gateway_telemetry
@@ -256,7 +256,7 @@ class RestServer:
     def _is_local(self, sender: Sender, host: str) -> bool:
         """A proxy asks for others, and so does a browser that a stranger's name has led here (DNS rebinding)."""
         name = host_name(host)
-        return not self._options.tls_proxy and _is_here(sender.address) and (name == "localhost" or _is_here(name))
+        return not self._options.tls_proxy and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
 
     def _visit(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
@@ -266,7 +266,7 @@ class RestServer:
         sender = sender_of(request)
         secure = bool(sender.tls_version) or self._options.tls_proxy
         head = parse_head(request.method, request.raw_path, headers)
-        private = secure or _is_here(sender.address)
+        private = secure or is_loopback(sender.address)
         asked = self._request(Door.CONSOLE, head, record)
         return Visit(head=head, body=body, record=record, request=asked, secure=secure, private=private)
 
@@ -292,7 +292,7 @@ class RestServer:
         self, operation: Operation, head: RequestHead, sender: Sender, request: Request
     ) -> Principal:
         """Who calls, within its rate. Callers that nobody knows share the rate of their address."""
-        private = bool(sender.tls_version) or self._options.tls_proxy or _is_here(sender.address)
+        private = bool(sender.tls_version) or self._options.tls_proxy or is_loopback(sender.address)
         request.credential = id_in_header(head.headers.get("authorization", ""))
         await self._means.seam.screen(request)
         try:
@@ -342,13 +342,3 @@ class RestServer:
     def _next_id(self) -> str:
         self._served += 1
         return f"{self._id_prefix}{self._served:010x}"
-
-
-def _is_here(address: str) -> bool:
-    """Whether the caller is on this machine."""
-    try:
-        found = ipaddress.ip_address(address.partition("%")[0])
-    except ValueError:
-        return False
-    mapped = found.ipv4_mapped if isinstance(found, ipaddress.IPv6Address) else None
-    return (mapped or found).is_loopback

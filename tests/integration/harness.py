@@ -133,6 +133,8 @@ class Cluster:
         self.profile = profile
         self.env = {"XDG_CONFIG_HOME": str(root / "home"), "DWCTL_CLUSTER": str(root / "cluster.json")}
         self.document: dict[str, Any] = {}
+        self.options: tuple[str, ...] = ()
+        """More options of `dwctl dev up`."""
         self.source: Path | None = None
         """The tree that commands come from from now on, and the daemons they start; None: this one."""
 
@@ -141,7 +143,7 @@ class Cluster:
             self.root.mkdir(parents=True)
             make_plan(DevFolder(root=self.root), nodes=self.size, profile=self.profile)
         size = ("--nodes", str(self.size), "--profile", self.profile)
-        self.document = self.dwctl("dev", "up", *size, "--dir", str(self.root)).good().json
+        self.document = self.dwctl("dev", "up", *size, *self.options, "--dir", str(self.root)).good().json
         return self
 
     def down(self) -> None:

@@ -63,6 +63,10 @@ class Statement:
     encoding: Encoding = Encoding.JSON
     binary_columns: tuple[bool, ...] = ()
     """For POSTGRES: which columns are binary. No entry means none, and one entry counts for all."""
+    parameter_oids: tuple[int, ...] = ()
+    """For POSTGRES: the types that the client has declared for its first parameters. 0 leaves one open."""
+    settings: Mapping[str, str] = field(default_factory=dict)
+    """For POSTGRES: the settings that the session has changed."""
     timeout_seconds: float | None = None
     """It can only shorten the time that the settings allow."""
 
