@@ -1,0 +1,55 @@
+"""Has a statement of a PostgreSQL client checked, and binds the functions and catalogue tables that it names."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from dwd.base.errors import DwError
+from dwd.base.sql_text import identifier
+from dwd.sql.core.errors import position
+from dwd.sql.guard.check import check
+from dwd.sql.guard.checked import Checked, Vocabulary
+from dwd.sql.guard.edits import edited, origin
+from dwd.sql.postgres.core.settings import DATABASE, SCHEMA
+from dwd.sql.worker.postgres.contents import Contents
+from dwd.sql.worker.postgres.functions import MACROS, define
+from dwd.sql.worker.postgres.relations import COLUMNS, INFORMATION, table_of
+from dwd.sql.worker.postgres.rewriting import INFORMATION_SCHEMA, Rewriting
+from dwd.sql.worker.query import Query
+
+_RELATIONS = {tuple(name.replace(INFORMATION, f"{INFORMATION_SCHEMA}.").split(".")): name for name in COLUMNS}
+"""By the path that the edited text has for them."""
+
+
+def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
+    """Returns the statement as it may run, and what turns a byte offset into its text into the caller's position."""
+    rewriting = Rewriting(query.statement)
+    text = edited(query.statement.text, rewriting.edits)
+
+    def original(place: int) -> int:
+        return origin(text, rewriting.edits, len(text[: place - 1].encode())) + 1
+
+    # The guard lets a refused function pass only if it is replaced for this very query.
+    functions = frozenset(rewriting.names & MACROS.keys())
+    vocabulary = Vocabulary(
+        qualifiers=frozenset({(SCHEMA,), (DATABASE, SCHEMA)}),
+        relations=frozenset(_RELATIONS),
+        functions=functions,
+        table_functions=functions & {"pg_get_keywords"},
+    )
+    try:
+        checked = check(replace(query.statement, text=text, parameters=rewriting.values), query.catalogue, vocabulary)
+    except DwError as error:
+        if place := position(error):
+            error.fields["position"] = original(place)
+        raise
+    connection, contents = query.connection, Contents(query.catalogue, query.statement.settings)
+    define(connection, functions, contents)
+    for path in checked.relations:
+        name = _RELATIONS[path]
+        connection.register(name, table_of(name, contents.rows(name)))
+        if len(path) > 1:
+            connection.execute(f"CREATE SCHEMA IF NOT EXISTS {identifier(path[0])}")
+            connection.execute(f"CREATE VIEW {identifier(path[0])}.{identifier(path[1])} AS FROM {identifier(name)}")
+    return checked, lambda offset: original(checked.position(offset))
