@@ -8,10 +8,9 @@ from time import time
 from typing import cast
 
 from dwctl.dev import processes
-from dwctl.dev.layout import DevFolder, daemon_names
+from dwctl.dev.layout import DevFolder
 from dwctl.files import write_whole
 from dwctl.renewal import new_key
-from dwd.base.errors import Conflict
 
 LIFE = timedelta(days=825)
 """Some clients accept no longer one."""

@@ -17,7 +17,9 @@ from dwd.monitor.gate import LOCKED_OUT, SLOWED, Gate
 from dwd.observability.metrics import Audience, counter
 
 UNKNOWN_KEY = "s3.invalid_access_key"
-GUESSES = frozenset({UNKNOWN_KEY, "s3.signature_does_not_match", "rest.unknown_token", "console.wrong_key", "sql.wrong_password"})
+GUESSES = frozenset(
+    {UNKNOWN_KEY, "s3.signature_does_not_match", "rest.unknown_token", "console.wrong_key", "sql.wrong_password"}
+)
 """A wrong clock, an expired link or a token that has ended is no guess."""
 REGRANTS = frozenset({"PutBucketPolicy", "DeleteBucketPolicy", "PutBucketAcl"})
 

@@ -42,6 +42,7 @@ from dwd.node.keyring import KeyringKeeper
 from dwd.node.metadata import Metadata
 from dwd.node.monitor import monitoring
 from dwd.node.network import Network
+from dwd.node.postgres import serving_postgres
 from dwd.node.readiness import health_of
 from dwd.node.rest import rest_server
 from dwd.node.servicers import servicers
@@ -102,6 +103,8 @@ class Listeners:
             s3 = _s3_server(background, admin_context, options)
             rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
             _heed(background.survival.door, rest, s3, crew)
+            if settings.sql.enabled:
+                await stack.enter_async_context(serving_postgres(background, admin_context, queries))
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
                 tokens = token_server(essentials, network.certificate, metadata, services, door)

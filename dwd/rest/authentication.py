@@ -72,7 +72,7 @@ class Authenticator:
         row = require_in_force(word, row, user, self._clock.unix_ms())
         return Principal(
             peer=bearer_of(row),
-            caller=_caller(row, user, _facts(head, sender, self._clock.unix_ms())),
+            caller=caller_of(row, user, _facts(head, sender, self._clock.unix_ms())),
             role=row.role,
             scopes=row.scopes,
         )
@@ -116,7 +116,8 @@ def bearer_of(row: ApiTokenRow) -> Peer:
     return Peer(kind=PeerKind.BEARER, name=row.token, node_id=None, expires_unix_ms=row.expires_unix_ms)
 
 
-def _caller(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts) -> Caller:
+def caller_of(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts) -> Caller:
+    """Returns the caller that the object API sees behind a token. Raises Unauthenticated."""
     if not row.user:
         return OPERATOR
     if user is None:

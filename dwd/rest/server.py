@@ -256,7 +256,9 @@ class RestServer:
     def _is_local(self, sender: Sender, host: str) -> bool:
         """A proxy asks for others, and so does a browser that a stranger's name has led here (DNS rebinding)."""
         name = host_name(host)
-        return not self._options.tls_proxy and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
+        return (
+            not self._options.tls_proxy and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
+        )
 
     def _visit(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord

@@ -80,7 +80,9 @@ class Verifier:
         if signature := exchange.signature(final, self._kept.get(name) or (b"", b"")):
             return signature
         async with self._deriving:
-            _, stored, server, _ = await asyncio.to_thread(ScramMechanism(PLAIN).make_auth_info, name[1], ITERATIONS, name[0])
+            _, stored, server, _ = await asyncio.to_thread(
+                ScramMechanism(PLAIN).make_auth_info, name[1], ITERATIONS, name[0]
+            )
         if signature := exchange.signature(final, (stored, server)):
             if len(self._kept) >= KEPT_MAX:
                 self._kept.clear()
@@ -94,7 +96,7 @@ def mechanisms(binding: bytes) -> tuple[str, ...]:
 
 @lru_cache(maxsize=1)
 def binding_of(chain: bytes) -> bytes:
-    """Returns the hash of the server's certificate. It is empty where its signature names no hash of the SHA-2 family."""
+    """Returns the hash of the server's certificate. It is empty where its signature names no strong hash."""
     with suppress(ValueError, UnsupportedAlgorithm):
         certificate = x509.load_pem_x509_certificate(chain)
         algorithm = certificate.signature_hash_algorithm

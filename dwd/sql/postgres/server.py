@@ -70,7 +70,7 @@ class PostgresServer:
             conversation.doubt()
 
     async def _serve(self, link: Link) -> None:
-        farewell: DwError | None = Failure.SHUTDOWN.error("this node is shutting down")
+        farewell: DwError | None = Failure.STOPPING.error("this node is shutting down")
         try:
             await self._talk(link)
             farewell = None

@@ -13,8 +13,8 @@ from dwd.base.errors import DwError
 from dwd.connections.sockets import is_loopback
 from dwd.doors.request import Door, Effect, Request
 from dwd.doors.seam import Seam
-from dwd.security.api_tokens import PREFIX
 from dwd.security.access_keys import ID_CHARS
+from dwd.security.api_tokens import PREFIX
 from dwd.sql.core.errors import Failure
 from dwd.sql.postgres import scram
 from dwd.sql.postgres.core import backend, frontend
@@ -71,7 +71,7 @@ class Reception:
             proxied=self._options.tls_proxy,
             action="SignIn",
             effect=Effect.SIGN_IN,
-            # A longer name is neither a key nor the id of a token. It may be a secret that was typed in the wrong place.
+            # A longer name is neither a key nor the id of a token. It may be a secret in the wrong place.
             credential=user if len(user) <= ID_CHARS else "",
         )
         proof = await (_ask_token(link) if user.startswith(PREFIX) else self._ask_scram(link, request.credential))

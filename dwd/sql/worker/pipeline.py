@@ -6,7 +6,7 @@ import os
 
 from dwd.base.json_form import to_json
 from dwd.sql.core.frames import Findings, Kind, Protection, Ready
-from dwd.sql.core.statements import Limits
+from dwd.sql.core.statements import Dialect, Limits
 from dwd.sql.guard.check import check
 from dwd.sql.guard.watch import inspect
 from dwd.sql.worker import database, sandbox
@@ -15,6 +15,7 @@ from dwd.sql.worker.daemon import Daemon
 from dwd.sql.worker.failures import explained
 from dwd.sql.worker.files.binding import bind_files
 from dwd.sql.worker.files.system import FoundFiles
+from dwd.sql.worker.postgres.dialect import check_postgres
 from dwd.sql.worker.query import Query
 
 
@@ -44,12 +45,16 @@ def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
 def compiled(query: Query) -> Compiled:
     """Has the statement watched and checked, and binds all that it names."""
     query.daemon.tell(Kind.FINDINGS, to_json(Findings(findings=inspect(query.statement))))
-    checked = check(query.statement, query.catalogue)
+    if query.statement.dialect is Dialect.POSTGRES:
+        checked, position = check_postgres(query)
+    else:
+        checked = check(query.statement, query.catalogue)
+        position = checked.position
     bind_files(query, checked)
     return Compiled(
         text=checked.text,
         values=checked.values,
         parameters=checked.parameters,
         explain=checked.explain,
-        position=checked.position,
+        position=position,
     )

@@ -50,7 +50,7 @@ def _rehearse() -> None:
     daemon = Daemon(line, ())
     files = FoundFiles(daemon.read)
     with line, unread, database.connect(files) as connection:
-        for encoding in (Encoding.JSON, Encoding.CSV, Encoding.ARROW):
+        for encoding in Encoding:
             statement = Statement(
                 text="SELECT ?, ?, ?, ?, ?, ?, ?, ?, ?",
                 parameters={str(number): value for number, value in enumerate(_VALUES, 1)},

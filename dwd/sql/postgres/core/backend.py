@@ -62,8 +62,9 @@ def ready(status: bytes) -> bytes:
     return _message(b"Z", status)
 
 
-def complete(tag: str) -> bytes:
-    return _message(b"C", _text(tag))
+def complete(*words: object) -> bytes:
+    """The words make the tag, such as the verb and the count of rows."""
+    return _message(b"C", _text(" ".join(map(str, words))))
 
 
 def parameter_description(oids: Sequence[int]) -> bytes:

@@ -114,7 +114,9 @@ def _command(shape: str, unquoted: Callable[[str], str]) -> Command | None:
             parts = found.groupdict()
             name, value = unquoted(parts.get("name") or ""), parts.get("value")
             if verb in {Verb.SET, Verb.RESET, Verb.SHOW}:
-                name = "transaction_isolation" if name.split()[:1] == ["transaction"] else _ALIASES.get(name, name).lower()
+                name = (
+                    "transaction_isolation" if name.split()[:1] == ["transaction"] else _ALIASES.get(name, name).lower()
+                )
             if verb is Verb.SHOW and name and name not in SETTINGS:
                 return None  # SHOW TABLES is a query
             return Command(

@@ -113,13 +113,15 @@ class Portal:
         """Returns RowDescription or NoData."""
         return self.prepared.promise((yield from self._start(settings)), self.binary)
 
-    def execute(self, settings: Mapping[str, str], rows_max: int) -> Steps[None]:
+    def send_rows(self, settings: Mapping[str, str], rows_max: int) -> Steps[None]:
         """Sends all rows, or `rows_max` of them if that is not 0."""
         columns = yield from self._start(settings)
         spread(self.binary, len(columns))
         if self.prepared.promised not in {None, _oids(columns)}:
             hint = "prepare the statement again, and cast parameters whose types are open"
-            raise Failure.NOT_SUPPORTED.error("the types of the result differ from those that were described", hint=hint)
+            raise Failure.NOT_SUPPORTED.error(
+                "the types of the result differ from those that were described", hint=hint
+            )
         sent = 0
         while (yield from self._has_rows()):
             count, end = self._left, len(self._rows)
@@ -131,7 +133,7 @@ class Portal:
             if rows_max and sent == rows_max:
                 yield backend.SUSPENDED
                 return
-        yield backend.complete(f"SELECT {sent}" if self.prepared.command is None else Verb.SHOW)
+        yield backend.complete("SELECT", sent) if self.prepared.command is None else backend.complete(Verb.SHOW)
 
     def close(self) -> Steps[None]:
         run, self._run, self._rows, self._left = self._run, None, b"", 0

@@ -40,7 +40,9 @@ class Session:
     def ready(self) -> bytes:
         """Returns ReadyForQuery, and before it the settings that the client must hear of."""
         now = {one.name: self._transaction.settings[name] for name, one in SETTINGS.items() if one.reported}
-        news = [backend.parameter_status(name, value) for name, value in now.items() if self._reported.get(name) != value]
+        news = [
+            backend.parameter_status(name, value) for name, value in now.items() if self._reported.get(name) != value
+        ]
         self._reported = now
         return b"".join(news) + backend.ready(self._transaction.status.value)
 
@@ -133,13 +135,15 @@ class Session:
             raise Failure.DUPLICATE_PORTAL.error(f"the portal {message.portal[:64]!r} is open already")
         self._require_room(len(self._portals), PORTALS_MAX, "portals", size)
         values = values_of(message, prepared.oids)
-        self._portals[message.portal] = Portal(prepared=prepared, values=values, binary=message.binary_columns, size=size)
+        self._portals[message.portal] = Portal(
+            prepared=prepared, values=values, binary=message.binary_columns, size=size
+        )
         yield backend.BOUND
 
     def _execute(self, portal: Portal, rows_max: int) -> Steps[None]:
         command = portal.prepared.command
         if command is None or command.verb is Verb.SHOW:
-            yield from portal.execute(self._transaction.settings, rows_max)
+            yield from portal.send_rows(self._transaction.settings, rows_max)
         elif command.verb is Verb.EMPTY:
             yield backend.EMPTY_QUERY
         else:
@@ -222,7 +226,9 @@ class Session:
 
     def _require_room(self, count: int, most: int, what: str, size: int) -> None:
         # A portal keeps its statement, also after that was closed.
-        statements = {id(one): one for one in (*self._statements.values(), *(p.prepared for p in self._portals.values()))}
+        statements = {
+            id(one): one for one in (*self._statements.values(), *(p.prepared for p in self._portals.values()))
+        }
         kept = sum(one.size for one in statements.values()) + sum(one.size for one in self._portals.values())
         if count >= most or kept + size > KEPT_BYTES_MAX:
             message = f"a session keeps at most {most} {what}, and {format_bytes(KEPT_BYTES_MAX)} of text and values"

@@ -68,7 +68,13 @@ _ALL = (
     _fact("server_version_num", "150000", "The same version as a number."),
     _fact("standard_conforming_strings", "on", "A backslash in a string is a backslash.", _ON, reported=True),
     _choice("statement_timeout", "0", "A time such as 5s. It only shortens the cluster's limit.", _DURATION.pattern),
-    _fact("TimeZone", "UTC", "Times are in UTC; use AT TIME ZONE for others.", r"(etc/)?(utc|gmt)|\+?0+(:00)?", reported=True),
+    _fact(
+        "TimeZone",
+        "UTC",
+        "Times are in UTC; use AT TIME ZONE for others.",
+        r"(etc/)?(utc|gmt)|\+?0+(:00)?",
+        reported=True,
+    ),
     _fact("transaction_isolation", "read committed", "Each query sees its own moment.", "read (un)?committed"),
     _fact("transaction_read_only", "on", "Queries only read.", f"{_ON}|{_OFF}"),
 )

@@ -65,7 +65,13 @@ def _types() -> list[PgType]:
     for name, spelled, oid, array_oid, size, category, duckdb in _SCALARS:
         one = PgType(name=name, spelled=spelled, oid=oid, size=size, category=category, duckdb=duckdb)
         many = PgType(
-            name=f"_{name}", spelled=f"{spelled}[]", oid=array_oid, size=-1, category="A", duckdb=f"{duckdb}[]", element=one
+            name=f"_{name}",
+            spelled=f"{spelled}[]",
+            oid=array_oid,
+            size=-1,
+            category="A",
+            duckdb=f"{duckdb}[]",
+            element=one,
         )
         found += (one, many)
     return found

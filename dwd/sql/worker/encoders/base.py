@@ -7,10 +7,13 @@ from typing import Any, Protocol, TypeAlias, cast
 
 import duckdb
 import pyarrow as pa
+import pyarrow.compute as pc
 from duckdb import DuckDBPyRelation, Expression, SQLExpression
 from duckdb.sqltypes import DuckDBPyType
 
 Encoded: TypeAlias = bytes | memoryview
+Values: TypeAlias = Any
+"""An array of Arrow. The published types of its compute functions refuse a mix of arrays and constants."""
 
 
 class Encoder(Protocol):
@@ -32,6 +35,12 @@ class Encoder(Protocol):
 def columns_of(relation: DuckDBPyRelation) -> list[Expression]:
     """Returns the columns by their positions, because two may have the same name."""
     return [SQLExpression(f"#{position}") for position in range(1, len(relation.columns) + 1)]
+
+
+def joined(pieces: list[Values], *, null: str | bytes) -> memoryview:
+    """Joins the pieces of each row. Source: Arrow columnar format, "Variable-size Binary Layout"."""
+    rows = pc.binary_join_element_wise(*pieces, null[:0], null_handling="replace", null_replacement=null)
+    return memoryview(rows.buffers()[2])[: pc.sum(pc.binary_length(rows)).as_py()].cast("B")
 
 
 def with_leaves(kind: DuckDBPyType, replace: Callable[[DuckDBPyType], DuckDBPyType]) -> DuckDBPyType:

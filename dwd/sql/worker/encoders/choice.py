@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dwd.sql.core.errors import Failure
 from dwd.sql.core.statements import Encoding, Statement
 from dwd.sql.worker.encoders.arrow import ArrowEncoder
 from dwd.sql.worker.encoders.base import Encoder
 from dwd.sql.worker.encoders.lines import CsvEncoder, JsonEncoder
+from dwd.sql.worker.postgres.rows import PostgresEncoder
 
 
 def encoder_for(statement: Statement) -> Encoder:
@@ -18,4 +18,4 @@ def encoder_for(statement: Statement) -> Encoder:
         case Encoding.ARROW:
             return ArrowEncoder()
         case Encoding.POSTGRES:
-            raise Failure.NOT_SUPPORTED.error("rows cannot be written for PostgreSQL's clients")
+            return PostgresEncoder(statement.binary_columns)

@@ -9,17 +9,13 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Any, TypeAlias
 
 import pyarrow as pa
 import pyarrow.compute as pc
 from duckdb import DuckDBPyRelation, Expression, FunctionExpression
 from duckdb.sqltypes import DOUBLE, VARCHAR, DuckDBPyType
 
-from dwd.sql.worker.encoders.base import Encoded, columns_of, with_leaves
-
-Values: TypeAlias = Any
-"""An array of Arrow. The published types of its compute functions refuse a mix of arrays and constants."""
+from dwd.sql.worker.encoders.base import Encoded, Values, columns_of, joined, with_leaves
 
 _TEXTS = frozenset({"varchar", "blob"})
 _ESCAPES = {character: json.dumps(character)[1:-1] for character in ("\\", '"', *map(chr, range(0x20)))}
@@ -44,7 +40,7 @@ class JsonEncoder:
         for column, is_text in zip(batch.columns, self._texts, strict=True):
             pieces.append("," if pieces else "[")
             pieces += _quoted(_escaped(column), pc.is_valid(column)) if is_text else [_finite(column)]
-        return _lines([*pieces, "]\n"], null="null")
+        return joined([*pieces, "]\n"], null="null")
 
     def finish(self) -> bytes:
         return b""
@@ -103,15 +99,9 @@ def _records(columns: list[Values], before: Values) -> memoryview:
         special = pc.match_substring_regex(column, _NEEDS_QUOTES).fill_null(False)
         pieces.append("," if pieces else before)
         pieces += _quoted(pc.replace_substring(column, '"', '""'), special) if pc.any(special).as_py() else [column]
-    return _lines([*pieces, "\r\n"], null="")
+    return joined([*pieces, "\r\n"], null="")
 
 
 def _quoted(texts: Values, which: Values) -> list[Values]:
     quotes = pc.if_else(which, '"', "")
     return [quotes, texts, quotes]
-
-
-def _lines(pieces: list[Values], *, null: str) -> memoryview:
-    """The lines lie end to end in Arrow's buffer. Source: Arrow columnar format, "Variable-size Binary Layout"."""
-    lines = pc.binary_join_element_wise(*pieces, "", null_handling="replace", null_replacement=null)
-    return memoryview(lines.buffers()[2])[: pc.sum(pc.binary_length(lines)).as_py()].cast("B")

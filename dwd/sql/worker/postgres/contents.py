@@ -81,7 +81,9 @@ class Contents:
                 **{oid: source.name for oid, source in self._sources.items()},
             },
             "patterns": lambda: {row["oid"]: row["definition"] for row in self._relations(View)},
-            "comments": lambda: {f"{row['objoid']}.{row['objsubid']}": row["description"] for row in self._descriptions()},
+            "comments": lambda: {
+                f"{row['objoid']}.{row['objsubid']}": row["description"] for row in self._descriptions()
+            },
         }
         return {str(key): value for key, value in pairs[name]().items()}
 
@@ -116,11 +118,22 @@ class Contents:
         for oid, source in self._sources.items():
             for number, comment in enumerate((source.comment, *(column.comment for column in source.columns))):
                 if comment:
-                    yield {"objoid": oid, "classoid": _CATALOGUE_OIDS["pg_class"], "objsubid": number, "description": comment}
+                    yield {
+                        "objoid": oid,
+                        "classoid": _CATALOGUE_OIDS["pg_class"],
+                        "objsubid": number,
+                        "description": comment,
+                    }
 
     def _roles(self) -> Rows:
         for oid, name in ((_OWNER_OID, OWNER), (_CALLER_OID, self._user)):
-            yield {"oid": oid, "rolname": name, "rolinherit": True, "rolcanlogin": oid == _CALLER_OID, "rolconnlimit": -1}
+            yield {
+                "oid": oid,
+                "rolname": name,
+                "rolinherit": True,
+                "rolcanlogin": oid == _CALLER_OID,
+                "rolconnlimit": -1,
+            }
 
     def _settings(self) -> Rows:
         for name, setting in SETTINGS.items():

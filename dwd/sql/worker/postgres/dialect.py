@@ -13,7 +13,7 @@ from dwd.sql.guard.checked import Checked, Vocabulary
 from dwd.sql.guard.edits import edited, origin
 from dwd.sql.postgres.core.settings import DATABASE, SCHEMA
 from dwd.sql.worker.postgres.contents import Contents
-from dwd.sql.worker.postgres.functions import MACROS, define
+from dwd.sql.worker.postgres.functions import FUNCTIONS, define
 from dwd.sql.worker.postgres.relations import COLUMNS, INFORMATION, table_of
 from dwd.sql.worker.postgres.rewriting import INFORMATION_SCHEMA, Rewriting
 from dwd.sql.worker.query import Query
@@ -31,7 +31,7 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
         return origin(text, rewriting.edits, len(text[: place - 1].encode())) + 1
 
     # The guard lets a refused function pass only if it is replaced for this very query.
-    functions = frozenset(rewriting.names & MACROS.keys())
+    functions = FUNCTIONS & rewriting.names
     vocabulary = Vocabulary(
         qualifiers=frozenset({(SCHEMA,), (DATABASE, SCHEMA)}),
         relations=frozenset(_RELATIONS),

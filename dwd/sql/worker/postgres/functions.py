@@ -6,7 +6,7 @@ A macro looks things up in variables, which are bound as values. A subquery coul
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from typing import LiteralString
 
 from duckdb import DuckDBPyConnection
@@ -17,9 +17,7 @@ from dwd.sql.worker.postgres.contents import Contents
 _VARIABLE = re.compile(r"getvariable\('(\w+)'\)")
 _NOTHING: LiteralString = "(a, b := NULL, c := NULL) AS NULL::VARCHAR"
 _UNKNOWN_SIZE: LiteralString = "(a, b := NULL) AS NULL::BIGINT"
-_READS_ONLY: LiteralString = (
-    "(a, b) AS regexp_matches(b, 'select|usage|connect', 'i'), (a, b, c) AS regexp_matches(c, 'select|usage|connect', 'i')"
-)
+_READS_ONLY: LiteralString = "(a, b, c := NULL) AS regexp_matches(coalesce(c, b::VARCHAR), 'select|usage|connect', 'i')"
 _BARE: LiteralString = r"""replace(regexp_replace(a, '^"?(public|pg_catalog)"?\.', ''), '"', '')"""
 
 
@@ -35,9 +33,9 @@ def _oid_or_error(*found: LiteralString) -> LiteralString:
     return f"(a) AS coalesce(try_cast(a AS BIGINT), {', '.join(found)}, error(a || ' does not exist'))"
 
 
-MACROS: Mapping[str, LiteralString] = {
-    **dict.fromkeys(("user", "current_user", "current_role", "session_user"), "() AS getvariable('facts')['user']"),
-    **dict.fromkeys(("current_database", "current_catalog"), "() AS getvariable('facts')['database']"),
+_MACROS: Mapping[str, LiteralString] = {
+    "user current_user current_role session_user": "() AS getvariable('facts')['user']",
+    "current_database current_catalog": "() AS getvariable('facts')['database']",
     "current_schema": "() AS getvariable('facts')['schema']",
     "current_schemas": "(a) AS list_concat(CASE WHEN a THEN ['pg_catalog'] END, [getvariable('facts')['schema']])",
     "version": "() AS 'PostgreSQL ' || getvariable('settings')['server_version']",
@@ -62,30 +60,14 @@ MACROS: Mapping[str, LiteralString] = {
     "col_description": "(a, b) AS getvariable('comments')[a::VARCHAR || '.' || b::VARCHAR]",
     "format_type": "(a, b) AS getvariable('types')[a::VARCHAR] || "
     "CASE WHEN b > 0 THEN '(' || ((b - 4) >> 16) || ',' || ((b - 4) & 65535) || ')' ELSE '' END",
-    **dict.fromkeys(("pg_table_is_visible", "pg_type_is_visible", "pg_function_is_visible"), "(a) AS a IS NOT NULL"),
-    **dict.fromkeys(("has_table_privilege", "has_schema_privilege", "has_database_privilege"), _READS_ONLY),
+    "pg_table_is_visible pg_type_is_visible pg_function_is_visible": "(a) AS a IS NOT NULL",
+    "has_table_privilege has_schema_privilege has_database_privilege": _READS_ONLY,
     "pg_relation_is_publishable": "(a) AS false",
     # They describe things that do not exist here: defaults, indexes, constraints, rules, triggers and functions.
-    **dict.fromkeys(
-        (
-            "pg_get_constraintdef",
-            "pg_get_expr",
-            "pg_get_function_arguments",
-            "pg_get_function_result",
-            "pg_get_indexdef",
-            "pg_get_partkeydef",
-            "pg_get_ruledef",
-            "pg_get_statisticsobjdef_columns",
-            "pg_get_triggerdef",
-            "pg_tablespace_location",
-            "shobj_description",
-        ),
-        _NOTHING,
-    ),
-    **dict.fromkeys(
-        ("pg_database_size", "pg_relation_size", "pg_stat_get_numscans", "pg_table_size", "pg_total_relation_size"),
-        _UNKNOWN_SIZE,
-    ),
+    "pg_get_constraintdef pg_get_expr pg_get_function_arguments pg_get_function_result "
+    "pg_get_indexdef pg_get_partkeydef pg_get_ruledef pg_get_statisticsobjdef_columns "
+    "pg_get_triggerdef pg_tablespace_location shobj_description": _NOTHING,
+    "pg_database_size pg_relation_size pg_stat_get_numscans pg_table_size pg_total_relation_size": _UNKNOWN_SIZE,
     "pg_size_pretty": "(a) AS format_bytes(a::BIGINT)",
     "array_lower": "(a, b) AS CASE WHEN len(a) > 0 AND b = 1 THEN 1 END",
     "array_upper": "(a, b) AS CASE WHEN len(a) > 0 AND b = 1 THEN len(a) END",
@@ -98,10 +80,17 @@ MACROS: Mapping[str, LiteralString] = {
     "pg_get_keywords": "() AS TABLE SELECT keyword_name AS word, upper(keyword_category[1]) AS catcode, "
     "keyword_category AS catdesc FROM duckdb_keywords()",
 }
+"""The definitions, by the names that share each."""
+FUNCTIONS = frozenset(name for names in _MACROS for name in names.split())
 
 
-def define(connection: DuckDBPyConnection, names: Collection[str], contents: Contents) -> None:
-    for variable in {variable for name in names for variable in _VARIABLE.findall(MACROS[name])}:
+def define(connection: DuckDBPyConnection, wanted: frozenset[str], contents: Contents) -> None:
+    variables: set[str] = set()
+    for names, definition in _MACROS.items():
+        for name in wanted.intersection(names.split()):
+            connection.execute(f"CREATE TEMP MACRO {identifier(name)}{definition}")
+            variables.update(_VARIABLE.findall(definition))
+    for variable in variables:
         if variable == "keywords":
             connection.execute(
                 "SET VARIABLE keywords = "
@@ -111,5 +100,3 @@ def define(connection: DuckDBPyConnection, names: Collection[str], contents: Con
             pairs = contents.lookup(variable)
             statement = f"SET VARIABLE {identifier(variable)} = map(?::VARCHAR[], ?::VARCHAR[])"
             connection.execute(statement, [list(pairs), list(pairs.values())])
-    for name in names:
-        connection.execute(f"CREATE TEMP MACRO {identifier(name)}{MACROS[name]}")

@@ -14,20 +14,25 @@ import struct
 import sys
 from collections.abc import Callable, Mapping
 from itertools import islice
-from typing import Any, TypeAlias
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from duckdb import CaseExpression, ColumnExpression, ConstantExpression, DuckDBPyRelation, Expression
-from duckdb import FunctionExpression, LambdaExpression, sqltype
+from duckdb import (
+    CaseExpression,
+    ColumnExpression,
+    ConstantExpression,
+    DuckDBPyRelation,
+    Expression,
+    FunctionExpression,
+    LambdaExpression,
+    sqltype,
+)
 from duckdb.sqltypes import VARCHAR
 
 from dwd.sql.core.errors import Failure
 from dwd.sql.postgres.core.frontend import spread
 from dwd.sql.postgres.core.types import EPOCH_DAYS, EPOCH_MICROSECONDS, NUMERIC_NEGATIVE, PgType, type_of
-from dwd.sql.worker.encoders.base import columns_of, joined
-
-Values: TypeAlias = "pa.Array[Any]"
+from dwd.sql.worker.encoders.base import Encoded, Values, columns_of, joined
 
 _ARRAY_CODES = {1: "b", 2: "h", 4: "i", 8: "q"}
 _NULL = (-1).to_bytes(4, signed=True)
@@ -48,14 +53,15 @@ class PostgresEncoder:
         each = zip(columns_of(relation), self._kinds, self._binary, strict=True)
         return relation.project(*(_selected(column, kind, binary=binary) for column, kind, binary in each))
 
-    def encode(self, batch: pa.RecordBatch) -> bytes:
+    def encode(self, batch: pa.RecordBatch) -> Encoded:
         fields: list[Values] = []
+        lengths: Values = pa.scalar(4 + 2 + 4 * batch.num_columns, pa.int32())
         for column, kind, binary in zip(batch.columns, self._kinds, self._binary, strict=True):
             values = _written(column, kind, binary=binary)
-            fields += (_big_endian(pc.binary_length(values).fill_null(-1)), values)
-        bodies = _side_by_side(len(self._kinds).to_bytes(2), *fields)
-        lengths = pc.add(pc.binary_length(bodies), pa.scalar(4, pa.int32()))
-        return joined(_side_by_side(b"D", _big_endian(lengths), bodies))
+            sizes = pc.binary_length(values)
+            fields += (_big_endian(sizes.fill_null(-1)), values)
+            lengths = pc.add(lengths, sizes.fill_null(0))
+        return joined([b"D", _big_endian(lengths), batch.num_columns.to_bytes(2), *fields], null=b"")
 
     def finish(self) -> bytes:
         return b""
@@ -82,7 +88,9 @@ def _written(values: Values, kind: PgType, *, binary: bool) -> Values:
         elements = iter(_written(pc.list_flatten(values), kind.element, binary=binary).to_pylist())
         write = _binary_array if binary else _text_array
         sizes = pc.list_value_length(values).to_pylist()
-        return pa.array([None if n is None else write(list(islice(elements, n)), kind.element) for n in sizes], pa.binary())
+        return pa.array(
+            [None if n is None else write(list(islice(elements, n)), kind.element) for n in sizes], pa.binary()
+        )
     if binary and kind.name in _FROM_TEXT:
         return pa.array([text and _FROM_TEXT[kind.name](text) for text in values.to_pylist()], pa.binary())
     if not binary or kind.size < 0 or kind.name == "uuid":
@@ -100,14 +108,12 @@ def _big_endian(numbers: Values) -> Values:
     """Returns the bytes of each number. Those of a NULL mean nothing."""
     width = numbers.type.byte_width
     swapped = array.array(_ARRAY_CODES[width])
-    swapped.frombytes(memoryview(numbers.buffers()[1] or b"").cast("B")[numbers.offset * width :][: len(numbers) * width])
+    swapped.frombytes(
+        memoryview(numbers.buffers()[1] or b"").cast("B")[numbers.offset * width :][: len(numbers) * width]
+    )
     if sys.byteorder == "little":
         swapped.byteswap()
     return pa.Array.from_buffers(pa.binary(width), len(numbers), [None, pa.py_buffer(swapped)]).cast(pa.binary())
-
-
-def _side_by_side(*parts: Values | bytes) -> Values:
-    return pc.call_function("binary_join_element_wise", [*parts, b""], pc.JoinOptions("replace"))
 
 
 def _since_2000(counts: Values, epoch: int) -> Values:
