@@ -59,23 +59,28 @@ def scope_of(view: ControlView, name: str, key: bytes) -> tuple[str, ...]:
     return from_json(Scope, rows[0].body).buckets if rows else ()
 
 
+def scope_of_caller(view: ControlView, request: Request) -> tuple[str, ...]:
+    """Returns the buckets of whoever sent the request. It is empty for all but confined operators."""
+    kind, _, name = request.who.partition("/")
+    return scope_of(view, name, bytes.fromhex(request.certificate)) if kind == PeerKind.OPERATOR.value else ()
+
+
 def covers(scope: Sequence[str], bucket: str) -> bool:
     return not scope or any(bucket.startswith(one[:-1]) if one.endswith("*") else bucket == one for one in scope)
 
 
 def require_scope(view: ControlView, request: Request) -> None:
     """Is a check of the seam. Raises PermissionDenied access.scope."""
-    kind, _, name = request.who.partition("/")
-    if kind != PeerKind.OPERATOR.value or request.action in _WITHOUT_BUCKET or request.effect is Effect.QUERY:
+    if not (scope := scope_of_caller(view, request)):
         return
-    if not (scope := scope_of(view, name, bytes.fromhex(request.certificate))):
+    if request.action in _WITHOUT_BUCKET or request.effect is Effect.QUERY:
         return
     if request.action.startswith("Jobs/"):
         on_bucket = request.target in _JOBS
     else:
         on_bucket = request.effect not in {Effect.ADMIN, Effect.INSPECT}
     if not (on_bucket and request.bucket and covers(scope, request.bucket)):
-        raise _outside(name, scope)
+        raise _outside(request.who.partition("/")[2], scope)
 
 
 def covers_job(scope: Sequence[str], job: JobRow) -> bool:

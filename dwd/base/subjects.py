@@ -41,3 +41,7 @@ def zone(name: str) -> str:
 
 def alert(name: str) -> str:
     return f"alert/{name}"
+
+
+def view(name: str) -> str:
+    return f"view/{name}"

@@ -5,16 +5,23 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
 
 import structlog
 
 from dwd.admin.context import AdminContext
+from dwd.admin.scopes import covers, scope_of_caller
 from dwd.base.errors import DwError
+from dwd.gateway.server import S3Server
 from dwd.node.background import Background
 from dwd.runtime.tasks import Tasks
-from dwd.sql.core.catalogue import Catalogue, File
+from dwd.sql.core.catalogue import Catalogue
 from dwd.sql.core.errors import Failure
 from dwd.sql.engine.pool import WorkerPool
+from dwd.sql.files.passage import Passage
+from dwd.sql.files.query_files import QueryFiles
+from dwd.sql.files.views import Views
+from dwd.sql.files.yielding import Yielding
 from dwd.sql.ports import Asker, Sources
 from dwd.sql.service.queries import QueryService
 from dwd.sql.service.suspicions import Suspicions
@@ -27,27 +34,24 @@ _log = structlog.get_logger("dwd.sql")
 
 
 class _Nothing:
-    """Implements `Files` and `Tables` for a query that can reach none."""
-
-    async def find(self, pattern: str) -> tuple[File, ...]:
-        raise Failure.NOT_SUPPORTED.error(f"no file can be read, so neither {pattern!r}")
-
-    async def read(self, path: str, offset: int, length: int) -> bytes:
-        raise Failure.NOT_SUPPORTED.error(f"no file can be read, so neither {length} bytes of {path!r} at {offset}")
+    """Implements `Tables` for a query that can reach none."""
 
     def scan(self, request: bytes) -> AsyncIterator[bytes]:
         raise Failure.NOT_SUPPORTED.error(f"no table can be scanned, whatever {len(request)} bytes ask")
 
 
 @asynccontextmanager
-async def serving_sql(background: Background, context: AdminContext) -> AsyncIterator[QueryService]:
+async def serving_sql(background: Background, context: AdminContext, s3: S3Server) -> AsyncIterator[QueryService]:
     """Yields what the doors call. Its queries end with the block."""
     essentials, meta, clock = background.essentials, context.meta, context.clock
+    passage = Passage(objects=context.objects, seam=essentials.seam, clock=clock, keep_rate=s3.keep_rate)
+    yielding, views = Yielding(essentials.seam, clock), Views(meta, context.objects, clock)
 
     async def sources(asker: Asker) -> Sources:
+        visible = await views.visible(asker, partial(covers, scope_of_caller(meta.view, asker.request)))
         return Sources(
-            catalogue=Catalogue(user=asker.caller.user or asker.request.who),
-            files=_Nothing(),
+            catalogue=Catalogue(views=visible, user=asker.caller.user or asker.request.who),
+            files=QueryFiles(asker, passage, yielding),
             tables=_Nothing(),
         )
 

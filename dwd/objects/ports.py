@@ -72,6 +72,10 @@ class ObjectReader(Protocol):
         """Yields what `chunks` does, with the pieces that came together in one list, which the caller may empty."""
         ...
 
+    def within(self, wanted: ByteRange) -> ObjectReader:
+        """Returns a reader of a part of `range`. It reads the same version, and needs no new look at the object."""
+        ...
+
 
 class Objects(Uploads, Protocol):
     """The object API of a region. Every method raises Unavailable, Busy, DeadlineExceeded or OutcomeUnknown besides

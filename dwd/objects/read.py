@@ -11,10 +11,11 @@ profile move blocks while they are read. A read that waits for a device that han
 from __future__ import annotations
 
 import asyncio
+from bisect import bisect_right
 from collections import deque
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from dwd.access.actions import Action
 from dwd.base.blocks import Owner
@@ -196,6 +197,13 @@ class Reader:
     def checksum(self) -> Checksum | None:
         whole = (self._range.start, self._range.end) == (0, self._row.size)
         return self._info.checksum if self._checksum is None and whole else self._checksum
+
+    def within(self, wanted: ByteRange) -> Reader:
+        """See ObjectReader."""
+        blocks = self._answer.blocks
+        first = bisect_right(blocks, wanted.start, key=lambda placed: placed.end)
+        answer = replace(self._answer, blocks=blocks[first:])
+        return Reader(self._context, self._row, answer, wanted, self._unsealer, replication=self._info.replication)
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         """See ObjectReader."""

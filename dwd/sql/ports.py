@@ -53,11 +53,11 @@ class Files(Protocol):
     """The objects that one query reads, with its asker's rights."""
 
     async def find(self, pattern: str) -> tuple[File, ...]:
-        """Returns the objects that match. Raises NotFound if none does, and PermissionDenied if one may not be read."""
+        """Returns the objects that match. Raises NotFound if none does, and PermissionDenied."""
         ...
 
     async def read(self, path: str, offset: int, length: int) -> bytes:
-        """Returns a range of a file that `find` has returned. Raises PermissionDenied for any other."""
+        """Returns a range of a file that `find` has returned. Raises PermissionDenied, and Conflict if it changed."""
         ...
 
 

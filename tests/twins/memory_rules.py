@@ -67,6 +67,9 @@ class MemoryReader:
     def checksum(self) -> Checksum | None:
         return self._stored.info.checksum if self._range == ByteRange(start=0, end=self._stored.info.size) else None
 
+    def within(self, wanted: ByteRange) -> MemoryReader:
+        return MemoryReader(self._stored, wanted)
+
     async def spans(self) -> AsyncGenerator[list[Buffer], None]:
         async for chunk in self.chunks():
             yield [chunk]

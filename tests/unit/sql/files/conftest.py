@@ -1,3 +1,100 @@
-"""Fixtures of the tests of files."""
+"""The files of queries over the real object service, with a seam that remembers."""
 
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwd.base.errors import Busy
+from dwd.doors.request import Door, Request
+from dwd.doors.seam import Seam
+from dwd.meta.core.control.commands import CreateUser
+from dwd.meta.core.control.rows import Role
+from dwd.objects.values import Caller, ObjectHeaders
+from dwd.sql.files.passage import Passage
+from dwd.sql.files.query_files import QueryFiles
+from dwd.sql.files.yielding import Yielding
+from dwd.sql.ports import Asker
+from tests.twins.meta_nodes import CLOCK, soon
+from tests.twins.object_node import ObjectNode, object_node
 from tests.twins.sql_worker import sql  # noqa: F401 - a fixture
+from tests.unit.objects.bodies import ADMIN, BytesBody
+
+
+async def _in_force() -> None:
+    """No key is ever revoked here."""
+
+
+def user(name: str, **changes: Any) -> Asker:
+    request = Request(
+        door=Door.REST, id="q1", who=f"user/{name}", action="sql:Query", headers={"x-dwd-purpose": "legal"}
+    )
+    asker = Asker(request=request, caller=Caller(user=name, access_key="K", admin=False), role=None, confirm=_in_force)
+    return replace(asker, **changes)
+
+
+def operator(role: Role) -> Asker:
+    return user("op", caller=Caller(user="", access_key="", admin=True), role=role)
+
+
+OWNER = user(ADMIN.user)
+
+
+class SteppedClock:
+    """Stands still until a test moves it. It starts at the real time, because deadlines go to the real metadata."""
+
+    def __init__(self) -> None:
+        self.now = CLOCK.monotonic() + 600
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def unix_ms(self) -> int:
+        return CLOCK.unix_ms()
+
+
+class Lake:
+    """The bucket `bkt` of OWNER, and the user ann. `told` are the requests that the seam's observers saw."""
+
+    def __init__(self, node: ObjectNode) -> None:
+        self.node, self.seam, self.clock = node, Seam(), SteppedClock()
+        self.told: list[Request] = []
+        self.seam.observers.append(self.told.append)
+        self.rated: list[str] = []
+        self.slow_downs = 0
+        self.passage = Passage(objects=node.service, seam=self.seam, clock=self.clock, keep_rate=self._keep_rate)
+        self.yielding = Yielding(self.seam, self.clock)
+
+    def files(self, asker: Asker = OWNER) -> QueryFiles:
+        return QueryFiles(asker, self.passage, self.yielding)
+
+    async def put(self, key: str, data: bytes = b"x", **how: Any) -> None:
+        await self.node.service.put(ADMIN, "bkt", key, BytesBody(data), headers=ObjectHeaders(), deadline=soon(), **how)
+
+    async def allow_ann(self, *, get: str = "", prefix: str = "") -> None:
+        """Sets a policy that lets ann get these keys, and list under this prefix."""
+        ann = {"Effect": "Allow", "Principal": {"AWS": "arn:aws:iam:::user/ann"}}
+        reading = {**ann, "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::bkt/{get or 'nothing'}"}
+        under = {"StringLike": {"s3:prefix": prefix or "nothing"}}
+        listing = {**ann, "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::bkt", "Condition": under}
+        policy = json.dumps({"Version": "2012-10-17", "Statement": [reading, listing]}).encode()
+        await self.node.service.access.set_policy(ADMIN, "bkt", policy, deadline=soon())
+
+    async def _keep_rate(self, caller: str) -> None:
+        self.rated.append(caller)
+        if self.slow_downs:
+            self.slow_downs -= 1
+            raise Busy("s3.slow_down", "too fast", retry_after_seconds=0)
+
+
+@pytest.fixture
+async def lake(tmp_path: Path) -> AsyncIterator[Lake]:
+    async with object_node(tmp_path) as node:
+        await node.meta.control(CreateUser(name="ann", admin=False), deadline=soon())
+        await node.service.create_bucket(ADMIN, "bkt", deadline=soon())
+        yield Lake(node)

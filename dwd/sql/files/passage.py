@@ -1,0 +1,114 @@
+"""Lists and opens objects for a query, under all the rules that hold for the same caller at the S3 door."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+
+from dwd.access.token_scopes import Need
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, InvalidArgument, PermissionDenied
+from dwd.doors.request import Effect, Request
+from dwd.doors.seam import Seam
+from dwd.objects.ports import STEP_SECONDS, ObjectReader, Objects
+from dwd.objects.values import Caller, ListPage, ListRequest
+from dwd.sql.core.errors import Failure
+from dwd.sql.core.globs import Glob
+from dwd.sql.ports import Asker
+
+LIST_FILES, READ_FILE = "sql:ListFiles", "sql:ReadFile"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Passage:
+    """One for each node. Its methods raise what the seam, `Asker.require` and the object API raise."""
+
+    objects: Objects
+    seam: Seam
+    clock: Clock
+    keep_rate: Callable[[str], Awaitable[None]]
+    """Counts a request against a user's rate at the S3 door. Raises Busy with the field `retry_after_seconds`."""
+
+    @asynccontextmanager
+    async def listing(self, asker: Asker, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage, None]]:
+        """Yields the pages of keys that may match. They are one request, whose record is made when the context ends."""
+        async with self.seam.passing(_request(asker, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)):
+            asker.require(Need.LOOK, glob.bucket, glob.prefix)
+            yield self._pages(asker, glob)
+
+    async def open(self, asker: Asker, bucket: str, key: str) -> ObjectReader:
+        """Returns the reader once the record of the access is as durable as the bucket demands."""
+        request = _request(asker, READ_FILE, Effect.READ, bucket, key)
+        async with self.seam.passing(request):
+            await self._wait_for_rate(asker)
+            reader = await self._open(asker, bucket, key)
+            request.size, request.version = reader.info.size, reader.info.version
+        return reader
+
+    async def open_again(self, asker: Asker, bucket: str, key: str) -> ObjectReader:
+        """Judges the access anew. It has its record already, so only a failure is recorded."""
+        request = _request(asker, READ_FILE, Effect.READ, bucket, key)
+        try:
+            await self.seam.admit(request)
+            return await self._open(asker, bucket, key)
+        except DwError as error:
+            request.fail(error)
+            self.seam.finish(request)
+            raise
+
+    async def _open(self, asker: Asker, bucket: str, key: str) -> ObjectReader:
+        asker.require(Need.READ, bucket, key)
+        try:
+            return await self.objects.open(caller_of(asker, self.clock), bucket, key, deadline=self._deadline())
+        except PermissionDenied as error:  # a query has many files, so the error must say which
+            raise PermissionDenied(error.code, f"{bucket}/{key}: {error.message}", hint=error.hint) from None
+        except InvalidArgument as error:
+            if error.code != "objects.customer_key_needed":
+                raise
+            message = f"{bucket}/{key} is encrypted with a key of its owner (SSE-C), and a query cannot bring one"
+            raise Failure.NOT_SUPPORTED.error(message, hint="copy it with the key, or leave it out") from None
+
+    async def _pages(self, asker: Asker, glob: Glob) -> AsyncGenerator[ListPage, None]:
+        wanted = ListRequest(bucket=glob.bucket, prefix=glob.prefix, delimiter="" if glob.deep else "/")
+        while True:
+            await self._wait_for_rate(asker)
+            caller = caller_of(asker, self.clock, listing_parameters(glob))
+            page = await self.objects.list(caller, wanted, deadline=self._deadline())
+            yield page
+            if not page.truncated:
+                return
+            wanted = replace(wanted, after=page.next_after)
+
+    async def _wait_for_rate(self, asker: Asker) -> None:
+        """Waits as an S3 client would that is told to slow down. The query's time-out ends the wait."""
+        while asker.caller.user:
+            try:
+                await self.keep_rate(asker.caller.user)
+            except Busy as error:
+                await asyncio.sleep(float(error.fields["retry_after_seconds"]))
+            else:
+                return
+
+    def _deadline(self) -> float:
+        return self.clock.monotonic() + STEP_SECONDS
+
+
+def caller_of(asker: Asker, clock: Clock, parameters: Mapping[str, str] | None = None) -> Caller:
+    """Returns the caller as policies must see them now.
+
+    Conditions such as s3:prefix are judged by the parameters of this access, never by those of the query's own URL.
+    """
+    return replace(asker.caller, facts=replace(asker.caller.facts, query=parameters or {}, unix_ms=clock.unix_ms()))
+
+
+def listing_parameters(glob: Glob) -> Mapping[str, str]:
+    """Returns what an S3 client would send for the same listing."""
+    return {"prefix": glob.prefix} if glob.deep else {"prefix": glob.prefix, "delimiter": "/"}
+
+
+def _request(asker: Asker, action: str, effect: Effect, bucket: str, key: str) -> Request:
+    request = asker.request.part(effect, bucket, key)
+    request.action = action
+    return request

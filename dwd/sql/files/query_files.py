@@ -1,0 +1,158 @@
+"""The files of one query: finds them by pattern, and reads ranges of them.
+
+Invariants:
+* All bytes of a file come from the version that `find` saw. Any other version is an error.
+* No bytes are asked for on a judgement of the asker's rights that is older than JUDGED_SECONDS.
+* A file has one record in the trail, made before its first byte. A file that is found but never read has none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import aclosing
+from dataclasses import dataclass, field
+
+from dwd.base.errors import Corrupt, DwError, NotFound, PermissionDenied, Unavailable
+from dwd.base.work import Work
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.ports import ObjectReader
+from dwd.objects.values import ObjectInfo
+from dwd.runtime.files import Buffer
+from dwd.runtime.turns import in_turns
+from dwd.sql.core.catalogue import File
+from dwd.sql.core.errors import Failure
+from dwd.sql.core.globs import Glob, parse_glob
+from dwd.sql.files.passage import Passage
+from dwd.sql.files.yielding import Yielding
+from dwd.sql.ports import Asker
+
+FILES_MAX = 10_000
+LISTED_MAX = 250_000
+"""Keys and folders that the patterns of one query may go through, whether they match or not."""
+OPEN_MAX = 32
+"""Files that a query keeps open. Each holds the rows of up to a thousand blocks."""
+JUDGED_SECONDS = 1.0
+MATCH_STEPS_A_PIECE = 2_000
+_KEY_STEPS = 10
+"""What a key costs beside the work of its pattern, in the steps of `Pattern`."""
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class _Pinned:
+    """A file that `find` has returned."""
+
+    file: File
+    etag: str
+    recorded: bool = False
+    judging: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    def is_same(self, info: ObjectInfo) -> bool:
+        return (self.file, self.etag) == (_file_of(info), info.etag)
+
+
+class QueryFiles:
+    """Implements `dwd.sql.ports.Files`. Its methods also raise what `Passage` raises."""
+
+    def __init__(self, asker: Asker, passage: Passage, yielding: Yielding) -> None:
+        self._asker, self._passage, self._yielding, self._clock = asker, passage, yielding, passage.clock
+        self._pinned: dict[str, _Pinned] = {}
+        self._open: dict[_Pinned, tuple[ObjectReader, float]] = {}
+        """Each reader with the time at which it was judged, the oldest first."""
+        self._listed = 0
+
+    async def find(self, pattern: str) -> tuple[File, ...]:
+        """Raises sql.invalid_read, sql.no_files, sql.too_many_files."""
+        glob = parse_glob(pattern)
+        if glob.rest is None:
+            return (await self._find_one(glob.bucket, glob.prefix),)
+        found: list[File] = []
+        async with self._passage.listing(self._asker, glob) as pages, aclosing(pages):
+            async for page in pages:
+                self._listed += len(page.objects) + len(page.prefixes)
+                if self._listed > LISTED_MAX:
+                    raise Failure.TOO_MANY_FILES.error(f"the patterns go through more than {LISTED_MAX:,} keys")
+                found += await in_turns(self._matching(glob, page.objects))
+        if not found:
+            raise Failure.NO_FILES.error(f"no object matches {pattern[:100]!r}")
+        return tuple(found)
+
+    async def read(self, path: str, offset: int, length: int) -> bytes:
+        """The range ends where the file does. Raises sql.file_changed."""
+        pinned = self._pinned.get(path)
+        if pinned is None or offset < 0:
+            raise PermissionDenied(
+                "sql.file_not_found", "the query asked for bytes that none of its patterns has found"
+            )
+        pieces: list[Buffer] = []
+        end = min(offset + length, pinned.file.size)
+        while offset < end:
+            reader = await self._reader(pinned)
+            try:
+                async with self._yielding.turn(end - offset, query=self) as allowed:
+                    async with aclosing(reader.within(ByteRange(start=offset, end=offset + allowed)).spans()) as spans:
+                        pieces += [piece async for span in spans for piece in span]
+                    offset += allowed
+            except (Corrupt, NotFound, Unavailable):  # blocks go with their object, and that is no damage
+                self._open.pop(pinned, None)
+                await self._reader(pinned)
+                raise
+        return b"".join(pieces)
+
+    async def _find_one(self, bucket: str, key: str) -> File:
+        """A key that is named in full needs no right to list."""
+        if (pinned := self._pinned.get(f"{bucket}/{key}")) is None:
+            judged_at = self._clock.monotonic()
+            reader = await self._passage.open(self._asker, bucket, key)
+            pinned = self._pin(reader.info)
+            self._keep(pinned, reader, judged_at)
+        return pinned.file
+
+    def _matching(self, glob: Glob, listed: Iterable[ObjectInfo]) -> Work[list[File]]:
+        found, steps = [], 0
+        for info in listed:
+            if glob.matches(info.key):
+                found.append(self._pin(info).file)
+            steps += _KEY_STEPS + (glob.rest.steps(info.key) if glob.rest else 0)
+            if steps >= MATCH_STEPS_A_PIECE:
+                steps = 0
+                yield
+        return found
+
+    def _pin(self, info: ObjectInfo) -> _Pinned:
+        """A file that two patterns find stays what it was for the first."""
+        file = _file_of(info)
+        if file.path not in self._pinned and len(self._pinned) >= FILES_MAX:
+            raise Failure.TOO_MANY_FILES.error(f"a query reads at most {FILES_MAX:,} files")
+        return self._pinned.setdefault(file.path, _Pinned(file=file, etag=info.etag))
+
+    async def _reader(self, pinned: _Pinned) -> ObjectReader:
+        async with pinned.judging:
+            now = self._clock.monotonic()
+            if (kept := self._open.get(pinned)) is not None and now - kept[1] < JUDGED_SECONDS:
+                return kept[0]
+            bucket, _, key = pinned.file.path.partition("/")
+            opening = self._passage.open_again if pinned.recorded else self._passage.open
+            try:
+                reader = await opening(self._asker, bucket, key)
+            except NotFound:
+                raise _changed(pinned.file, "deleted") from None
+            self._keep(pinned, reader, now)
+            return reader
+
+    def _keep(self, pinned: _Pinned, reader: ObjectReader, judged_at: float) -> None:
+        pinned.recorded = True
+        self._open.pop(pinned, None)
+        if not pinned.is_same(reader.info):
+            raise _changed(pinned.file, "overwritten")
+        self._open[pinned] = reader, judged_at
+        if len(self._open) > OPEN_MAX:
+            del self._open[next(iter(self._open))]
+
+
+def _file_of(info: ObjectInfo) -> File:
+    return File(path=f"{info.bucket}/{info.key}", size=info.size, modified_unix_ms=info.modified_unix_ms)
+
+
+def _changed(file: File, how: str) -> DwError:
+    return Failure.FILE_CHANGED.error(f"{file.path} was {how} while the query read it")

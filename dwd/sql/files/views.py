@@ -1,0 +1,169 @@
+"""Keeps views in the records of control, and says who sees which.
+
+Invariant: a view tells nobody more than its files would. Its name and pattern are shown only to those who may list
+these keys, and its columns only to those who may also read them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, replace
+from functools import lru_cache
+
+from dwd.access.actions import Action
+from dwd.access.token_scopes import Need
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
+from dwd.base.json_form import to_json
+from dwd.base.units import KIB
+from dwd.classification.auditing import is_regulated
+from dwd.compliance.guards import is_under_a_framework
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.events import record
+from dwd.meta.records import CALL_SECONDS, Records
+from dwd.objects.ports import Objects
+from dwd.sql.core.catalogue import View
+from dwd.sql.core.formats import Format, format_of
+from dwd.sql.core.globs import Glob, parse_glob
+from dwd.sql.files.passage import caller_of, listing_parameters
+from dwd.sql.ports import Asker
+from dwd.validation.fields import Refusal, TextField, declare
+from dwd.validation.rules import form, length
+
+KIND = "sql.view"
+VIEWS_MAX = 200
+VIEWS_BYTES_MAX = 384 * KIB
+"""All views together fit the one page of records that a query reads from this node's copy of control."""
+COLUMNS_BYTES_MAX = 32 * KIB
+"""A view that has more is kept without its columns."""
+
+VIEW_NAME = declare(
+    TextField(
+        name="sql.view",
+        about="The name of a view of files.",
+        rules=(length(1, 63), form("a-z, 0-9 and '_', beginning with a letter", r"[a-z][a-z0-9_]*")),
+        refusal=Refusal(code="sql.invalid_name"),
+    )
+)
+VIEW_COMMENT = declare(
+    TextField(
+        name="sql.view-comment",
+        about="What a view of files is about.",
+        rules=(length(0, 200), form("one line without control characters", r"[^\x00-\x1f\x7f-\x9f]*")),
+        refusal=Refusal(code="sql.invalid_comment"),
+    )
+)
+_glob = lru_cache(maxsize=VIEWS_MAX)(parse_glob)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeptView:
+    view: View
+    created_by: str
+    created_unix_ms: int
+
+
+def new_view(name: str, pattern: str, said_format: str, comment: str, *, taken: Collection[str]) -> View:
+    """Returns the view without columns. `taken` are the names of system tables. Raises InvalidArgument."""
+    VIEW_NAME.check(name)
+    VIEW_COMMENT.check(comment)
+    if name in taken or name.startswith("pg_"):
+        raise InvalidArgument("sql.invalid_name", f"{name} is kept for a system table", hint="choose another name")
+    parse_glob(pattern)
+    found = next((one for one in Format if one == said_format), None) if said_format else format_of(pattern)
+    if found is None:
+        message = f"there is no format {said_format[:20]!r}" if said_format else "the pattern does not tell the format"
+        raise InvalidArgument("sql.invalid_read", message, hint="say --format parquet, csv or json")
+    return View(name=name, pattern=pattern, format=found.value, comment=comment)
+
+
+class Views:
+    """One for each node. Its methods raise what `Records` raises."""
+
+    def __init__(self, meta: MetaClient, objects: Objects, clock: Clock) -> None:
+        self._meta, self._objects, self._clock = meta, objects, clock
+        self._records = Records(KIND, KeptView, meta=meta, clock=clock)
+
+    async def all(self) -> list[KeptView]:
+        return [kept.value async for kept in self._records.each()]
+
+    async def find(self, name: str) -> KeptView:
+        """Raises NotFound."""
+        if (kept := await self._records.find(name)) is None:
+            hint = "`dwctl sql table list` shows them"
+            raise NotFound("sql.no_such_view", f"there is no view {name[:64]!r}", hint=hint)
+        return kept.value
+
+    async def create(self, view: View, *, replacing: bool, by: str) -> KeptView:
+        """Raises AlreadyExists, and InvalidArgument where there is no room."""
+        if len(to_json(view)) > COLUMNS_BYTES_MAX:
+            view = replace(view, columns=())
+        made = KeptView(view=view, created_by=by, created_unix_ms=self._clock.unix_ms())
+        kept = [made, *(one for one in await self.all() if one.view.name != view.name)]
+        if len(kept) > VIEWS_MAX or sum(len(to_json(one)) for one in kept) > VIEWS_BYTES_MAX:
+            message = f"a cluster keeps at most {VIEWS_MAX} views, of {VIEWS_BYTES_MAX // KIB} KiB in all"
+            raise InvalidArgument("sql.too_many_views", message, hint="`dwctl sql table drop` makes room")
+        try:
+            await self._records.put(view.name, made, expected=None if replacing else ABSENT)
+        except Conflict as error:
+            if error.code != "meta.record_changed":
+                raise
+            hint = "--replace puts this one in its place"
+            raise AlreadyExists("sql.view_exists", f"there is a view {view.name} already", hint=hint) from None
+        await self._tell("created", view, by)
+        return made
+
+    async def drop(self, name: str, *, by: str) -> None:
+        """Queries that have begun keep the view. Raises NotFound."""
+        kept = await self.find(name)
+        if await self._records.remove(name):
+            await self._tell("dropped", kept.view, by)
+
+    async def visible(self, asker: Asker, in_scope: Callable[[str], bool]) -> tuple[View, ...]:
+        """Returns the views of an asker's catalogue, by this node's copy of control. `in_scope` judges buckets."""
+        found = []
+        for kept in self._records.known(self._meta.view):
+            view, glob = kept.value.view, _glob(kept.value.view.pattern)
+            if in_scope(glob.bucket) and await self._may_find(asker, glob):
+                found.append(await self.as_seen(asker, view))
+            await asyncio.sleep(0)  # policies take time to judge, and nothing above need have waited
+        return tuple(found)
+
+    async def as_seen(self, asker: Asker, view: View) -> View:
+        """Takes the columns away where they are not the asker's to see.
+
+        Their names come from the contents. In a regulated bucket they are told only by a query, which leaves a record.
+        """
+        glob, control = _glob(view.pattern), self._meta.view
+        regulated = is_regulated(control, glob.bucket) or is_under_a_framework(control, glob.bucket)
+        return view if not regulated and await self._may(asker, Need.READ, glob) else replace(view, columns=())
+
+    async def _may_find(self, asker: Asker, glob: Glob) -> bool:
+        return await self._may(asker, Need.LOOK, glob) or (not glob.rest and await self._may(asker, Need.READ, glob))
+
+    async def _may(self, asker: Asker, need: Need, glob: Glob) -> bool:
+        """Judges the prefix of the pattern, as if it were a key. It looks at no object."""
+        if self._meta.view.bucket(glob.bucket) is None:  # asking would go to control's leader, for every query
+            return asker.role is not None and need is Need.LOOK
+        listing = need is Need.LOOK
+        try:
+            asker.require(need, glob.bucket, glob.prefix)
+            await self._objects.bucket(
+                caller_of(asker, self._clock, listing_parameters(glob) if listing else None),
+                glob.bucket,
+                action=Action.LIST_BUCKET if listing else Action.GET_OBJECT,
+                key=None if listing else glob.prefix,
+                deadline=self._clock.monotonic() + CALL_SECONDS,
+            )
+        except (PermissionDenied, NotFound):
+            return False
+        return True
+
+    async def _tell(self, what: str, view: View, by: str) -> None:
+        about = (subjects.view(view.name), subjects.bucket(_glob(view.pattern).bucket))
+        event = RecordEvent(kind=f"sql.view.{what}", text=f"The view {view.name} was {what}", about=about, by=by)
+        await record(self._meta, event, deadline=self._clock.monotonic() + CALL_SECONDS)

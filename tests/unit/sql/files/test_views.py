@@ -1,0 +1,79 @@
+"""Keeping views, and who sees which."""
+
+from __future__ import annotations
+
+import pytest
+
+from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
+from dwd.meta.core.control.rows import Role
+from dwd.sql.core.answers import Column
+from dwd.sql.core.catalogue import View
+from dwd.sql.files import views as module
+from dwd.sql.files.views import Views, new_view
+from dwd.sql.ports import Asker
+from tests.twins.meta_nodes import CLOCK
+from tests.unit.sql.files.conftest import OWNER, Lake, operator, user
+
+
+def view(name: str, pattern: str, columns: int = 1) -> View:
+    return View(name=name, pattern=pattern, format="csv", columns=(Column(name="salary", type="BIGINT"),) * columns)
+
+
+@pytest.mark.parametrize(
+    ("name", "pattern", "said", "comment"),
+    [
+        ("objects", "bkt/*.csv", "", ""),
+        ("pg_class", "bkt/*.csv", "", ""),
+        ("Objects", "bkt/*.csv", "", ""),
+        ('a"b', "bkt/*.csv", "", ""),
+        ("v", "/etc/*.csv", "", ""),
+        ("v", "bkt/*", "", ""),
+        ("v", "bkt/*.csv", "xml", ""),
+        ("v", "bkt/*.csv", "", "\x1b[2J"),
+    ],
+)
+def test_view_is_refused_when_something_is_wrong(name: str, pattern: str, said: str, comment: str) -> None:
+    assert new_view("v", "bkt/*.csv.gz", "", "", taken={"objects"}).format == "csv"
+    with pytest.raises(InvalidArgument):
+        new_view(name, pattern, said, comment, taken={"objects"})
+
+
+async def test_views_are_bounded_and_replaced_only_on_request(lake: Lake, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "VIEWS_MAX", 1)
+    views = Views(lake.node.meta, lake.node.service, CLOCK)
+    await views.create(view("a", "bkt/1"), replacing=False, by="op")
+    with pytest.raises(AlreadyExists):
+        await views.create(view("a", "bkt/2"), replacing=False, by="op")
+    with pytest.raises(InvalidArgument, match="too_many_views"):
+        await views.create(view("b", "bkt/2"), replacing=False, by="op")
+    await views.create(view("a", "bkt/3", columns=2_000), replacing=True, by="op")
+    assert (await views.find("a")).view == view("a", "bkt/3", columns=0)
+    await views.drop("a", by="op")
+    with pytest.raises(NotFound):
+        await views.drop("a", by="op")
+
+
+async def test_view_tells_no_more_than_its_files_would(lake: Lake, monkeypatch: pytest.MonkeyPatch) -> None:
+    views = Views(lake.node.meta, lake.node.service, CLOCK)
+    patterns = {
+        "closed": "bkt/closed/*",
+        "exact": "bkt/open/k",
+        "gone": "old/*",
+        "listed": "bkt/l/*",
+        "open": "bkt/open/*",
+    }
+    for name, pattern in patterns.items():
+        await views.create(view(name, pattern), replacing=False, by="op")
+
+    async def seen(asker: Asker, *, in_scope: bool = True) -> str:
+        found = await views.visible(asker, lambda _: in_scope)
+        return " ".join(one.name.upper() if one.columns else one.name for one in found)
+
+    assert await seen(OWNER) == "CLOSED EXACT LISTED OPEN"
+    assert await seen(operator(Role.AUDITOR)) == "closed exact gone listed open"
+    assert await seen(operator(Role.OPERATOR), in_scope=False) == ""
+    assert await seen(user("ann")) == ""
+    await lake.allow_ann(get="open/*", prefix="l/*")
+    assert await seen(user("ann")) == "EXACT listed"
+    monkeypatch.setattr(module, "is_regulated", lambda _view, _bucket: True)
+    assert await seen(OWNER) == "closed exact listed open"
