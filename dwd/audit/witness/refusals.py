@@ -62,7 +62,7 @@ class RefusalCounts:
             return None
         for name, text in zip(NAMES, names_of(request), strict=True):
             if (kept := getattr(common, name)) and kept != text:
-                tally.common = replace(tally.common, **{name: ""})  # type: ignore[arg-type]
+                tally.common = common = replace(common, **{name: ""})  # type: ignore[arg-type]
         return None
 
     def close(self) -> list[Act]:
