@@ -56,7 +56,7 @@ _PIECES_MAX = 10
 _BARE_OPERAND = re.compile(r"[\w ]{0,40}[\uff01-\uff20].{0,1024}|\S{8,1024}")  # the first has full-width signs
 OPERANDS_MAX = 200
 # Scanners put a dash or four random letters behind the sign of a comment. What follows is the application's own text.
-_COMMENT = r"(?:--|\#|/\*|\x00)[-+ \t]{0,8}(?:(?![A-Z]?[a-z]{3,4}\b)[A-Za-z]{4}\b)?"
+_COMMENT = r"(?:--|\#|/\*|\x00)[-+ \t]{0,8}(?:(?![A-Z]?[a-z]{3,4}\b|[A-Z]{4})[A-Za-z]{4}\b)?"
 _NEXT_CLAUSE = r"(?i:(?:and|or) [\w.(]{1,80} ?(?:[=<>!]|(?:like|in|is|not)\b)|order by\b|group by\b|limit \d)"
 _SAYS_NOTHING = re.compile(rf"{_COMMENT}(?:[-;\x00\s]*+$|\))")
 _HIDES_CLAUSE = re.compile(rf"{_COMMENT} ?{_NEXT_CLAUSE}")
@@ -162,14 +162,16 @@ def _verdict(left: Token, sign: Token, right: Token) -> str:
     if left.kind is Kind.NUMBER:
         scanner = min(len(one), len(other)) >= _PROBE_DIGITS
     else:
-        scanner = len(one) == len(other) or other == f"{one}%"
+        scanner = len(one.rstrip("%")) == len(other.rstrip("%"))
     if scanner and (left.end == sign.start or sign.kind is Kind.WORD):
         return "PROBE"
     return "SAME" if holds else "OTHER"
 
 
 def _is_template(code: Sequence[Token], index: int) -> bool:
-    """Dashboards write (region = '$region' OR '$region' = 'All'), and put the variable's value in both places."""
+    """Dashboards paste variables: (region = '$region' OR '$region' = 'All'), or CASE WHEN '$unit' = 'day'."""
+    if code[index].kind is Kind.STRING and code[index - 1].word == "when":
+        return True
     left, right = _content(code[index]), _content(code[index + 2])
     if left.lower() in _EVERYTHING or right.lower() in _EVERYTHING:
         return True

@@ -35,7 +35,7 @@ _ARITHMETIC = rf"{_OPEN}{_LITERAL}{_CLOSE}(?:[-+*/%&|^] {_OPEN}{_LITERAL}{_CLOSE
 _CONSTANT_TEST = rf"{_ARITHMETIC}{_COMPARED}{_ARITHMETIC}(?:and N )?"
 _CONSTANT = rf"(?:{_OPEN}(?:TRUE |FALSE |SAME |OTHER |PROBE )|{_CONSTANT_TEST})"
 _JOINED = r" (?:and |or |xor |having |where |rlike |\|\| )(?:not |! )?"
-_UNION = rf"union (?:all |distinct )?{_OPEN}select "
+_UNION = rf"union (?:all |distinct )?{_OPEN}select (?:all |distinct |top N )?"
 _PASTED_UNION = rf"{_COMPARED}{_OPEN}(?:- )?{_VALUE_ENDS}{_UNION}"
 _SERVER = (
     r"(?:@ @ \w+ |(?:version|user|database|schema|db_name|user_name|current_database|system_user|sqlite_version) \( \) "
@@ -64,9 +64,10 @@ _ANYWHERE: dict[Technique, tuple[str, ...]] = {
     Technique.TIME: (
         r"[^.] (?:sleep|pg_sleep|sleep_ms) \( (?:N \) (?:$|[^.])|N [-*] |\( |if |case )",
         r" benchmark \( N , \w+ \( ",
-        r" waitfor (?:delay|time) S ",
+        r" waitfor (?:delay|time) [S@]",
         r" (?:dbms_pipe \. receive_message|(?:dbms_lock|user_lock|dbms_session) \. sleep|randomblob) \( ",
-        r" count \( \* \) from (?:(?:all_users|sysusers) (?:as )?\w+ , ){2}",
+        r" (?:sleepeachrow|regexp_substring \( repeat) \( ",
+        r" (?:(?:and|or) N = \(|;) select count \( \* \) from (?:\S+ (?:\. \S+ )?(?:as )?\w+ , ){2}",
         r" (?:and|or) N = \( select count \( \* \) from generate_series \( N , N \) \) ",
     ),
     Technique.ERROR: (
@@ -86,7 +87,7 @@ _ANYWHERE: dict[Technique, tuple[str, ...]] = {
 _IN_TEXT: dict[Technique, tuple[str, ...]] = {
     Technique.TAUTOLOGY: (
         rf" (?:S |N |Q |HEX |null ){_CLOSE}(?:or |\|\| ){_OPEN}(?:TRUE |SAME |PROBE |not {_OPEN}FALSE )",
-        rf" {_VALUE_ENDS}(?:and|or|xor|having|where) (?:not )?{_OPEN}PROBE {_CLOSE}(?:$|[^o)])",
+        rf"\S (?:and|or|xor|having|where) (?:not )?{_OPEN}PROBE {_CLOSE}(?:$|[^o)])",
         rf" {_VALUE_ENDS}or N {_CLOSE}(?:$|and |order |limit )",
         rf" {_VALUE_ENDS}or {_OPEN}N (?:in \( N \) |between N and N |is not null )",
         rf" {_VALUE_ENDS}or N (?:[-+*/%] N )+{_COMPARED}N ",
@@ -115,17 +116,26 @@ _IN_VALUE: dict[Technique, tuple[str, ...]] = {
         rf"{_JOINED}{_OPEN}(?:TRUE |FALSE |N |S ){_CLOSE}(?:; )?CUT ",
         rf"{_JOINED}{_OPEN}(?:exists \( |{_LITERAL}{_COMPARED}{_OPEN}|(?:{_PEEK}{_OPEN})+)?select \S+ ",
         rf"^ S {_CLOSE}(?:and|or) {_OPEN}(?:\w+ (?:\. \w+ )?{_COMPARED}{_OPEN}{_LITERAL}|{_PEEK})",
-        rf"^ N {_CLOSE}(?:and|or) {_OPEN}\w+ {_ANY}*{_COMPARED}{_ANY}+CUT ",
+        rf"^ N {_CLOSE}(?:and|or|where) {_ANY}+(?:{_COMPARED}|\( ){_ANY}+CUT ",
+        rf"^ S {_CLOSE}(?:and|or|xor|where|like|[+*/%=<>|&^]|\|\|) {_ANY}*(?:N |S |\) |TRUE |FALSE )CUT ",
+        rf"^ (?:S|N) {_CLOSE}(?:[-+*/%] {_OPEN}(?:- )?N {_CLOSE})+or {_OPEN}TRUE ",
         rf"^ S {_CLOSE}(?:or|and) N (?:or|and) S ",
     ),
     Technique.STACKED: (rf" ; (?:{_WRITE}|select {_ANY}*(?:\( |from |CUT )|(?:if|begin) {_ANY}+CUT )",),
     Technique.UNION: (
-        rf"(?:^ (?:\w+ )?| {_VALUE_ENDS}){_UNION}(?:[NS*@(]|null |HEX |CHAR |\w+ (?:[,(.]|from |\|\| ))",
+        rf"(?:^ (?:\w+ )?| {_VALUE_ENDS}){_UNION}(?:[NS*@(]|null |HEX |CHAR |- |\w+ (?:[,(.]|from |as |\|\| ))",
         rf"^ (?:S|N) {_CLOSE}(?:order|group) by (?:N |\w+ {_ANY}*CUT )",
     ),
     Technique.ERROR: (rf"^ S {_CLOSE}(?:\|\||\+) \( select ", rf"{_JOINED}{_ANY}*{_SERVER}"),
 }
 
+# No sentence has these, so they count however the value begins.
+_UNMISTAKABLE: dict[Technique, tuple[str, ...]] = {
+    Technique.TAUTOLOGY: (rf" (?:and|or|where|when|\w+ \() {_OPEN}PROBE ",),
+    Technique.UNION: (rf" {_UNION}(?:{_LITERAL}, )*{_LITERAL}CUT ",),
+}
+
+UNMISTAKABLE = Signatures(_UNMISTAKABLE)
 IN_TEXT = Signatures(_ANYWHERE, _IN_TEXT)
 BESIDE_DATA = Signatures(_BESIDE_DATA)
 IN_VALUE = Signatures(_ANYWHERE, _IN_VALUE)

@@ -27,6 +27,7 @@ VALUES_CHARACTERS_MAX = 128 << 10
 _QUERIES = (" select ", " with ", " from ", " ( ")
 _SENTENCE_TOKENS = 8
 _PROSE_WORDS = 3
+_OTHER_CLOSINGS = re.compile(r"^\w*+(?:`|\]|\$\$|\*/)")
 _PLAIN = re.compile(r"[\w./:@-]*+")
 
 
@@ -76,9 +77,9 @@ def _in_plain_value(text: str) -> set[Technique]:
         return set()
     for fragment in _pasted(text):
         shape = shape_of(fragment, VALUE_TOKENS_MAX)
-        if not signatures.BREAKS_OUT.search(shape.text) or _is_prose(shape.text):
-            continue
-        found = signatures.IN_VALUE.found_in(shape.text)
+        breaks_out = signatures.BREAKS_OUT.search(shape.text) and not _is_prose(shape.text)
+        found = signatures.UNMISTAKABLE.found_in(shape.text)
+        found |= signatures.IN_VALUE.found_in(shape.text) if breaks_out else set()
         if signatures.ONLY_CUTS.search(shape.text) or (found and shape.disguised):
             found.add(Technique.COMMENT)
         if found:
@@ -87,13 +88,15 @@ def _in_plain_value(text: str) -> set[Technique]:
 
 
 def _pasted(text: str) -> Iterator[str]:
-    """Yields what a parser would see of the value in the place of a number, in single quotes and in double quotes."""
+    """Yields what a parser would see of the value in the place of a number, and inside each kind of quotes."""
     yield text.removeprefix("-")
     if "'" in text:
         yield "'" + text
     if '"' in text:
         # Other databases take double quotes for strings.
         yield "'' " + text.partition('"')[2].replace('"', "'")
+    if closing := _OTHER_CLOSINGS.search(text):
+        yield "'' " + text[closing.end() :]
 
 
 def _is_prose(shape: str) -> bool:
