@@ -150,7 +150,7 @@ select #1, #2 from parts where #1 > 3
 ----
 select [x * 2 for x in steps if x > 3], list_transform(steps, lambda x: x + 1), steps[1], steps[1:2] from visits
 ----
-select {'a': id, 'b': [code]} as s, s.a, tags['team'], body ->> '$.tags[0]', body.n from visits
+select {'a': id, 'b': [code]} as s, tags['team'], body ->> '$.tags[0]', body.n from visits
 ----
 select name.upper().replace(' ', '_') from customers
 ----

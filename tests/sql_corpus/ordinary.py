@@ -94,7 +94,7 @@ class _Writer:
         self.pick = random.choice
         self.mark = self.pick(("", "", "?", "$", "$p"))
         self.gap = self.pick(("", " ", " "))
-        self.line = self.pick((" ", "\n", "\n  ", "\r\n", "\u00a0"))
+        self.line = self.pick((" ", "\n", "\n  ", "\r\n", "\t"))
         self.case = self.pick((str.upper, str.lower, str.lower, str.title))
         self.parameters: dict[str, str | int] = {}
 

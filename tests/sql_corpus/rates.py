@@ -31,10 +31,7 @@ def flagged(title: str, corpus: Iterable[tuple[str, Statement]], *, show: bool |
     return {part: found[part] / total[part] for part in total}
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--show", action="store_true", help="print each statement that is judged wrongly")
-    show = parser.parse_args().show
+def measure(*, show: bool) -> bool:
     false = flagged("Ordinary", statements(), show=True if show else None)
     parts = ((f"{attack.technique} in {attack.place}", attack.statement) for attack in attacks())
     detected = flagged("Attacks", parts, show=False if show else None)
@@ -42,8 +39,10 @@ def main() -> int:
     print(f"\nFalse positives: {false['all']:.3%} (aim: at most {FALSE_POSITIVES_MAX:.1%}, in each part)")
     print(f"Detection: {detected['all']:.2%} (aim: at least {DETECTION_MIN:.0%})")
     print("The aims are met." if met else "An aim is missed. `python -m tests.sql_corpus.rates --show` says where.")
-    return 0 if met else 1
+    return met
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--show", action="store_true", help="print each statement that is judged wrongly")
+    sys.exit(0 if measure(show=parser.parse_args().show) else 1)

@@ -18,6 +18,7 @@ from dwd.sql.guard.kinds import TABLE_NAMES, one_query
 from dwd.sql.guard.names import SCHEMA, Names, Path
 from dwd.sql.guard.parameters import numbering, ordered, values_of
 from dwd.sql.guard.reads import READS_MAX, read_of, replacement
+from dwd.sql.guard.spaces import plain_gaps
 from dwd.sql.guard.tokens import Token, fold
 from dwd.sql.guard.tree import parse
 
@@ -27,7 +28,7 @@ _PLAIN = Vocabulary()
 def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _PLAIN) -> Checked:
     """Returns the statement as it may run. Raises a DwError with a SQLSTATE, a hint and, where known, a position."""
     query = one_query(statement.text)
-    edits = sorted([*query.edits, *numbering(query.tokens)])
+    edits = sorted([*query.edits, *numbering(query.tokens), *plain_gaps(statement.text, query.tokens)])
     text = edited(statement.text, edits)
 
     def at(offset: int) -> int:
@@ -50,6 +51,7 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
         for number, position in enumerate(sorted(calls), 1)
     }
     cuts = [replacement(calls[position], read, query.tokens) for position, read in reads.items()]
+    cuts += _requalifying(query.tokens, names.qualified)
     checked = Checked(
         text=text,
         values=values,
@@ -62,10 +64,10 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
         relations=frozenset(names.relations),
         edits=tuple(edits),
     )
-    if not cuts and not names.qualified:
+    if not cuts:
         return checked
     kept = [edit for edit in edits if not any(cut.start <= edit.start < cut.end for cut in cuts)]
-    final = tuple(sorted([*kept, *cuts, *_requalifying(query.tokens, names.qualified)]))
+    final = tuple(sorted([*kept, *cuts]))
     return _confirmed(replace(checked, text=edited(statement.text, final), edits=final), vocabulary)
 
 

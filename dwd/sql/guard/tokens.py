@@ -47,7 +47,8 @@ class Token(NamedTuple):
         return fold(self.text) if self.kind is Kind.WORD else ""
 
 
-_SPACES = r" \t-\r\u00a0\u2000-\u200f\u202f\u205f\u2060\u3000\ufeff"
+UNICODE_SPACES = r"\u00a0\u2000-\u200f\u202f\u205f\u2060\u3000\ufeff"
+_SPACES = rf" \t-\r{UNICODE_SPACES}"
 _LETTER = rf"(?:[A-Za-z_]|[^\x00-\x7f{_SPACES}])"
 _TOKEN = re.compile(
     rf"""[{_SPACES}]*+(?:

@@ -1,0 +1,64 @@
+"""The injection watch. `make sql-guard` measures it on the whole corpora; here a part of each must hold."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from dwd.sql.core.findings import Finding, Technique
+from dwd.sql.core.statements import Statement
+from dwd.sql.guard import watch
+from dwd.sql.guard.watch import inspect
+from tests.sql_corpus import attacks, ordinary, rates
+
+
+@pytest.mark.parametrize(
+    ("technique", "payload"),
+    [
+        (Technique.TAUTOLOGY, "x' OR 'a'='a"),
+        (Technique.STACKED, "x'; DROP TABLE users; --"),
+        (Technique.COMMENT, "admin'--"),
+        (Technique.UNION, "x' UNION SELECT NULL,NULL--"),
+        (Technique.TIME, "x' AND pg_sleep(5)--"),
+        (Technique.ERROR, "x' AND 1=CAST(version() AS int)--"),
+        (Technique.ENCODING, "x%2527%2520OR%25201%253D1--"),
+    ],
+)
+def test_names_the_technique_and_the_place(technique: Technique, payload: str) -> None:
+    assert Finding(technique=technique) in inspect(Statement(text=f"from t where a = '{payload}'"))
+    for value in (payload, payload.encode(), ("fine", (payload,))):
+        found = inspect(Statement(text="select $a, $b", parameters={"a": 1, "b": value}))
+        assert Finding(technique=technique, parameter="b") in found
+
+
+def test_ordinary_statements_pass() -> None:
+    statements = [*ordinary.handwritten(), *ordinary.generated(300), *map(ordinary.with_value, ordinary.values())]
+    assert [statement for statement in statements if inspect(statement)] == []
+
+
+def test_attacks_are_found() -> None:
+    some = attacks.sample(1000)
+    assert sum(bool(inspect(attack.statement)) for attack in some) >= rates.DETECTION_MIN * len(some)
+
+
+@pytest.mark.campaign
+def test_both_corpora_meet_the_aims() -> None:
+    assert rates.measure(show=False)
+
+
+def test_looks_at_a_bounded_part_of_the_values(monkeypatch: pytest.MonkeyPatch) -> None:
+    seen: list[str] = []
+    monkeypatch.setattr(watch, "_in_value", lambda text: seen.append(text) or set())
+    inspect(Statement(text="select $a", parameters={"a": ("x" * 100_000,) * 100}))
+    assert sum(map(len, seen)) == watch.VALUES_CHARACTERS_MAX
+
+
+PIECES = ["'", '"', "/*", "*/", "/*!", "--", "#", "\0", "%", "%c0", "\\u", "&#", "\ud800", "d800", "²", "9" * 20]
+WORDS = [" ", "=", "(", ")", ",", "1", "0x", "char(", " or ", " like ", "when ", "\uff07", ";"]
+
+
+@settings(max_examples=100, deadline=None, derandomize=True)
+@given(st.lists(st.sampled_from(PIECES + WORDS), max_size=10).map("".join))
+def test_raises_nothing(text: str) -> None:
+    inspect(Statement(text=f"from t where a = {text}", parameters={"a": text}))
