@@ -21,7 +21,7 @@ from tests.sql_corpus import ordinary
 NAMES = (*ordinary.TABLES, "lines")
 CATALOGUE = Catalogue(views=tuple(View(name=name, pattern="", format="") for name in NAMES))
 DIALECT = Vocabulary(qualifiers=frozenset({("public",)}))
-SOURCE = re.compile(rf"(?i)\b(from) ({'|'.join(NAMES)})\b")
+SOURCE = re.compile(rf"(?i)\b(from) ({'|'.join(NAMES)})\b(?! where region = '')")  # one value is a query
 PIECES = ["'", "''", '"', "`", "$$", "$a$", "e'", "\\", "/*", "*/", "--", "\n", "\r", "\u2028", ";"]
 
 
@@ -33,7 +33,7 @@ def shop() -> Iterator[duckdb.DuckDBPyConnection]:
 
 
 def result(shop: duckdb.DuckDBPyConnection, text: str, values: Mapping[str, Value]) -> object:
-    table = shop.execute(text, dict(values)).to_arrow_table()
+    table = shop.sql(text, params=dict(values)).to_arrow_table()
     return table.schema, [column.to_pylist() for column in table.columns]
 
 

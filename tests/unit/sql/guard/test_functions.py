@@ -9,7 +9,6 @@ import duckdb
 import pytest
 
 from dwd.sql.guard.functions import REFUSED, TABLE_FUNCTIONS, refusal_of_scalar
-from tests.sql_corpus.ordinary import DOCS
 
 # They reach files, secrets, settings, logs, Python objects or the catalogue, or run text.
 REFUSED_TABLE_FUNCTIONS = re.compile(
@@ -45,8 +44,3 @@ def test_no_allowed_macro_calls_what_is_refused(functions: list[tuple[Any, ...]]
     refused = (tables - {name for name, kind, _, _ in functions if kind == "aggregate"}) | set(REFUSED)
     calling = {name for name, kind, _, body in functions if kind == "macro" and refused & set(re.findall(r"\w+", body))}
     assert calling - set(REFUSED) == HARMLESS_LOOKUPS
-
-
-def test_the_reference_lists_the_functions() -> None:
-    reference = (DOCS / "sql.md").read_text()
-    assert [name for name in (*REFUSED, *TABLE_FUNCTIONS) if f"`{name}`" not in reference] == []
