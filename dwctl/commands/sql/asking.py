@@ -57,7 +57,7 @@ def ask(client: AdminClient, sink: Output, wishes: Wishes, text: str) -> None:
             summary = _print(client.stream(begin, request, seconds=CALL_SECONDS), printer, sink)
     except DwError as error:
         printer.break_off()
-        raise error if sink.form in DOCUMENTS else _for_people(error, text) from None
+        raise error if sink.form in DOCUMENTS else for_people(error, text) from None
     except KeyboardInterrupt:
         printer.break_off()
         sink.interrupted("the query was cancelled")
@@ -112,7 +112,7 @@ class _Bar:
         return lambda text, share: display.update(task, description=text, completed=share, total=1 if share else None)
 
 
-def _for_people(error: DwError, text: str) -> DwError:
+def for_people(error: DwError, text: str) -> DwError:
     """Returns the error with the line that it is about. A message may quote data, which must not steer the terminal."""
     lines = [escaped(line) for line in error.message.splitlines()]
     position = error.fields.get("position")

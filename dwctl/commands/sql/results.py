@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_pb2
 
 NULL = "NULL"
-INCOMPLETE = b"error: the result is not complete\n"
+INCOMPLETE = "error: the result is not complete\n"
 TABLE_ROWS_MAX = 1_000
 """A terminal gets a longer result as several tables."""
 _NUMBER = re.compile(r"U?(TINY|SMALL|BIG|HUGE)INT|U?INTEGER|BIGNUM|FLOAT|DOUBLE|DECIMAL\([\d, ]+\)")
@@ -35,7 +35,7 @@ class Printer:
     """The base of all forms. It asks the node for `encoding`."""
 
     encoding = "json"
-    _broken_end = b""
+    _broken_end = ""
 
     def __init__(self, sink: Output) -> None:
         self._sink = sink
@@ -54,7 +54,7 @@ class Printer:
     def break_off(self) -> None:
         """Spoils what was printed of a result that is not complete, for readers who do not see the exit code."""
         if self._begun and not sys.stdout.isatty():
-            print_bytes(self._broken_end)
+            print_exact(self._broken_end, end="")
 
 
 def printer_for(sink: Output, *, arrow: bool, plan: bool) -> Printer:
@@ -67,11 +67,12 @@ def printer_for(sink: Output, *, arrow: bool, plan: bool) -> Printer:
 
 class _Arrow(Printer):
     encoding = "arrow"
-    _broken_end = BROKEN_END
 
     def add(self, data: bytes) -> None:
-        self._begun = True
         print_bytes(data)
+
+    def break_off(self) -> None:
+        print_bytes(BROKEN_END)
 
 
 class _Plan(Printer):
@@ -104,7 +105,7 @@ class _Lines(Printer):
 
 class _Csv(_Lines):
     encoding = "csv"
-    _broken_end = b'"' + INCOMPLETE  # a quote that never closes
+    _broken_end = f'"{INCOMPLETE}'  # a quote that never closes
 
 
 class _Json(_Lines):

@@ -52,6 +52,8 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 from dwd.runtime.workers import WorkerRunner
 from dwd.security.authority import AUTHORITY_DAYS, create_authority
+from dwd.sql.core import findings as sql_findings
+from tests.twins import sql_service
 from tests.twins.advisory_sources import osv
 from tests.twins.alert_bench import Bench
 from tests.twins.memory_trail import MemoryTrail
@@ -110,6 +112,17 @@ async def test_findings_alert_for_a_quarter_of_an_hour_and_notes_do_not(alerts: 
         await alerts.record(MINUTE, 1, partial(find, detector, Answer.LOCK))
         assert (await alerts.fires(rule)).labels == (("detector", detector),)
         await alerts.resolves(rule, lambda: None, more_seconds=15 * MINUTE)
+
+
+@proves("SqlInjectionSeen")
+async def test_suspicious_query_alerts_for_a_quarter_of_an_hour(alerts: Bench) -> None:
+    node = sql_service.Node(CLOCK)
+    found = (sql_findings.Finding(technique=sql_findings.Technique.UNION),)
+    await alerts.record(MINUTE, 1, lambda: None)
+    await alerts.is_quiet("SqlInjectionSeen")
+    await alerts.record(MINUTE, 1, partial(node.suspicions.report, node.asker().request, found, refused=True))
+    assert (await alerts.fires("SqlInjectionSeen")).labels == (("technique", "union"),)
+    await alerts.resolves("SqlInjectionSeen", lambda: None, more_seconds=15 * MINUTE)
 
 
 @proves("GroupsWithoutLeader", "ReplicaBroken")

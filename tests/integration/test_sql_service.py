@@ -1,0 +1,100 @@
+"""Queries through dwctl and REST on the shared cluster: what other nodes, the trail and the events learn of them."""
+
+from __future__ import annotations
+
+import json
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any
+
+import pytest
+
+from tests.integration.harness import Cluster, until
+
+ENDLESS = "select sum(hash(range)) from range(1000000000000)"
+
+
+def call(cluster: Cluster, node: str, token: str, path: str, body: object = None) -> Any:
+    """Returns the document, which may be a problem."""
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    data = None if body is None else json.dumps(body).encode()
+    request = urllib.request.Request(f"http://{cluster.node(node)['admin']}/api/v1/sql{path}", data, headers)
+    try:
+        with urllib.request.urlopen(request, timeout=60) as answer:
+            return json.load(answer)
+    except urllib.error.HTTPError as error:
+        with error:
+            return json.load(error)
+
+
+@pytest.fixture
+def tokens(cluster: Cluster) -> Iterator[list[dict[str, Any]]]:
+    """An auditor's and a backup operator's."""
+    made = [cluster.dwctl("token", "create", "sql", "--role", role).good().json for role in ("auditor", "backup")]
+    for node in ("n1", "n2"):
+        until("the tokens", lambda node=node: "charges" in call(cluster, node, made[-1]["secret"], "/usage"))  # type: ignore[misc]
+    yield made
+    for token in made:
+        cluster.dwctl("token", "revoke", token["secret"].split("_")[1], "--yes")
+
+
+def test_query_is_seen_cancelled_and_audited_from_other_nodes(cluster: Cluster, tokens: list[dict[str, Any]]) -> None:
+    auditor, backup = (token["secret"] for token in tokens)
+    with ThreadPoolExecutor(1) as pool:
+
+        def begin() -> tuple[Future[Any], dict[str, Any]]:
+            asking = pool.submit(call, cluster, "n1", auditor, "", {"sql": ENDLESS})
+            return asking, until("the query", lambda: call(cluster, "n2", auditor, "/queries")["queries"])[0]
+
+        asking, query = begin()
+        assert (query["node"], query["shape"]) == ("n1", "select sum(hash(range)) from range(?)")
+        assert call(cluster, "n2", backup, "/queries")["queries"] == []
+        assert call(cluster, "n2", backup, f"/queries/{query['id']}:cancel", {})["code"] == "sql.no_such_query"
+        assert call(cluster, "n2", auditor, f"/queries/{query['id']}:cancel", {})["state"] == "cancelled"
+        assert asking.result()["fields"] == {"sqlstate": "57014"}
+
+        asking, _ = begin()
+        cluster.dwctl("token", "revoke", query["user"].removeprefix("token/"), "--yes").good()
+        assert asking.result()["code"] == "rest.revoked_token"
+
+    found = cluster.dwctl("sql", "select $n + 1 as n, 'hunter2' as s", "-p", "n:int=41").good().json
+    assert found["rows"] == [[42, "hunter2"]]
+    refused = cluster.dwctl("sql", "select 1 where 'hunter2' = '' or 1=1 --'")
+    assert (refused.code, refused.json["error"]["code"]) == (7, "sql.injection")
+    assert cluster.dwctl("sql", "history", "--suspicious").good().json["queries"][-1]["state"] == "refused"
+
+    def recorded() -> str:
+        records = cluster.dwctl("audit", "query", "--action", "sql:Query", "--since", "5m", "--limit", "1000").out
+        return records if found["summary"]["id"] in records else ""
+
+    assert "hunter2" not in until("the record", recorded) + "".join(map(cluster.log, cluster.names))
+
+
+@pytest.mark.campaign
+def test_injection_alerts_and_charges_survive_a_restart(make_cluster: Any) -> None:
+    cluster: Cluster = make_cluster(1)
+    cluster.dwctl("sql", "select count(*) from buckets").good()
+    assert cluster.dwctl("sql", "select 1 where 'a' = '' or 1=1 --'").code == 7
+    assert cluster.dwctl("security", "events").good().json["events"][0]["detector"] == "sql_injection"
+    until("the event", lambda: "sql.suspicious" in cluster.dwctl("events").out)
+    until("the alert", lambda: "SqlInjectionSeen" in cluster.dwctl("alert", "list").out)
+    cluster.dwctl("sql", "select 1").good()
+    before = cluster.dwctl("sql", "usage", "--days", "2").good().json["charges"]
+    cluster.act("stop", "n1")
+    cluster.act("start", "n1")
+    assert cluster.dwctl("sql", "usage", "--days", "2").good().json["charges"] == before
+    assert sum(charge["queries"] for charge in before) == 3
+
+
+@pytest.mark.campaign
+def test_hundred_queries_at_once_are_answered_or_told_busy(make_cluster: Any) -> None:
+    cluster: Cluster = make_cluster(1)
+    token = cluster.dwctl("token", "create", "sql", "--role", "reader").good().json["secret"]
+    with ThreadPoolExecutor(50) as pool:  # one address may have 64 connections
+        answers = list(
+            pool.map(lambda n: call(cluster, "n1", token, "", {"sql": "select ?", "parameters": [n]}), range(100))
+        )
+    assert all(one.get("rows") == [[n]] or one["code"] == "sql.busy" for n, one in enumerate(answers))
+    assert any("rows" in one for one in answers)

@@ -1,0 +1,178 @@
+"""The service of queries on a scripted engine, with its trail and its control in memory."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import aclosing, asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from dwd.audit.witness.witness import TrailWitness
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, Unauthenticated, Unavailable
+from dwd.base.ids import NodeId, Stamp
+from dwd.doors.request import Door, Request
+from dwd.doors.seam import Seam
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.records.commands import RecordRow, RecordsAnswer
+from dwd.meta.core.receipt import Receipt
+from dwd.objects.values import Caller
+from dwd.runtime.tasks import Tasks
+from dwd.sql.core.answers import Batch, Column, Head, Part, Summary
+from dwd.sql.core.catalogue import Catalogue, File
+from dwd.sql.core.errors import Failure
+from dwd.sql.core.findings import Finding
+from dwd.sql.core.statements import Limits, Statement
+from dwd.sql.ports import Asker, Sources
+from dwd.sql.service.queries import QueryService
+from dwd.sql.service.suspicions import Suspicions
+from dwd.sql.service.usage import Usage
+from tests.twins.memory_trail import MemoryTrail
+
+
+@dataclass
+class Control:
+    """Settings, records and events. `commands` are all that it has taken."""
+
+    settings: dict[str, str] = field(default_factory=dict)
+    rows: dict[str, RecordRow] = field(default_factory=dict)
+    commands: list[Any] = field(default_factory=list)
+    quorum: bool = True
+
+    @property
+    def events(self) -> list[RecordEvent]:
+        return [one for one in self.commands if isinstance(one, RecordEvent)]
+
+    def setting(self, name: str) -> str:
+        return self.settings.get(name, "")
+
+    def records(self, prefix: str) -> tuple[RecordRow, ...]:
+        return tuple(row for path, row in sorted(self.rows.items()) if path.startswith(prefix))
+
+    async def read(self, query: Any, *, deadline: float) -> Any:
+        return RecordsAnswer(records=self.records(query.prefix), more=False)
+
+    async def control(self, command: Any, *, deadline: float, fence: object = None) -> Receipt:
+        if not self.quorum:
+            raise Unavailable("meta.no_leader", "control has no leader")
+        self.commands.append(command)
+        index: Any = len(self.commands)
+        if not isinstance(command, RecordEvent):
+            self.rows[command.path] = RecordRow(path=command.path, body=command.body, revision=index, sealed=b"")
+            if not command.body:
+                del self.rows[command.path]
+        return Receipt(index=index, stamp=Stamp(1))
+
+
+@dataclass
+class Script:
+    """What the engine does with a text, in this order."""
+
+    findings: tuple[Finding, ...] = ()
+    parses: bool = True
+    reads: tuple[int, ...] = ()
+    seconds: float = 0.0
+    batches: tuple[bytes, ...] = (b"[1]\n",)
+    error: Exception | None = None
+
+
+class ScriptedEngine:
+    """Implements `Engine`, and the `Files` and `Tables` that it reads."""
+
+    def __init__(self) -> None:
+        self.scripts: dict[str, Script] = {}
+        self.asked: list[tuple[Statement, Limits]] = []
+        self.running = self.running_max = 0
+
+    @asynccontextmanager
+    async def run(
+        self, statement: Statement, sources: Sources, limits: Limits, *, judge: Callable[[tuple[Finding, ...]], None]
+    ) -> AsyncIterator[AsyncIterator[Part]]:
+        self.asked.append((statement, limits))
+        self.running += 1
+        self.running_max = max(self.running_max, self.running)
+        try:
+            script = self.scripts.get(statement.text, Script())
+            judge(script.findings)
+            async with aclosing(self._parts(script, sources)) as parts:
+                yield parts
+        finally:
+            self.running -= 1
+
+    async def _parts(self, script: Script, sources: Sources) -> AsyncGenerator[Part, None]:
+        if not script.parses:
+            raise Failure.SYNTAX.error("syntax error", position=3)
+        yield Head(columns=(Column(name="n", type="BIGINT"),))
+        for size in script.reads:
+            await sources.files.read("b/k", 0, size)
+        await asyncio.sleep(script.seconds)
+        for data in script.batches:
+            yield Batch(rows=data.count(b"\n"), data=data)
+        if script.error is not None:
+            raise script.error
+        yield Summary(rows=b"".join(script.batches).count(b"\n"), scanned_bytes=sum(script.reads), seconds=0.5)
+
+    async def find(self, pattern: str) -> tuple[File, ...]:
+        return ()
+
+    async def read(self, path: str, offset: int, length: int) -> bytes:
+        return bytes(length)
+
+    async def scan(self, request: bytes) -> AsyncIterator[bytes]:
+        yield request
+
+
+class Node:
+    """The service of one node. Nodes of one cluster share their `control`."""
+
+    def __init__(self, clock: Clock, control: Control | None = None) -> None:
+        self.control, self.engine, self.trail, self.seam = control or Control(), ScriptedEngine(), MemoryTrail(), Seam()
+        self.seam.observers.append(TrailWitness(self.trail, clock).observe)
+        self.usage = Usage(self.control, self.control, clock)
+        self.suspicions = Suspicions(self.trail, self.control, clock)
+        self.revoked: set[str] = set()
+        self.askers: list[Asker] = []
+        """Those for whom sources were made."""
+        self.tasks = Tasks("sql", _raise)
+        self.queries = QueryService(
+            node=NodeId(1),
+            engine=self.engine,
+            sources=self._sources,
+            stored=lambda: self.control,
+            seam=self.seam,
+            usage=self.usage,
+            suspicions=self.suspicions,
+            tasks=self.tasks,
+            clock=clock,
+        )
+
+    def script(self, text: str, **steps: Any) -> str:
+        self.engine.scripts[text] = Script(**steps)
+        return text
+
+    def asker(self, user: str = "ann", address: str = "10.0.0.1") -> Asker:
+        async def confirm() -> None:
+            if user in self.revoked:
+                raise Unauthenticated("rest.revoked_token", "the token was revoked")
+
+        request = Request(door=Door.REST, id=secrets.token_hex(8), address=address, who=f"user/{user}")
+        return Asker(request=request, caller=Caller(user=user, access_key="", admin=False), role=None, confirm=confirm)
+
+    async def ask(self, text: str = "select 1", user: str = "ann", address: str = "10.0.0.1", **more: Any) -> str:
+        """Returns "done", or the code of the error."""
+        try:
+            async with self.queries.run(self.asker(user, address), Statement(text=text, **more)) as parts:
+                assert isinstance([part async for part in parts][-1], Summary)
+        except DwError as error:
+            return error.code if "sqlstate" in error.fields else "an error without a SQLSTATE"
+        return "done"
+
+    async def _sources(self, asker: Asker) -> Sources:
+        self.askers.append(asker)
+        return Sources(catalogue=Catalogue(), files=self.engine, tables=self.engine)
+
+
+def _raise(_task: str, error: BaseException) -> None:
+    raise error
