@@ -43,6 +43,7 @@ def test_real_answers_are_as_the_published_schemas_say(cluster: Cluster, dwctl: 
     asked = {verb: verb for verb in bare if effects.only_reads(verb) and has(verb, "--json")}
     asked |= {"node show": "node show n2", "why": "why cluster", "scrub start": "scrub start --dry-run"}
     asked |= {"dry-run": "bucket create never --dry-run", "error": "bucket show never", "wait": "wait node/n2=up"}
+    asked |= {"sql query": "sql select(1)"}
     answered = 0
     for verb, line in asked.items():
         if verb in ENDLESS_OR_SLOW | WITHOUT_SCHEMA:

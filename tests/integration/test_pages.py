@@ -225,3 +225,9 @@ def test_pages_of_reviews_incidents_and_audits(machines: Machines) -> None:
     assert "bob" in how_to(machines, "review-access").through()
     assert "closed" in how_to(machines, "record-an-incident").through()
     assert "is signed by that key" in how_to(machines, "prepare-an-audit").through()
+
+
+def test_pages_about_queries_work_as_they_are_written(three: Machines) -> None:
+    how_to(three, "run-a-query").through()
+    three.run("grep 2019/a/1.jpg objects.csv")
+    how_to(three, "limit-and-watch-queries").through()

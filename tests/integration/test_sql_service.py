@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
 from typing import Any
 
 import pytest
@@ -29,15 +30,19 @@ def call(cluster: Cluster, node: str, token: str, path: str, body: object = None
             return json.load(error)
 
 
+def knows(cluster: Cluster, node: str, token: str) -> bool:
+    return "queries" in call(cluster, node, token, "/queries")
+
+
 @pytest.fixture
 def tokens(cluster: Cluster) -> Iterator[list[dict[str, Any]]]:
     """An auditor's and a backup operator's."""
     made = [cluster.dwctl("token", "create", "sql", "--role", role).good().json for role in ("auditor", "backup")]
     for node in ("n1", "n2"):
-        until("the tokens", lambda node=node: "charges" in call(cluster, node, made[-1]["secret"], "/usage"))  # type: ignore[misc]
+        until("the tokens", partial(knows, cluster, node, made[-1]["secret"]))
     yield made
     for token in made:
-        cluster.dwctl("token", "revoke", token["secret"].split("_")[1], "--yes")
+        cluster.dwctl("token", "revoke", token["id"], "--yes")
 
 
 def test_query_is_seen_cancelled_and_audited_from_other_nodes(cluster: Cluster, tokens: list[dict[str, Any]]) -> None:
@@ -56,7 +61,7 @@ def test_query_is_seen_cancelled_and_audited_from_other_nodes(cluster: Cluster, 
         assert asking.result()["fields"] == {"sqlstate": "57014"}
 
         asking, _ = begin()
-        cluster.dwctl("token", "revoke", query["user"].removeprefix("token/"), "--yes").good()
+        cluster.dwctl("token", "revoke", tokens[0]["id"], "--yes").good()
         assert asking.result()["code"] == "rest.revoked_token"
 
     found = cluster.dwctl("sql", "select $n + 1 as n, 'hunter2' as s", "-p", "n:int=41").good().json
@@ -73,9 +78,8 @@ def test_query_is_seen_cancelled_and_audited_from_other_nodes(cluster: Cluster, 
 
 
 @pytest.mark.campaign
-def test_injection_alerts_and_charges_survive_a_restart(make_cluster: Any) -> None:
-    cluster: Cluster = make_cluster(1)
-    cluster.dwctl("sql", "select count(*) from buckets").good()
+def test_injection_alerts_and_charges_survive_a_restart(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(1)
     assert cluster.dwctl("sql", "select 1 where 'a' = '' or 1=1 --'").code == 7
     assert cluster.dwctl("security", "events").good().json["events"][0]["detector"] == "sql_injection"
     until("the event", lambda: "sql.suspicious" in cluster.dwctl("events").out)
@@ -85,12 +89,12 @@ def test_injection_alerts_and_charges_survive_a_restart(make_cluster: Any) -> No
     cluster.act("stop", "n1")
     cluster.act("start", "n1")
     assert cluster.dwctl("sql", "usage", "--days", "2").good().json["charges"] == before
-    assert sum(charge["queries"] for charge in before) == 3
+    assert sum(charge["queries"] for charge in before) == 2
 
 
 @pytest.mark.campaign
-def test_hundred_queries_at_once_are_answered_or_told_busy(make_cluster: Any) -> None:
-    cluster: Cluster = make_cluster(1)
+def test_hundred_queries_at_once_are_answered_or_told_busy(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(1)
     token = cluster.dwctl("token", "create", "sql", "--role", "reader").good().json["secret"]
     with ThreadPoolExecutor(50) as pool:  # one address may have 64 connections
         answers = list(

@@ -51,6 +51,7 @@ READ = """
     scrub status; status; storage-class list; token list; token show; user list; user show; validate explain;
     validate test; wait; why; events;
     shard forecast; shard history; shard hot; shard list; shard mode explain; shard show;
+    sql history; sql query; sql running; sql usage;
     topology autopilot; topology goals; topology tree;
     backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
@@ -84,7 +85,7 @@ ADD_OR_TUNE = """
     bucket survive; node maintenance off; node maintenance on;
     runbook answer; runbook test;
     raft transfer; remote add; scrub period; storage-class set; token create; user create; user enable; user quota;
-    shard mode pause; shard mode resume; shard mode set;
+    shard mode pause; shard mode resume; shard mode set; sql cancel;
     alert ack; alert channels add; alert escalation remove; alert escalation set; alert outbox retry; alert resolve;
     alert rules disable; alert rules enable; alert rules reset; alert rules set; alert silence add; alert silence end;
     alert test; console; slo apply;
