@@ -21,6 +21,8 @@ DEFINITIONS = "#/$defs/"
 TYPES = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string", list: "array"}
 MAPS = frozenset({"conditions", "fields", "details"})
 """Objects whose keys are data, and no names of fields."""
+RESULT_ROWS = ("sql-query", "rows")
+"""A cell may be any JSON, whatever the samples show."""
 Schema = dict[str, Any]
 
 _DAEMON = {"id": "", "name": "", "pid": 1, "s3": "", "grpc": "", "admin": ""}
@@ -66,6 +68,8 @@ class Describer:
         return f'{{"$schema": "https://json-schema.org/draft/2020-12/schema", "$defs": {{\n{body}\n}}}}\n'
 
     def _schema(self, verb: str, values: list[Any], name: str = "") -> Schema:
+        if (verb, name) == RESULT_ROWS:
+            return {"type": "array", "items": {"type": "array", "items": {}}}
         kinds: dict[Any, list[Any]] = {}
         for value in values:
             kind = (self._message(verb, value), name in MAPS) if isinstance(value, dict) else TYPES[type(value)]

@@ -7,11 +7,11 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from functools import partial
 from typing import Any
 
 import pytest
 
+from tests.integration.clients import catch_up
 from tests.integration.harness import Cluster, until
 
 ENDLESS = "select sum(hash(range)) from range(1000000000000)"
@@ -30,16 +30,11 @@ def call(cluster: Cluster, node: str, token: str, path: str, body: object = None
             return json.load(error)
 
 
-def knows(cluster: Cluster, node: str, token: str) -> bool:
-    return "queries" in call(cluster, node, token, "/queries")
-
-
 @pytest.fixture
 def tokens(cluster: Cluster) -> Iterator[list[dict[str, Any]]]:
     """An auditor's and a backup operator's."""
     made = [cluster.dwctl("token", "create", "sql", "--role", role).good().json for role in ("auditor", "backup")]
-    for node in ("n1", "n2"):
-        until("the tokens", partial(knows, cluster, node, made[-1]["secret"]))
+    catch_up(cluster)
     yield made
     for token in made:
         cluster.dwctl("token", "revoke", token["id"], "--yes")

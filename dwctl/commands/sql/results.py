@@ -146,7 +146,7 @@ class _Table(_Lines):
         self._rows: list[list[str]] = []
 
     def end(self, summary: sql_pb2.QuerySummary) -> None:  # noqa: ARG002 - the footer tells it
-        if self._rows or not self._begun:
+        if self._rows or not (self._begun or self._sink.on_terminal):
             self._flush()
 
     def _add_lines(self, lines: str) -> None:
