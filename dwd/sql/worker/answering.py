@@ -45,7 +45,7 @@ class Compiled:
 def answer(query: Query, compiled: Compiled) -> None:
     mode, plan = query.statement.mode, ""
     with _telling_fractions(query):
-        _require_query(query, compiled)
+        require_query(query.connection, compiled.text)
         relation = _bound(query, compiled)
         if mode in {Mode.EXPLAIN, Mode.ANALYZE}:
             _tell_head(query, compiled, relation)
@@ -60,9 +60,9 @@ def answer(query: Query, compiled: Compiled) -> None:
     query.daemon.tell(Kind.DONE, plan.encode())
 
 
-def _require_query(query: Query, compiled: Compiled) -> None:
+def require_query(connection: duckdb.DuckDBPyConnection, text: str) -> None:
     """This backs up the guard: DuckDB only binds a query, but runs any other statement at once."""
-    kinds = [statement.type for statement in query.connection.extract_statements(compiled.text)]
+    kinds = [statement.type for statement in connection.extract_statements(text)]
     if kinds not in ([StatementType.SELECT], [StatementType.MULTI]):  # a PIVOT that finds its own columns is MULTI
         raise Failure.READ_ONLY.error("the statement is not a query")
 

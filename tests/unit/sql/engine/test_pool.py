@@ -79,6 +79,16 @@ def test_a_query_fails_when_it_asks_for_too_much_memory(sql: Sql, text: str) -> 
 
 
 @pytest.mark.campaign
+def test_a_query_fails_when_it_fills_memory_that_neither_duckdb_nor_the_kernel_refuses(sql: Sql) -> None:
+    assert code_of(sql, "select length(md5(repeat('x', 600000000)))", SMALL) == "sql.out_of_memory"
+
+
+@pytest.mark.campaign
+def test_a_query_fails_when_one_row_is_too_large(sql: Sql) -> None:
+    assert code_of(sql, "select repeat('x', 135000000)", replace(PATIENT, memory_bytes=2048 * MIB)) == "sql.too_long"
+
+
+@pytest.mark.campaign
 def test_a_query_spills_within_its_temporary_space_and_leaves_no_file(sql: Sql) -> None:
     assert sql.run(SPILLING, limits=SMALL).rows == [[1_000_000]]
     assert code_of(sql, SPILLING, replace(SMALL, temporary_bytes=MIB)) == "sql.temporary_space"

@@ -8,9 +8,12 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import duckdb
 import pytest
 
 import dwd
+from dwd.base.errors import InvalidArgument
+from dwd.sql.worker.answering import require_query
 
 STOPS = {
     "own-user": {"read", "write", "environment", "root"},
@@ -29,6 +32,19 @@ def reports() -> list[Any]:
 
 def test_duckdb_refuses_files_extensions_and_settings_when_the_grammar_is_bypassed(reports: list[Any]) -> None:
     assert reports[0] == []
+
+
+def test_only_one_query_is_given_to_duckdb_when_the_grammar_is_bypassed() -> None:
+    with duckdb.connect() as connection:
+        require_query(connection, "pivot (select 1 a, 2 b) on a using sum(b)")
+        for text in (
+            "attach ':memory:'",
+            "copy (select 1) to 'spills/a'",
+            "create secret (type http)",
+            "from a; from b",
+        ):
+            with pytest.raises(InvalidArgument, match=r"sql\.read_only"):
+                require_query(connection, text)
 
 
 @pytest.mark.parametrize("way", [1, 2, 3], ids=["as it is", "without privileges", "without namespaces"])
