@@ -9,7 +9,7 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-import pickle
+import pickle  # nosec B403 - the daemon only writes a pickle, and never reads one
 from collections.abc import AsyncGenerator, Callable
 from typing import TypeAlias
 

@@ -6,7 +6,7 @@ A question that the daemon refuses gets no reply: the daemon ends the query with
 from __future__ import annotations
 
 import os
-import pickle
+import pickle  # nosec B403 - for the order, which comes from the daemon
 import queue
 import socket
 import threading
@@ -54,7 +54,8 @@ class Daemon:
 
     def order(self) -> Order:
         _, _, length = _header(self._line)
-        order: Order = pickle.loads(_exactly(self._line, length))  # noqa: S301 - the worker trusts its daemon
+        # nosemgrep: eval - the daemon can already do all that this process can
+        order: Order = pickle.loads(_exactly(self._line, length))  # noqa: S301 - as above
         return order
 
     def tell(self, kind: Kind, payload: bytes | memoryview = b"", number: int = 0) -> None:

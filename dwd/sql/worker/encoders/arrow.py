@@ -22,6 +22,8 @@ _AS_DECIMAL = frozenset({"hugeint", "uhugeint"})
 class ArrowEncoder:
     """Sums of integers are DECIMAL(38,0)."""
 
+    _selected: DuckDBPyRelation
+
     def __init__(self) -> None:
         self._sink = io.BytesIO()
         self._names: list[str] = []

@@ -96,7 +96,8 @@ def _finite(values: Values) -> Values:
 def _records(columns: list[Values], before: Values) -> memoryview:
     pieces: list[Values] = []
     for column in columns:
-        special = pc.match_substring_regex(column, _NEEDS_QUOTES).fill_null(False)
+        matches: Values = pc.match_substring_regex(column, _NEEDS_QUOTES)
+        special = matches.fill_null(False)
         pieces.append("," if pieces else before)
         pieces += _quoted(pc.replace_substring(column, '"', '""'), special) if pc.any(special).as_py() else [column]
     return joined([*pieces, "\r\n"], null="")
