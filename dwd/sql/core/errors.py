@@ -16,6 +16,7 @@ from dwd.base.errors import (
     Corrupt,
     DeadlineExceeded,
     DwError,
+    FieldValue,
     InvalidArgument,
     NoSpace,
     NotFound,
@@ -107,7 +108,7 @@ class Failure(Enum):
 
     def error(self, message: str, *, hint: str = "", position: int = 0) -> DwError:
         """Returns the error to raise. `position` counts the characters of the caller's text from 1; 0 is nowhere."""
-        fields = {"sqlstate": self.state, **({"position": position} if position else {})}
+        fields: dict[str, FieldValue] = {"sqlstate": self.state, **({"position": position} if position else {})}
         return self.kind(self.code, message, hint=hint or self.hint, **fields)
 
 

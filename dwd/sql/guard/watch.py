@@ -24,7 +24,7 @@ VALUES_MAX = 2000
 VALUES_CHARACTERS_MAX = 128 << 10
 """Of all values of one statement. The watch does not look beyond these bounds."""
 
-_QUERIES = (" select ", " with ", " from ", " ( ")
+_QUERIES = (" select ", " explain ", " with ", " from ", " ( ")
 _SENTENCE_TOKENS = 8
 _PROSE_WORDS = 3
 _OTHER_CLOSINGS = re.compile(r"^\w*+(?:`|\]|\$\$|\*/)")

@@ -34,7 +34,7 @@ def shop() -> Iterator[duckdb.DuckDBPyConnection]:
 
 def result(shop: duckdb.DuckDBPyConnection, text: str, values: Mapping[str, Value]) -> object:
     table = shop.sql(text, params=dict(values)).to_arrow_table()
-    return table.schema, [column.to_pylist() for column in table.columns]
+    return table.schema, sorted(map(repr, zip(*(column.to_pylist() for column in table.columns), strict=True)))
 
 
 def guarded(shop: duckdb.DuckDBPyConnection, statement: Statement) -> object:
