@@ -39,7 +39,8 @@ def columns_of(relation: DuckDBPyRelation) -> list[Expression]:
 
 def joined(pieces: list[Values], *, null: str | bytes) -> memoryview:
     """Joins the pieces of each row. Source: Arrow columnar format, "Variable-size Binary Layout"."""
-    rows = pc.binary_join_element_wise(*pieces, null[:0], null_handling="replace", null_replacement=null)
+    join: Callable[..., Values] = pc.binary_join_element_wise
+    rows = join(*pieces, null[:0], null_handling="replace", null_replacement=null)
     return memoryview(rows.buffers()[2])[: pc.sum(pc.binary_length(rows)).as_py()].cast("B")
 
 
