@@ -37,6 +37,7 @@ from dwd.meta.core.shard.bundles import commands as bundle_commands
 from dwd.meta.core.shard.history import commands as history_commands
 from dwd.meta.core.shard.placing import commands as placing_commands
 from dwd.meta.core.shard.resharding import commands as resharding_commands
+from dwd.meta.core.shard.scanning import queries as scanning_queries
 from dwd.meta.core.shard.shared import conflict_commands, survey_queries
 from dwd.meta.core.shard.shared import queries as shared_queries
 from dwd.meta.core.shard.strong import commands as strong_commands
@@ -56,6 +57,7 @@ from dwd.pb.meta.v1 import (
     placing_pb2,
     records_pb2,
     resharding_pb2,
+    scanning_pb2,
     setting_changes_pb2,
     shard_pb2,
     shared_pb2,
@@ -86,6 +88,7 @@ _MESSAGES = (
     records_pb2,
     setting_changes_pb2,
     resharding_pb2,
+    scanning_pb2,
     shard_pb2,
     shared_pb2,
     strong_pb2,
@@ -277,6 +280,7 @@ _QUERIES = _query_kinds(
     placing_commands,
     bundle_commands,
     resharding_commands,
+    scanning_queries,
     survey_queries,
     federation_commands,
     trail_commands,

@@ -38,6 +38,8 @@ from dwd.meta.core.shard.resharding.commands import (
     ListUnusedNames,
     ReshardingQuery,
 )
+from dwd.meta.core.shard.scanning import read as read_scanning
+from dwd.meta.core.shard.scanning.queries import ScanObjects
 from dwd.meta.core.shard.shared import read as read_shared
 from dwd.meta.core.shard.shared.queries import SharedQuery
 from dwd.meta.core.shard.strong import read as read_strong
@@ -78,6 +80,7 @@ LONG = (
     FindClaimed,
     ListUnusedNames,
     FindUsedNames,
+    ScanObjects,
 )
 """Pages, sums and what reads a whole manifest may take milliseconds: answered off the loop."""
 
@@ -99,6 +102,8 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
             return read_objects.list_objects(reader, query)
         case queries.ListVersions():
             return read_versions.list_versions(reader, query)
+        case ScanObjects():
+            return read_scanning.scan(reader, query)
         case aging_commands.AgedVersions():
             return read_aging.aged_versions(reader, query)
         case class_commands.DueBlocks():

@@ -1,0 +1,1 @@
+"""Reads many objects of a shard as columns, for SQL."""
