@@ -98,6 +98,7 @@ class Wanted:
     bucket: str = ""
     block: str = ""
     after_ms: int = 0
+    before_ms: int = 0
     limit: int = 100
 
 
@@ -144,6 +145,9 @@ class Ledger:
             if value := getattr(wanted, name):
                 conditions.append(f"{name} = ?")
                 values.append(value)
+        if wanted.before_ms:
+            conditions.append("at_ms < ?")
+            values.append(wanted.before_ms)
         if wanted.block:
             conditions.append("substr(hex(block), 1, length(?)) = upper(?)")
             values += [wanted.block, wanted.block]

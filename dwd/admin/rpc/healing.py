@@ -65,7 +65,7 @@ class HealingServicer(heal_pb2_grpc.HealingServicer):
         return encode_holding(request.bucket, found)
 
     async def ListRepairs(self, request: pb.ListRepairsRequest, context: Context) -> pb.ListRepairsReply:
-        wanted = _wanted(request)
+        wanted = wanted_repairs(request)
         mine = await repairs_here(self._context, wanted)
         if request.local:
             return mine
@@ -314,7 +314,7 @@ def _silent(answers: Iterable[tuple[NodeRow, object | None]]) -> list[str]:
     return [row.name or hex_id(row.node) for row, answer in answers if answer is None]
 
 
-def _wanted(request: pb.ListRepairsRequest) -> Wanted:
+def wanted_repairs(request: pb.ListRepairsRequest) -> Wanted:
     """Raises InvalidArgument."""
     states, causes = {state.value for state in RepairState}, {cause.value for cause in Cause}
     if request.state and request.state not in states:
@@ -322,7 +322,7 @@ def _wanted(request: pb.ListRepairsRequest) -> Wanted:
     if request.cause and request.cause not in causes:
         raise InvalidArgument("heal.bad_cause", f"no cause {request.cause!r}: one of {', '.join(sorted(causes))}")
     limit = min(request.limit or 100, LIMIT_MAX)
-    return Wanted(state=request.state, cause=request.cause, bucket=request.bucket, block=request.block, limit=limit)
+    return Wanted(state=request.state, cause=request.cause, bucket=request.bucket, block=request.block, before_ms=request.before_ms, limit=limit)
 
 
 def _block(text: str) -> BlockId:

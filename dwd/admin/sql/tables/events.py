@@ -1,0 +1,35 @@
+"""The table `events`, newest first."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable
+
+from dwd.admin.context import AdminContext
+from dwd.admin.events.reading import read_history
+from dwd.base.ids import event_name
+from dwd.meta.core.control.events.commands import EventRow, ListEvents
+from dwd.sql.core.pages import Row
+from dwd.sql.core.scans import Scan
+
+
+async def event_rows(context: AdminContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+    since, until = scan.period()
+    before, more, stale = 0, since < until, False
+    while more:
+        query = ListEvents(before=before, since_unix_ms=since, latest=True)
+        page, stale = await read_history(context, query, led=not stale)
+        yield (_row(event) for event in reversed(page.events) if event.unix_ms < until)
+        before, more = page.events[0].event if page.events else 0, page.more
+
+
+def _row(event: EventRow) -> Row:
+    return {
+        "id": event_name(event.event),
+        "time": event.unix_ms,
+        "kind": event.kind,
+        "severity": event.severity.name.lower(),
+        "text": event.text,
+        "about": event.about,
+        "cause": event_name(event.cause) if event.cause else None,
+        "who": event.by or None,
+    }

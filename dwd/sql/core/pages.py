@@ -1,0 +1,66 @@
+"""The pages in which rows of system tables go to a worker: columns of text, which SQLite and Arrow handle in C.
+
+    page:    u32 rows | for each column: u32 length | cells, parted by FF           numbers are big-endian
+    cell:    FE for NULL; else the value as UTF-8
+    values:  a time is its Unix milliseconds; a truth is 0 or 1; a list has FD before each item;
+             a map is the list of its keys and values in turn
+
+A column with a single cell has that value in every row. UTF-8 never holds the bytes FD, FE and FF.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
+from typing import TypeAlias
+
+from dwd.base.work import Work
+
+BETWEEN, NULL, ITEM = b"\xff", b"\xfe", b"\xfd"
+CELLS_A_PIECE = 2_000
+_NUMBER = struct.Struct(">I")
+
+Cell: TypeAlias = str | int | float | tuple[str, ...] | Mapping[str, str] | None
+Row: TypeAlias = Mapping[str, Cell]
+
+
+def join_page(rows: int, columns: Iterable[bytes]) -> bytes:
+    return b"".join((_NUMBER.pack(rows), *chain.from_iterable((_NUMBER.pack(len(one)), one) for one in columns)))
+
+
+def split_page(page: bytes) -> tuple[int, list[bytes]]:
+    """Returns the number of rows, and the columns."""
+    (rows,), at, columns = _NUMBER.unpack_from(page), _NUMBER.size, []
+    while at < len(page):
+        start = at + _NUMBER.size
+        at = start + _NUMBER.unpack_from(page, at)[0]
+        columns.append(page[start:at])
+    return rows, columns
+
+
+def page_of(rows: Iterable[Row], columns: Sequence[str]) -> Work[bytes]:
+    """Makes a page of some columns of rows, or no bytes of none. What a row lacks is NULL."""
+    cells: list[bytes] = []
+    for row in rows:
+        cells += [cell(row.get(column)) for column in columns]
+        if len(cells) % CELLS_A_PIECE < len(columns):
+            yield
+    width = len(columns)
+    return join_page(len(cells) // width, (BETWEEN.join(cells[at::width]) for at in range(width))) if cells else b""
+
+
+def cell(value: Cell) -> bytes:
+    match value:
+        case None:
+            return NULL
+        case str():
+            return value.encode(errors="backslashreplace")
+        case bool():
+            return b"1" if value else b"0"
+        case int() | float():
+            return repr(value).encode()
+        case tuple():
+            return b"".join(ITEM + cell(item) for item in value)
+        case _:
+            return cell(tuple(chain.from_iterable(value.items())))

@@ -1,0 +1,80 @@
+"""Sets of values as sorted ranges. A text stands as its UTF-8, and a time as eight bytes, so that both sort as bytes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple, TypeAlias
+
+from dwd.meta.core.shard.ranges import LAST, successor
+
+UNIX_MS_MAX = 1 << 62
+
+
+class Range(NamedTuple):
+    """The values from `first` up to, but without, `end`."""
+
+    first: bytes
+    end: bytes
+
+    @property
+    def is_point(self) -> bool:
+        return self.end == self.first + b"\0"
+
+    @property
+    def prefix(self) -> str:
+        """The longest text with which all its values begin."""
+        text = ""
+        if self.first:
+            try:
+                text = self.first.decode()
+            except UnicodeDecodeError as error:
+                text = self.first[: error.start].decode()
+        while successor(text.encode()) < self.end and text:
+            text = text[:-1]
+        return text
+
+
+Ranges: TypeAlias = tuple[Range, ...]
+"""They are sorted, none is empty, and no two touch."""
+ALL: Ranges = (Range(b"", LAST),)
+
+
+def point(value: bytes) -> Range:
+    return Range(value, value + b"\0")
+
+
+def beginning(prefix: bytes) -> Range:
+    return Range(prefix, successor(prefix))
+
+
+def time_value(unix_ms: int) -> bytes:
+    """No row has a time before 1970."""
+    return min(max(unix_ms, 0), UNIX_MS_MAX).to_bytes(8)
+
+
+def time_of(value: bytes) -> int:
+    """Inverts `time_value`, and makes a time of any other bytes."""
+    return min(int.from_bytes(value[:8].ljust(8, b"\0")), UNIX_MS_MAX)
+
+
+def united(ranges: Iterable[Range]) -> Ranges:
+    found: list[Range] = []
+    for first, end in sorted(one for one in ranges if one.first < one.end):
+        if found and first <= found[-1].end:
+            found[-1] = Range(found[-1].first, max(end, found[-1].end))
+        else:
+            found.append(Range(first, end))
+    return tuple(found)
+
+
+def complement(ranges: Ranges) -> Ranges:
+    return united(map(Range, (b"", *(one.end for one in ranges)), (*(one.first for one in ranges), LAST)))
+
+
+def common(left: Ranges, right: Ranges) -> Ranges:
+    return complement(united((*complement(left), *complement(right))))
+
+
+def holds(ranges: Ranges, text: str) -> bool:
+    value = text.encode()
+    return any(first <= value < end for first, end in ranges)

@@ -1,0 +1,103 @@
+"""The table `metrics`, newest first.
+
+Invariant: the step of a row depends on its age alone. So a filter chooses rows, and never changes them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import DAY_SECONDS
+from dwd.observability import metrics
+from dwd.observability.history import catalogue
+from dwd.observability.history.query import NODE, Answer, MetricHistory, Query, Read, Span
+from dwd.observability.history.resolutions import RESOLUTIONS
+from dwd.sql.core.pages import Row
+from dwd.sql.core.ranges import holds
+from dwd.sql.core.scans import Scan
+from dwd.sql.tables.nodes import silent
+
+MINUTES, HOURS = RESOLUTIONS[1:]
+MINUTES_SECONDS = MINUTES.kept - DAY_SECONDS
+POINTS_A_CALL = 360
+CALL_SECONDS = 8.0
+_READS: Mapping[str, Mapping[str, tuple[Read, float]]] = {
+    "counter": {"value": (Read.RATE, 0), "increase": (Read.INCREASE, 0)},
+    "gauge": {"value": (Read.MEAN, 0), "min": (Read.MIN, 0), "max": (Read.MAX, 0)},
+    "histogram": {
+        "increase": (Read.INCREASE, 0),
+        "value": (Read.MEAN, 0),
+        "p50": (Read.QUANTILE, 0.5),
+        "p99": (Read.QUANTILE, 0.99),
+    },
+}
+"""How each column of each kind is read. The first is always read, and a row exists where it has a value."""
+
+
+async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+    """Raises Unavailable if a node that the filter admits does not answer."""
+    names, nodes = scan.ranges("name"), scan.ranges("node")
+    instruments = [one for one in metrics.instruments() if holds(names, one.name)]
+    for whole in spans(*scan.period(), now_ms=clock.unix_ms()) if instruments else ():
+        for instrument in instruments:
+            queries, waiting = _queries(instrument, scan), [whole]
+            while waiting:
+                span = waiting.pop()
+                try:
+                    answer = await history.ask(tuple(queries.values()), span, clock.monotonic() + CALL_SECONDS)
+                except InvalidArgument:  # the metric has too many series for so many points
+                    if span.points == 1:
+                        raise
+                    waiting += _halves(span)
+                    continue
+                if missing := [node for node in answer.unreachable if holds(nodes, node)]:
+                    raise silent(missing)
+                yield _rows(instrument, list(queries), span, answer)
+
+
+def spans(since_ms: int, until_ms: int, *, now_ms: int) -> Iterator[Span]:
+    """Yields the times of all rows from `since_ms` up to, but without, `until_ms`. The newest come first."""
+    now = now_ms // 1000
+    border = (now - MINUTES_SECONDS) // HOURS.step * HOURS.step
+    for step, oldest, newest in ((MINUTES.step, border + 1, now), (HOURS.step, now - HOURS.kept, border)):
+        first, last = max(oldest, -(-since_ms // 1000)), min(newest, (until_ms - 1) // 1000) // step * step
+        for end in range(last, first - 1, -step * POINTS_A_CALL):
+            seconds = min(POINTS_A_CALL - 1, (end - first) // step) * step
+            yield Span(seconds=seconds, step_seconds=step, end_unix_ms=end * 1000)
+
+
+def _halves(span: Span) -> tuple[Span, Span]:
+    """Returns the older half, and the newer one."""
+    newer = span.points // 2 * span.step
+    older = replace(span, seconds=span.seconds - newer, end_unix_ms=span.end_unix_ms - newer * 1000)
+    return older, replace(span, seconds=newer - span.step)
+
+
+def _queries(instrument: metrics.Instrument, scan: Scan) -> dict[str, Query]:
+    by = (*instrument.labels, *catalogue.ADDED_LABELS, NODE)
+    return {
+        column: Query(metric=instrument.name, read=read, quantile=quantile, by=by)
+        for number, (column, (read, quantile)) in enumerate(_READS[catalogue.kind(instrument)].items())
+        if not number or column in scan.columns
+    }
+
+
+def _rows(instrument: metrics.Instrument, columns: list[str], span: Span, answer: Answer) -> Iterator[Row]:
+    read = [{frozenset(one.labels.items()): one.values for one in result} for result in answer.results]
+    for series in answer.results[0]:
+        labels = dict(series.labels)
+        same: Row = {
+            "name": instrument.name,
+            "node": labels.pop(NODE),
+            "labels": labels,
+            "kind": catalogue.kind(instrument),
+            "seconds": span.step,
+        }
+        values = [one.get(frozenset(series.labels.items())) for one in read]
+        for point in reversed(range(span.points)):
+            if series.values[point] is not None:
+                numbers = {column: found[point] for column, found in zip(columns, values, strict=True) if found}
+                yield {**same, **numbers, "time": answer.times_ms[point]}
