@@ -816,6 +816,7 @@ COMMENTS = {
     'dwd.admin.v1.ListRegionsReply.revision': "of the federation's charter",
     'dwd.admin.v1.ListRepairsReply.repairs': 'newest first',
     'dwd.admin.v1.ListRepairsReply.unreachable': 'names of nodes that did not answer',
+    'dwd.admin.v1.ListRepairsRequest.before_ms': 'only those that ended before this Unix time; 0: all',
     'dwd.admin.v1.ListRepairsRequest.state': '"done", "parked", "failed"; empty: any',
     'dwd.admin.v1.ListRunbookRunsRequest.runbook': 'empty: of all',
     'dwd.admin.v1.ListScansReply.findings': 'the worst first',

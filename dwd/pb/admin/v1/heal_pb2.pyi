@@ -405,6 +405,7 @@ class ListRepairsRequest(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     BLOCK_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
+    BEFORE_MS_FIELD_NUMBER: _builtins.int
     local: _builtins.bool
     state: _builtins.str
     """"done", "parked", "failed"; empty: any"""
@@ -412,6 +413,8 @@ class ListRepairsRequest(_message.Message):
     bucket: _builtins.str
     block: _builtins.str
     limit: _builtins.int
+    before_ms: _builtins.int
+    """only those that ended before this Unix time; 0: all"""
     def __init__(
         self,
         *,
@@ -421,10 +424,11 @@ class ListRepairsRequest(_message.Message):
         bucket: _builtins.str = ...,
         block: _builtins.str = ...,
         limit: _builtins.int = ...,
+        before_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["block", b"block", "bucket", b"bucket", "cause", b"cause", "limit", b"limit", "local", b"local", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_ms", b"before_ms", "block", b"block", "bucket", b"bucket", "cause", b"cause", "limit", b"limit", "local", b"local", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

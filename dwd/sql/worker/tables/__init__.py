@@ -1,0 +1,1 @@
+"""Binds the system tables that a query names, and works out how little of each it needs."""
