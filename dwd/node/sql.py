@@ -11,12 +11,12 @@ import structlog
 
 from dwd.admin.context import AdminContext
 from dwd.admin.scopes import covers, scope_of_caller
+from dwd.admin.sql.tables.scanning import SystemTables
 from dwd.base.errors import DwError
 from dwd.gateway.server import S3Server
 from dwd.node.background import Background
 from dwd.runtime.tasks import Tasks
 from dwd.sql.core.catalogue import Catalogue
-from dwd.sql.core.errors import Failure
 from dwd.sql.engine.pool import WorkerPool
 from dwd.sql.files.passage import Passage
 from dwd.sql.files.query_files import QueryFiles
@@ -33,13 +33,6 @@ LAST_SAVE_SECONDS = 1.0
 _log = structlog.get_logger("dwd.sql")
 
 
-class _Nothing:
-    """Implements `Tables` for a query that can reach none."""
-
-    def scan(self, request: bytes) -> AsyncIterator[bytes]:
-        raise Failure.NOT_SUPPORTED.error(f"no table can be scanned, whatever {len(request)} bytes ask")
-
-
 @asynccontextmanager
 async def serving_sql(background: Background, context: AdminContext, s3: S3Server) -> AsyncIterator[QueryService]:
     """Yields what the doors call. Its queries end with the block."""
@@ -49,10 +42,11 @@ async def serving_sql(background: Background, context: AdminContext, s3: S3Serve
 
     async def sources(asker: Asker) -> Sources:
         visible = await views.visible(asker, partial(covers, scope_of_caller(meta.view, asker.request)))
+        tables = SystemTables(context, essentials.seam, asker)
         return Sources(
-            catalogue=Catalogue(views=visible, user=asker.caller.user or asker.request.who),
+            catalogue=Catalogue(tables=tables.tables, views=visible, user=asker.caller.user or asker.request.who),
             files=QueryFiles(asker, passage, yielding),
-            tables=_Nothing(),
+            tables=tables,
         )
 
     usage, suspicions = Usage(meta, meta.view, clock), Suspicions(background.metadata.trail, meta, clock)

@@ -322,7 +322,14 @@ def wanted_repairs(request: pb.ListRepairsRequest) -> Wanted:
     if request.cause and request.cause not in causes:
         raise InvalidArgument("heal.bad_cause", f"no cause {request.cause!r}: one of {', '.join(sorted(causes))}")
     limit = min(request.limit or 100, LIMIT_MAX)
-    return Wanted(state=request.state, cause=request.cause, bucket=request.bucket, block=request.block, before_ms=request.before_ms, limit=limit)
+    return Wanted(
+        state=request.state,
+        cause=request.cause,
+        bucket=request.bucket,
+        block=request.block,
+        before_ms=request.before_ms,
+        limit=limit,
+    )
 
 
 def _block(text: str) -> BlockId:

@@ -1,13 +1,15 @@
-"""Sets of values as sorted ranges. A text stands as its UTF-8, and a time as eight bytes, so that both sort as bytes."""
+"""Sets of values as sorted ranges of bytes. A text stands as its UTF-8, and a time as eight bytes."""
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
 from dwd.meta.core.shard.ranges import LAST, successor
 
-UNIX_MS_MAX = 1 << 62
+UNIX_MS_MAX = 253_402_300_799_999
+"""The end of the year 9999."""
 
 
 class Range(NamedTuple):
@@ -23,12 +25,10 @@ class Range(NamedTuple):
     @property
     def prefix(self) -> str:
         """The longest text with which all its values begin."""
-        text = ""
-        if self.first:
-            try:
-                text = self.first.decode()
-            except UnicodeDecodeError as error:
-                text = self.first[: error.start].decode()
+        try:
+            text = self.first.decode()
+        except UnicodeDecodeError as error:
+            text = self.first[: error.start].decode()
         while successor(text.encode()) < self.end and text:
             text = text[:-1]
         return text
@@ -48,7 +48,7 @@ def beginning(prefix: bytes) -> Range:
 
 
 def time_value(unix_ms: int) -> bytes:
-    """No row has a time before 1970."""
+    """Rows have times from 1970 on, and before UNIX_MS_MAX."""
     return min(max(unix_ms, 0), UNIX_MS_MAX).to_bytes(8)
 
 
@@ -77,4 +77,5 @@ def common(left: Ranges, right: Ranges) -> Ranges:
 
 def holds(ranges: Ranges, text: str) -> bool:
     value = text.encode()
-    return any(first <= value < end for first, end in ranges)
+    at = bisect_right(ranges, (value, LAST))
+    return at > 0 and value < ranges[at - 1].end

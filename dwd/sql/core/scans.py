@@ -14,13 +14,14 @@ from typing import TypeAlias
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.sql.core.catalogue import Table
 from dwd.sql.core.errors import Failure
-from dwd.sql.core.ranges import ALL, UNIX_MS_MAX, Range, Ranges, time_of, united
+from dwd.sql.core.ranges import ALL, Range, Ranges, time_of, united
 from dwd.sql.core.tables import NARROWING
 
 CASES_MAX = 16
 RANGES_MAX = 512
 """Of all cases and columns together."""
 NAMED_MAX = 256
+BUCKET_CHARACTERS_MAX = 63
 VALUE_BYTES_MAX = KEY_BYTES_MAX + 1
 
 Case: TypeAlias = Mapping[str, Ranges]
@@ -49,7 +50,7 @@ class Scan:
     def period(self) -> tuple[int, int]:
         """Returns the first Unix millisecond that the filter admits in `time`, and the first one after the last."""
         found = self.ranges("time")
-        return (time_of(found[0].first), min(time_of(found[-1].end), UNIX_MS_MAX)) if found else (0, 0)
+        return (time_of(found[0].first), time_of(found[-1].end)) if found else (0, 0)
 
 
 def ranges_of(cases: Iterable[Case], column: str) -> Ranges:
@@ -58,6 +59,10 @@ def ranges_of(cases: Iterable[Case], column: str) -> Ranges:
 
 def count_ranges(cases: Filter) -> int:
     return sum(len(ranges) for case in cases for ranges in case.values())
+
+
+def may_be_bucket(name: str) -> bool:
+    return name.isascii() and 0 < len(name) <= BUCKET_CHARACTERS_MAX
 
 
 def encode_scan(scan: Scan) -> bytes:
@@ -79,7 +84,7 @@ def decode_scan(request: bytes, tables: Iterable[Table]) -> Scan:
             and count_ranges(cases) <= RANGES_MAX
             and all(column in NARROWING[name] for case in cases for column in case)
             and len(named) <= NAMED_MAX
-            and all(bucket.isascii() for bucket in named)
+            and all(map(may_be_bucket, named))
         ):
             made = tuple({column: united(map(_range, ranges)) for column, ranges in case.items()} for case in cases)
             return Scan(table=name, columns=tuple(columns), filter=made, named=tuple(named))

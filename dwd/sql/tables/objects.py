@@ -49,7 +49,10 @@ class ObjectScan:
         self._context, self._gate, self._scan = context, gate, scan
         self._versions = scan.table == OBJECT_VERSIONS.name
         self._facts = tuple(_FACTS[column] for column in scan.columns if column != "bucket")
-        guarded = {Right.HEAD_OBJECTS: _OF_HEAD if self._versions else (*_OF_HEAD, "version"), Right.READ_TAGS: ("tags",)}
+        guarded = {
+            Right.HEAD_OBJECTS: _OF_HEAD if self._versions else (*_OF_HEAD, "version"),
+            Right.READ_TAGS: ("tags",),
+        }
         self._guarded = {
             right: used for right, names in guarded.items() if (used := [one for one in scan.columns if one in names])
         }
@@ -79,7 +82,9 @@ class ObjectScan:
         """Takes the listing through the seam, and then each further right as a request for all keys of the prefix."""
         gate, prefix = self._gate, keys.prefix
         try:
-            async with gate.passing(Right.LIST_VERSIONS if self._versions else Right.LIST_OBJECTS, bucket, prefix) as it:
+            async with gate.passing(
+                Right.LIST_VERSIONS if self._versions else Right.LIST_OBJECTS, bucket, prefix
+            ) as it:
                 at = await self._visit(bucket, prefix)
                 await begin_listing(self._context, gate.caller, at.row, prefix, "", deadline=self._deadline())
         except (PermissionDenied, Conflict) as error:

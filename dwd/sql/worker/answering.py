@@ -40,6 +40,8 @@ class Compiled:
     """Set if the caller wrote EXPLAIN. The lines of the plan are then the rows."""
     position: Callable[[int], int]
     """Turns a byte offset into `text` into a position in the caller's text."""
+    scans: tuple[str, ...] = ()
+    """Lines that tell what is read of each system table. They stand before DuckDB's plan."""
 
 
 def answer(query: Query, compiled: Compiled) -> None:
@@ -112,7 +114,7 @@ def _plan(query: Query, compiled: Compiled, mode: Mode) -> str:
     verb = "EXPLAIN ANALYZE " if mode is Mode.ANALYZE else "EXPLAIN "
     # nosemgrep: sql-from-values - as in `_bound`
     rows = query.connection.execute(verb + compiled.text, dict(compiled.values)).fetchall()
-    return "\n".join(plan for _, plan in rows)
+    return "\n".join((*compiled.scans, *(plan for _, plan in rows)))
 
 
 @contextmanager

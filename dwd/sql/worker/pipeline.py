@@ -17,6 +17,7 @@ from dwd.sql.worker.files.binding import bind_files
 from dwd.sql.worker.files.system import FoundFiles
 from dwd.sql.worker.postgres.dialect import check_postgres
 from dwd.sql.worker.query import Query
+from dwd.sql.worker.tables.binding import bind_tables
 
 
 def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
@@ -51,6 +52,7 @@ def compiled(query: Query) -> Compiled:
         checked = check(query.statement, query.catalogue)
         position = checked.position
     bind_files(query, checked)
+    scans = bind_tables(query.connection, checked, query.daemon.scan)
     return Compiled(
         text=checked.text,
         values=checked.values,

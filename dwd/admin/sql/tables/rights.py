@@ -10,13 +10,12 @@ from typing import NamedTuple
 from dwd.access.token_scopes import Need, reaches
 from dwd.admin.access import METHODS, PREFIX, denied
 from dwd.admin.rpc.door.calls import call_of
-from dwd.admin.scopes import covers, scope_of
+from dwd.admin.scopes import covers, scope_of_caller
 from dwd.base.errors import PermissionDenied
 from dwd.doors.request import Audit, Request
 from dwd.doors.seam import Seam
 from dwd.meta.view import ControlView
 from dwd.objects.values import Caller
-from dwd.security.peers import PeerKind
 from dwd.sql.core.catalogue import Table
 from dwd.sql.core.tables import AUDIT, BUCKETS, EVENTS, LEDGER, METRICS, OBJECT_VERSIONS, OBJECTS, SLO, TABLES
 from dwd.sql.ports import Asker
@@ -68,9 +67,7 @@ class AskerGate:
 
     def __init__(self, view: ControlView, seam: Seam, asker: Asker) -> None:
         self._seam, self._asker = seam, asker
-        kind, _, name = asker.request.who.partition("/")
-        is_operator = kind == PeerKind.OPERATOR.value
-        self._scope = scope_of(view, name, bytes.fromhex(asker.request.certificate)) if is_operator else ()
+        self._scope = scope_of_caller(view, asker.request)
 
     @property
     def caller(self) -> Caller:

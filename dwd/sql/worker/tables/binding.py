@@ -16,9 +16,6 @@ from dwd.sql.worker.tables.arrow import Stream
 from dwd.sql.worker.tables.constants import Constants
 from dwd.sql.worker.tables.pushdown import scan_of
 
-UNIX_MS_SHOWN_MAX = 253_402_300_799_999
-"""The end of the year 9999."""
-
 
 def bind_tables(
     connection: duckdb.DuckDBPyConnection, checked: Checked, pages: Callable[[bytes], Iterable[bytes]]
@@ -56,7 +53,7 @@ def _filter_lines(scan: Scan) -> list[str]:
 def _words(column: str, values: Range) -> str:
     def shown(value: bytes) -> str:
         if column == "time":
-            return format_instant(min(time_of(value), UNIX_MS_SHOWN_MAX))
+            return format_instant(time_of(value))
         return repr(value.decode(errors="replace"))
 
     first, end = values

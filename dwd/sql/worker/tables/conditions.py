@@ -15,7 +15,7 @@ from dwd.sql.core.ranges import ALL, Range, Ranges, beginning, common, complemen
 from dwd.sql.core.scans import CASES_MAX, EVERY_ROW, RANGES_MAX, VALUE_BYTES_MAX, Filter, count_ranges, ranges_of
 from dwd.sql.core.tables import TIME
 from dwd.sql.guard.checked import Node
-from dwd.sql.worker.tables.constants import Constants, arguments, function_name
+from dwd.sql.worker.tables.constants import PLAIN_SELECT, Constants, arguments, function_name
 
 _EQUAL, _OTHER = "COMPARE_EQUAL", "COMPARE_NOTEQUAL"
 _BELOW, _AT_MOST = "COMPARE_LESSTHAN", "COMPARE_LESSTHANOREQUALTO"
@@ -23,7 +23,6 @@ _ABOVE, _AT_LEAST = "COMPARE_GREATERTHAN", "COMPARE_GREATERTHANOREQUALTO"
 _MIRRORED = {_EQUAL: _EQUAL, _OTHER: _OTHER, _BELOW: _ABOVE, _ABOVE: _BELOW, _AT_MOST: _AT_LEAST, _AT_LEAST: _AT_MOST}
 _BEGINS = frozenset({"starts_with", "prefix", "^@"})
 _LIKE = frozenset({"~~", "like_escape"})
-_PLAIN_SELECT = frozenset({"type", "cte_map", "select_list", "from_table", "aggregate_handling"})
 
 Resolve = Callable[[Node], Column | None]
 """Returns the column that an expression is, if a scan can be narrowed by it."""
@@ -59,12 +58,14 @@ class Conditions:
             return self._among(node["child"], lambda: self._constants.texts(unnested))
         if name == "contains" and given[1:]:
             return self._among(given[1], lambda: self._constants.texts(given[0]))
-        if name in _BEGINS | _LIKE and given[1:] and (column := self._text_column(given[0])):
-            texts = self._constants.each_text(given[1:])
-            if texts is not None and name in _BEGINS:
-                return column, (beginning(texts[0].encode()),), True
-            return None if texts is None else (column, *_like(texts[0], "".join(texts[1:])))
-        return None
+        return self._matched(name, given) if name in _BEGINS | _LIKE and given[1:] else None
+
+    def _matched(self, name: str, given: list[Node]) -> Test | None:
+        if (column := self._text_column(given[0])) is None or (texts := self._constants.each_text(given[1:])) is None:
+            return None
+        if name in _BEGINS:
+            return column, (beginning(texts[0].encode()),), True
+        return column, *_like(texts[0], "".join(texts[1:]))
 
     def _compared(self, left: Node, how: str, right: Node) -> Test | None:
         column = self._resolve(left)
@@ -151,7 +152,11 @@ def _any_of(node: Node) -> Node | None:
     if node.get("subquery_type") != "ANY" or node.get("comparison_type") != _EQUAL:
         return None
     select = node["subquery"]["node"]
-    if set(select) != _PLAIN_SELECT or select["from_table"]["type"] != "EMPTY" or len(select["select_list"]) != 1:
+    if (
+        set(select) != {*PLAIN_SELECT, "select_list"}
+        or select["from_table"]["type"] != "EMPTY"
+        or len(select["select_list"]) != 1
+    ):
         return None
     (call,) = select["select_list"]
     return arguments(call)[0] if function_name(call) == "unnest" and len(arguments(call)) == 1 else None

@@ -13,6 +13,13 @@ from dwd.sql.guard.checked import Checked, Node
 from dwd.sql.guard.tree import nodes
 
 EVALUATIONS_MAX = 32
+PLAIN_SELECT = {
+    "type": "SELECT_NODE",
+    "cte_map": {},
+    "from_table": {"type": "EMPTY"},
+    "aggregate_handling": "STANDARD_HANDLING",
+}
+"""A SELECT that has nothing but its list of expressions, without that list."""
 _CLASSES = frozenset({"CONSTANT", "PARAMETER", "CAST", "TYPE"})
 _FUNCTIONS = frozenset(
     {"+", "-", "*", "/", "//", "||", "concat", "lower", "upper", "trunc", "now", "today", "date_trunc", "time_bucket"}
@@ -83,8 +90,9 @@ class Constants:
             for parameter in (one for one in nodes(expression) if one.get("class") == "PARAMETER"):
                 values.append(self._values.get(parameter["identifier"]))
                 parameter["identifier"] = str(len(values))
-            select = {"type": "SELECT_NODE", "cte_map": {}, "select_list": [expression], "from_table": {"type": "EMPTY"}}
-            written = json.dumps({"error": False, "statements": [{"node": select}]})
+            written = json.dumps(
+                {"error": False, "statements": [{"node": {**PLAIN_SELECT, "select_list": [expression]}}]}
+            )
             ((text,),) = self._connection.execute("SELECT json_deserialize_sql(?::JSON)", [written]).fetchall()
             self._known[id(node)] = self._connection.sql(text, params=values)
         return self._known.get(id(node))

@@ -15,14 +15,13 @@ from functools import reduce
 from dwd.sql.core.answers import Column
 from dwd.sql.core.catalogue import Table
 from dwd.sql.core.errors import Failure
-from dwd.sql.core.scans import EVERY_ROW, NAMED_MAX, Filter, Scan
+from dwd.sql.core.scans import EVERY_ROW, NAMED_MAX, Filter, Scan, may_be_bucket
 from dwd.sql.core.tables import NARROWING, OBJECT_VERSIONS, OBJECTS, TEXT
 from dwd.sql.guard.checked import Node
 from dwd.sql.guard.tree import children, nodes
 from dwd.sql.worker.tables.conditions import Conditions, both, either
 from dwd.sql.worker.tables.constants import Constants
 
-BUCKET_CHARACTERS_MAX = 63
 _SELECT = "SELECT_NODE"
 _PLAIN_JOINS = frozenset({"REGULAR", "CROSS"})
 """In other kinds, such as ASOF and POSITIONAL, the partner of a row depends on the other rows."""
@@ -136,8 +135,8 @@ def _named_buckets(tree: Node, constants: Constants) -> tuple[str, ...]:
         constants, lambda node: _BUCKET if node.get("column_names", ("",))[-1].lower() == _BUCKET.name else None
     )
     tests = filter(None, map(conditions.test, nodes(tree)))
-    found = {one.first for _, ranges, _ in tests for one in ranges if one.is_point}
-    names = sorted(name.decode() for name in found if name.isascii() and 0 < len(name) <= BUCKET_CHARACTERS_MAX)
+    found = {one.first.decode(errors="replace") for _, ranges, _ in tests for one in ranges if one.is_point}
+    names = sorted(filter(may_be_bucket, found))
     if len(names) > NAMED_MAX:
         raise Failure.TOO_COMPLEX.error(f"the query names more than {NAMED_MAX} buckets", hint="use LIKE, or a join")
     return tuple(names)

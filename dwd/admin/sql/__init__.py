@@ -1,0 +1,1 @@
+"""What SQL needs of the admin API: roles, scopes and other nodes."""

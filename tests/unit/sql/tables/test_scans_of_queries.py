@@ -1,0 +1,135 @@
+"""What is pushed down, and that rows arrive as they were. tests/property/sql proves that it is sound."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import duckdb
+import pytest
+
+from dwd.base.errors import DwError
+from dwd.sql.core.catalogue import Catalogue
+from dwd.sql.core.scans import RANGES_MAX, Scan, decode_scan
+from dwd.sql.core.statements import Mode, Statement, Value
+from dwd.sql.core.tables import TABLES
+from dwd.sql.guard.check import check
+from dwd.sql.worker.tables.binding import bind_tables
+from dwd.sql.worker.tables.constants import Constants
+from dwd.sql.worker.tables.pushdown import scan_of
+from tests.twins.memory_tables import MemoryTables
+from tests.twins.sql_worker import Sql
+
+CATALOGUE = Catalogue(tables=TABLES)
+DAY_MS = 86_400_000
+
+
+def scan(text: str, **parameters: Value) -> Scan:
+    checked = check(Statement(text=text, parameters=parameters), CATALOGUE)
+    with duckdb.connect(config={"threads": 1}) as connection:
+        return scan_of(checked.tables[0], checked.tree, Constants(connection, checked))
+
+
+@pytest.mark.parametrize(
+    ("condition", "told"),
+    [
+        ("bucket = 'b' AND key LIKE 'p/%'", "bucket is 'b'; key begins with 'p/'"),
+        ("bucket IN ('b', $p) AND starts_with(key, $p || '_')", "bucket is 'b', is 'x'; key begins with 'x_'"),
+        ("key >= 'a' AND 'c' > key", "key from 'a' before 'c'"),
+        ("bucket <> 'b'", "bucket before 'b', after 'b'"),
+        ("key LIKE 'a%' OR bucket = 'b'", "key begins with 'a' bucket is 'b'"),
+        ("key LIKE 'a%' OR size > 1", "all"),
+        ("key = 'a' AND key = 'b'", "none"),
+        ("key = 5", "all"),
+        ("key = 1::BLOB::VARCHAR", "all"),
+    ],
+)
+def test_plan_tells_what_is_pushed_down(condition: str, told: str) -> None:
+    text = f"SELECT sum(size) FROM objects WHERE {condition}"
+    checked = check(Statement(text=text, parameters={"p": "x"} if "$p" in text else {}), CATALOGUE)
+    with duckdb.connect(config={"threads": 1}) as connection:
+        _, _, *rows = bind_tables(connection, checked, lambda _: ())
+
+    assert " ".join(line.partition(":")[2].strip() for line in rows) == told
+
+
+@pytest.mark.parametrize("now", ["now()", "current_timestamp"])
+def test_period_is_found_when_it_is_relative_to_now(now: str) -> None:
+    since, until = scan(f"FROM events WHERE time >= {now} - INTERVAL 7 DAYS AND time < {now}").period()
+
+    assert until - since == 7 * DAY_MS
+
+
+def test_query_sees_the_same_now_as_its_scan(sql: Sql) -> None:
+    tables = MemoryTables({"events": []})
+    text = "SELECT epoch_us(now()), count(*) FROM events WHERE time < now()"
+
+    ((microseconds, _),) = sql.run(text, tables=tables, catalogue=CATALOGUE).rows
+
+    assert tables.scans[0].period()[1] == -(-microseconds // 1000)
+
+
+def test_scan_has_only_the_columns_that_are_named() -> None:
+    assert scan("SELECT count(*) FROM objects").columns == ("bucket",)
+    assert scan("FROM (SELECT prefix, sum(size) FROM objects GROUP BY ALL ORDER BY ALL)").columns == ("prefix", "size")
+
+
+def test_buckets_are_named_also_when_nothing_is_pushed_down() -> None:
+    assert scan("FROM (FROM objects) WHERE bucket IN ('b', $p) OR size > 1", p="a").named == ("a", "b")
+
+
+def test_long_list_is_widened_until_it_fits() -> None:
+    keys = tuple(f"k/{number:04}" for number in range(RANGES_MAX + 1))
+
+    assert [one.prefix for one in scan("FROM objects WHERE key IN $keys", keys=keys).ranges("key")] == ["k/0"]
+
+
+def test_cells_of_every_type_arrive_as_they_were(sql: Sql) -> None:
+    rows: list[dict[str, Any]] = [
+        {"key": "", "size": 2**62, "is_latest": True, "modified": 1_500, "tags": {"": "", "ä\0": "😀"}},
+        {"key": "\0'\n", "size": 0, "is_latest": False, "modified": 0, "tags": {}},
+        dict.fromkeys(("key", "size", "is_latest", "modified", "tags")),
+    ]
+    text = "SELECT key, size, is_latest, epoch_ms(modified), tags FROM object_versions"
+
+    found = sql.run(text, tables=MemoryTables({"object_versions": rows}), catalogue=CATALOGUE).rows
+
+    assert found == [list(row.values()) for row in rows]
+
+
+def test_limit_ends_the_scan_early(sql: Sql) -> None:
+    tables = MemoryTables({"objects": [{"key": "k"}] * 200_000}, page_rows=1_000)
+
+    assert len(sql.run("SELECT key FROM objects LIMIT 3", tables=tables, catalogue=CATALOGUE).rows) == 3
+    assert tables.pages_given < 20
+
+
+def test_explain_shows_the_scan_and_reads_nothing(sql: Sql) -> None:
+    tables = MemoryTables({})
+
+    plan = sql.run("FROM events WHERE time > '2026-01-01'", tables=tables, catalogue=CATALOGUE, mode=Mode.EXPLAIN)
+
+    assert "time from 2026-01-01T00:00:00.001Z" in plan.summary.plan
+    assert not tables.scans
+
+
+@pytest.mark.parametrize(
+    "asked",
+    [
+        None,
+        ["secrets", ["key"], [], []],
+        ["objects", [], [], []],
+        ["objects", ["headers"], [], []],
+        ["objects", ["key", "key"], [], []],
+        ["objects", {"key": 1}, [[]], []],
+        ["objects", ["key"], [{"size": []}], []],
+        ["objects", ["key"], [{"key": [["zz", "ff"]]}], []],
+        ["objects", ["key"], [{"key": [["00" * 2000, "ff"]]}], []],
+        ["objects", ["key"], [{"key": [["", "ff"]] * (RANGES_MAX + 1)}], []],
+        ["objects", ["key"], [{}], [7]],
+        ["objects", ["key"], [{}], ["b" * 5000]],
+    ],
+)
+def test_daemon_refuses_a_scan_that_makes_no_sense(asked: object) -> None:
+    with pytest.raises(DwError, match="makes no sense"):
+        decode_scan(json.dumps(asked).encode(), TABLES)
