@@ -42,7 +42,7 @@ async def serving_sql(background: Background, context: AdminContext, s3: S3Serve
 
     async def sources(asker: Asker) -> Sources:
         visible = await views.visible(asker, partial(covers, scope_of_caller(meta.view, asker.request)))
-        tables = SystemTables(context, essentials.seam, asker)
+        tables = SystemTables(context, essentials.seam, yielding, asker)
         return Sources(
             catalogue=Catalogue(tables=tables.tables, views=visible, user=asker.caller.user or asker.request.who),
             files=QueryFiles(asker, passage, yielding),

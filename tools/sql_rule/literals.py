@@ -21,6 +21,7 @@ TRUSTED = frozenset(
 """What these functions return may stand in SQL, whatever they are given."""
 FOREIGN = {
     "dwd.sql.worker.answering": "compiled.text",  # the caller's own statement, which the guard has checked
+    "dwd.sql.worker.tables.constants": "printed",  # an expression of that statement, as DuckDB prints it
 }
 """SQL that is not ours, by the module that runs it. Nothing but literals may be added to it."""
 _REARRANGING = frozenset(

@@ -9,9 +9,9 @@ from dataclasses import replace
 from dwd.access.actions import Action
 from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, VersionRefused
 from dwd.base.work import Work
-from dwd.meta.core.shard.scanning.queries import ObjectColumns, ObjectFact, ScanObjects
+from dwd.meta.core.shard.scanning.queries import ROWS_MAX, ObjectColumns, ObjectFact, ScanObjects
 from dwd.meta.records import CALL_SECONDS
-from dwd.meta.scanning import next_page
+from dwd.meta.scanning import PAGE_BYTES, next_page
 from dwd.objects.authorisation import Visit, visit
 from dwd.objects.buckets import buckets
 from dwd.objects.consistency import begin_listing
@@ -24,6 +24,7 @@ from dwd.sql.core.pages import BETWEEN, NULL, join_page
 from dwd.sql.core.ranges import ALL, Range, Ranges, beginning, common, holds, united
 from dwd.sql.core.scans import Case, Scan
 from dwd.sql.core.tables import OBJECT_VERSIONS
+from dwd.sql.files.yielding import Yielding
 from dwd.sql.tables.gate import Gate, Right
 
 FIRST_PAGE_ROWS = 1_024
@@ -45,8 +46,8 @@ _NEEDS_THE_KEY = bytes((FORMAT, Scheme.CUSTOMER))
 class ObjectScan:
     """One scan of one of the two tables."""
 
-    def __init__(self, context: Context, gate: Gate, scan: Scan) -> None:
-        self._context, self._gate, self._scan = context, gate, scan
+    def __init__(self, context: Context, gate: Gate, yielding: Yielding, scan: Scan) -> None:
+        self._context, self._gate, self._yielding, self._scan = context, gate, yielding, scan
         self._versions = scan.table == OBJECT_VERSIONS.name
         self._facts = tuple(_FACTS[column] for column in scan.columns if column != "bucket")
         guarded = {
@@ -117,9 +118,11 @@ class ObjectScan:
         """Judges anew, for a policy may change while a long scan runs."""
         at = await self._visit(query.bucket, prefix)
         judged = at.rules is not None and bool(self._guarded)
-        query = replace(query, facts=self._facts + (_JUDGED_BY if judged else ()))
         try:
-            page, following = await next_page(self._context.meta, query, deadline=self._deadline())
+            async with self._yielding.turn(PAGE_BYTES, query=self._gate) as allowed:
+                limit = min(query.limit, ROWS_MAX * allowed // PAGE_BYTES)
+                query = replace(query, facts=self._facts + (_JUDGED_BY if judged else ()), limit=limit)
+                page, following = await next_page(self._context.meta, query, deadline=self._deadline())
         except VersionRefused as error:
             raise upgrade_under_way() from error
         if judged and page.rows and (refused := await in_turns(self._first_refusal(at, page))):

@@ -59,4 +59,5 @@ def compiled(query: Query) -> Compiled:
         parameters=checked.parameters,
         explain=checked.explain,
         position=position,
+        scans=scans,
     )

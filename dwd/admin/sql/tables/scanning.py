@@ -16,6 +16,7 @@ from dwd.slo.ledger import Ledger
 from dwd.sql.core import tables
 from dwd.sql.core.pages import Row, page_of
 from dwd.sql.core.scans import Scan, decode_scan
+from dwd.sql.files.yielding import Yielding
 from dwd.sql.ports import Asker
 from dwd.sql.tables.audit import audit_rows
 from dwd.sql.tables.buckets import bucket_rows
@@ -29,10 +30,11 @@ PAGE_ROWS = 1_000
 class SystemTables:
     """Implements `Tables`."""
 
-    def __init__(self, context: AdminContext, seam: Seam, asker: Asker) -> None:
+    def __init__(self, context: AdminContext, seam: Seam, yielding: Yielding, asker: Asker) -> None:
         self.tables = tables_of(asker)
         """What the asker's catalogue has."""
-        self._context, self._gate = context, AskerGate(context.meta.view, seam, asker)
+        self._context, self._yielding = context, yielding
+        self._gate = AskerGate(context.meta.view, seam, asker)
 
     async def scan(self, request: bytes) -> AsyncGenerator[bytes, None]:
         scan = decode_scan(request, self.tables)
@@ -40,7 +42,7 @@ class SystemTables:
             async with self._gate.inspecting(scan.table):
                 pass
         if scan.table in {tables.OBJECTS.name, tables.OBJECT_VERSIONS.name}:
-            pages = ObjectScan(self._context.regions.objects, self._gate, scan).pages()
+            pages = ObjectScan(self._context.regions.objects, self._gate, self._yielding, scan).pages()
         else:
             pages = self._pages(scan)
         async with aclosing(pages):
