@@ -49,7 +49,7 @@ def ask(client: AdminClient, sink: Output, wishes: Wishes, text: str) -> None:
     try:
         with ExitStack() as stack:
 
-            def begin(message: object, timeout: float) -> Any:
+            def begin(message: sql_pb2.RunQueryRequest, timeout: float) -> Any:
                 call = client.sql.RunQuery(message, timeout=timeout, metadata=metadata)
                 stack.callback(call.cancel)
                 return call

@@ -82,7 +82,7 @@ def usage(
     """Show the queries and scanned bytes that each user was charged. Days are in UTC."""
     with admin(context) as client:
         found = client.ask(client.sql.GetSqlUsage, client.sql_pb.GetSqlUsageRequest(days=days))
-    columns = ("user", "day", *(Column(name=name, is_number=True) for name in ("queries", "scanned", "left")))
+    figures = (Column(name=name, is_number=True) for name in ("queries", "scanned", "left"))
     rows = (
         (
             one.user,
@@ -93,7 +93,7 @@ def usage(
         )
         for one in found.charges
     )
-    output(as_json).table(table("charges", columns, rows), as_document(found))
+    output(as_json).table(table("charges", ("user", "day", *figures), rows), as_document(found))
 
 
 def _show(sink: Output, title: str, columns: tuple[Column, ...], found: sql_pb2.ListQueriesReply) -> None:

@@ -8,6 +8,7 @@ Invariants: an address delays only users who have failed lately themselves, so n
 
 from __future__ import annotations
 
+import math
 from collections import OrderedDict
 from dataclasses import dataclass
 
@@ -71,4 +72,4 @@ def _names(user: str, address: str, allowed: int) -> tuple[tuple[str, int], ...]
 
 
 def _pause(excess: float) -> float:
-    return min(PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN * 2.0 ** (min(excess, EXCESS_MAX) - 1))
+    return min(PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN * math.exp2(min(excess, EXCESS_MAX) - 1))
