@@ -112,16 +112,7 @@ class Listeners:
                 await tokens.start()
             admin_port = await rest.start()
             stack.push_async_callback(rest.stop)
-            sockets = await s3_sockets(options, copies=settings.gateway.workers or 1)
-            stack.push_async_callback(s3.stop)
-            if settings.gateway.workers:
-                health.add_started("gateway workers", crew.why_not_started)
-                fragments = FragmentServer(background.storage.fragments, essentials.clock)
-                desk = Desk(network, metadata, background.store, s3, fragments, seam)
-                await stack.enter_async_context(crew.serving(s3, sockets, desk))
-            else:
-                _ = s3.start_on(sockets)
-            s3_port = sockets[0].getsockname()[1]
+            s3_port = await _start_s3(background, s3, options, crew, health, stack)
             await stack.enter_async_context(assessing(admin_context.compliance, background, services, s3_port))
             yield cls(
                 node=essentials.identity.node_id,
@@ -151,6 +142,24 @@ def _s3_server(background: Background, context: AdminContext, options: GatewayOp
     server = S3Server(background.objects, credentials, essentials.clock, options, seam=essentials.seam)
     background.workers.add(server.logs)
     return server
+
+
+async def _start_s3(
+    background: Background, s3: S3Server, options: GatewayOptions, crew: Crew, health: Health, stack: AsyncExitStack
+) -> int:
+    """Has the daemon or its gateway workers serve S3 until `stack` ends. Returns the port."""
+    essentials = background.essentials
+    workers = essentials.settings.gateway.workers
+    sockets = await s3_sockets(options, copies=workers or 1)
+    stack.push_async_callback(s3.stop)
+    if workers:
+        health.add_started("gateway workers", crew.why_not_started)
+        fragments = FragmentServer(background.storage.fragments, essentials.clock)
+        desk = Desk(background.network, background.metadata, background.store, s3, fragments, essentials.seam)
+        await stack.enter_async_context(crew.serving(s3, sockets, desk))
+    else:
+        _ = s3.start_on(sockets)
+    return int(sockets[0].getsockname()[1])
 
 
 def _follow_keyring(essentials: Essentials, metadata: Metadata, stack: AsyncExitStack) -> None:

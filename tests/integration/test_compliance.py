@@ -100,6 +100,9 @@ def test_bucket_under_hipaa_from_enabling_to_a_violation(make_cluster: MakeClust
     dwctl("compliance", "break-glass", "open", "--bucket", "phi", "--reason", "the patient is in surgery").good()
     dwctl("object", "stat", "phi", "chart").good()
     dwctl("why", "phi/chart").good()
+    asking = ("sql", "select key from objects where bucket = 'phi'", "--purpose")
+    assert dwctl(*asking, "emergency").good().json["rows"] == [["chart"]]
+    assert dwctl(*asking, "research").json["error"]["code"] == "compliance.refused.access.purpose"
     until("it alerts", lambda: "BreakGlassUsed" in dwctl("alert", "list").out)
 
     dwctl("settings", "set", "compliance.logoff=1m").good()

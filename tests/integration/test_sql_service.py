@@ -7,6 +7,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -85,6 +86,18 @@ def test_injection_alerts_and_charges_survive_a_restart(make_cluster: Callable[.
     cluster.act("start", "n1")
     assert cluster.dwctl("sql", "usage", "--days", "2").good().json["charges"] == before
     assert sum(charge["queries"] for charge in before) == 2
+
+
+@pytest.mark.campaign
+def test_confined_operator_asks_and_sees_only_their_own(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
+    cluster = make_cluster(1)
+    cluster.dwctl("operator", "add", "ann", "--bucket", "ours", "-o", str(tmp_path / "ann")).good()
+    as_ann = ("--context", str(tmp_path / "ann" / "cluster.json"))
+    cluster.dwctl("sql", "select 1").good()
+    cluster.dwctl("sql", "select 2", *as_ann).good()
+    for verb, listed in (("history", "queries"), ("usage", "charges")):
+        assert [one["user"] for one in cluster.dwctl("sql", verb, *as_ann).good().json[listed]] == ["operator/ann"]
+    assert not cluster.dwctl("sql", "history", "--user", "operator/operator", *as_ann).good().json["queries"]
 
 
 @pytest.mark.campaign

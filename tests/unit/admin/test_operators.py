@@ -215,6 +215,7 @@ async def test_scope_needs_every_node_and_outlives_a_lost_key(context: Any, cont
     assert [may("Admin/GetObject", Effect.READ, bucket) for bucket in ("team-a", "team", "")] == [True, False, False]
     assert [may("Jobs/StartJob", Effect.ADMIN, "team-a", kind) for kind in ("bucket.empty", "bucket.mirror")] == [1, 0]
     assert not may("Geo/SyncRegions", Effect.ADMIN, "team-a")
+    assert [may("sql:Query", Effect.QUERY, ""), may("sql:Query", Effect.READ, "other")] == [True, False]
 
 
 async def test_operator_gets_a_day_when_control_does_not_answer_and_the_key_is_as_it_was(

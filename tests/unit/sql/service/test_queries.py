@@ -220,7 +220,6 @@ async def test_typos_cost_nothing_and_probing_is_delayed_more_and_more(node: Nod
     assert delays[21] <= 0.1
     assert 5 < delays[-1] <= 10
     assert Counter(await asyncio.gather(*(node.ask(typo) for _ in range(50))))["sql.too_many_failures"] >= 48
-    assert await timed(node.ask(user="bob")) == ("done", 0), "a neighbour at the same address"
     await asyncio.sleep(300)
     assert await timed(node.ask()) == ("done", 0)
 
@@ -230,6 +229,7 @@ async def test_address_is_delayed_when_it_spreads_its_failures_over_users(node: 
     typo = node.script("selct", parses=False)
     for number in range(65):
         await node.ask(typo, f"u{number}")
+    assert await timed(node.ask(user="bob")) == ("done", 0), "a neighbour who has not failed"
     assert (await timed(node.ask(user="u1")))[1] > 1
     assert await timed(node.ask(user="u1", address="10.0.0.2")) == ("done", 0)
 
