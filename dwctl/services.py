@@ -55,6 +55,7 @@ if TYPE_CHECKING:
         siem_pb2_grpc,
         slos_pb2_grpc,
         sql_pb2_grpc,
+        sql_views_pb2_grpc,
         tokens_pb2_grpc,
         topology_pb2_grpc,
         validation_pb2_grpc,
@@ -151,6 +152,8 @@ class Services:
     slos: cached_property[slos_pb2_grpc.SlosStub] = _stub("slos", "SlosStub")
     sql_pb = _messages("sql")
     sql: cached_property[sql_pb2_grpc.SqlStub] = _stub("sql", "SqlStub")
+    sql_views_pb = _messages("sql_views")
+    sql_views: cached_property[sql_views_pb2_grpc.SqlViewsStub] = _stub("sql_views", "SqlViewsStub")
     tokens_pb = _messages("tokens")
     tokens: cached_property[tokens_pb2_grpc.TokensStub] = _stub("tokens", "TokensStub")
     shards_pb = _messages("shards")

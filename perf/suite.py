@@ -41,12 +41,18 @@ QUICK = {
     "trust": "--rounds 2 --seconds 1",
     "monitor": "--seconds 2",
     "audit": "--records 200_000",
+    "sql": "--mib 240 --rounds 2 --rows 200_000",
     "console": "--objects 50_000 --rounds 2 --seconds 10",
     "regions": "--quick",
     "backup": "--large 16 --small 3_000 --no-small-peers",
 }
 """All benchmarks, in order, with the arguments of their short forms."""
-FULL = {"audit": "--records 10_000_000", "listing": "--keys 10_000_000", "large_bucket": "measure --objects 1_000_000"}
+FULL = {
+    "sql": "--rows 10_000_000",
+    "audit": "--records 10_000_000",
+    "listing": "--keys 10_000_000",
+    "large_bucket": "measure --objects 1_000_000",
+}
 
 
 def run(name: str, *, quick: bool) -> str:

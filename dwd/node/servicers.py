@@ -49,6 +49,7 @@ from dwd.admin.rpc.shards import ShardsServicer
 from dwd.admin.rpc.siem import SiemServicer
 from dwd.admin.rpc.slo.servicer import SlosServicer
 from dwd.admin.rpc.sql.servicer import SqlServicer
+from dwd.admin.rpc.sql.views import SqlViewsServicer
 from dwd.admin.rpc.tokens import TokensServicer
 from dwd.admin.rpc.topology import TopologyServicer
 from dwd.admin.rpc.validation import ValidationServicer
@@ -109,6 +110,7 @@ def servicers(context: AdminContext, queries: QueryService) -> tuple[Servicer, .
         SiemServicer(context),
         SlosServicer(context),
         SqlServicer(context, queries),
+        SqlViewsServicer(context, queries),
         TokensServicer(context),
         TopologyServicer(context),
         ValidationServicer(context),

@@ -134,13 +134,14 @@ class Views:
         return tuple(found)
 
     async def as_seen(self, asker: Asker, view: View) -> View:
-        """Takes the columns away where they are not the asker's to see.
+        """Takes the columns away where they are not the asker's to see."""
+        told = self.tells_columns(view) and await self._may(asker, Need.READ, _glob(view.pattern))
+        return view if told else replace(view, columns=())
 
-        Their names come from the contents. In a regulated bucket they are told only by a query, which leaves a record.
-        """
-        glob, control = _glob(view.pattern), self._meta.view
-        regulated = is_regulated(control, glob.bucket) or is_under_a_framework(control, glob.bucket)
-        return view if not regulated and await self._may(asker, Need.READ, glob) else replace(view, columns=())
+    def tells_columns(self, view: View) -> bool:
+        """Names of columns are contents. Those of a regulated bucket are told only by a query, which is recorded."""
+        bucket, control = _glob(view.pattern).bucket, self._meta.view
+        return not (is_regulated(control, bucket) or is_under_a_framework(control, bucket))
 
     async def _may_find(self, asker: Asker, glob: Glob) -> bool:
         return await self._may(asker, Need.LOOK, glob) or (not glob.rest and await self._may(asker, Need.READ, glob))

@@ -23,7 +23,7 @@ TOLD = frozenset(
     plan_hash prefix priorities profile purpose rack reason recipients region regions relearn_without remove
     remove_devices remove_nodes repo request_id role rpo_guard s3_url scenario schedule schedules seen seen_etag
     sender severities severity step strategy suffix tags target target_prefix teams tier types unset upload user
-    value version voters work zone framework note person
+    value version voters work zone framework note person pattern
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
 ITEMS_MAX = 100

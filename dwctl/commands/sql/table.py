@@ -1,0 +1,79 @@
+"""dwctl sql table: the views by which queries name files."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.output import confirm
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.tables import Column, table
+from dwctl.text import when
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import sql_views_pb2
+
+app = typer.Typer(no_args_is_help=True)
+NameArgument = Annotated[str, typer.Argument(help="The view's name.")]
+
+
+@app.command(epilog="Example: dwctl sql table create sales 'lake/sales/**/*.parquet'")
+def create(
+    name: NameArgument,
+    pattern: Annotated[str, typer.Argument(help="Its files, like 'BUCKET/PREFIX/*.parquet'; ** reaches into folders.")],
+    form: Annotated[str, typer.Option("--format", help="parquet, csv or json; default: as the pattern ends.")] = "",
+    comment: Annotated[str, typer.Option(help="What it is about, for those who browse the tables.")] = "",
+    replace: Annotated[bool, typer.Option("--replace", help="Take the place of the view of this name.")] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Give files a name for queries. That grants nothing: each caller reads them with their own rights."""
+    with admin(context) as client:
+        request = client.sql_views_pb.CreateViewRequest(
+            name=name, pattern=pattern, format=form, comment=comment, replace=replace
+        )
+        made = client.change(client.sql_views.CreateView, request)
+    said = f'created view {made.name} of {made.pattern}\nnext: dwctl sql "select * from {made.name} limit 10"'
+    output(as_json).value(as_document(made), said)
+
+
+@app.command("list", epilog="Example: dwctl sql table list")
+def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the views. `dwctl sql "show tables"` lists the system tables too."""
+    with admin(context) as client:
+        found = client.ask(client.sql_views.ListViews, client.sql_views_pb.ListViewsRequest())
+    columns = ("name", "pattern", Column(name="format", rank=1), Column(name="comment", rank=2))
+    rows = ((one.name, one.pattern, one.format, one.comment) for one in found.views)
+    out = output(as_json)
+    out.table(table("views", columns, rows), as_document(found))
+    if not found.views:
+        out.note("there is no view: see `dwctl sql table create --help`")
+
+
+@app.command(epilog="Example: dwctl sql table show sales")
+def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Show a view, with the columns that its files had when it was made."""
+    with admin(context) as client:
+        found = client.ask(client.sql_views.GetView, client.sql_views_pb.GetViewRequest(name=name))
+    columns = table("columns", ("column", "type"), ((one.name, one.type) for one in found.columns))
+    output(as_json).page(_lines(found), [columns] if found.columns else [], as_document(found))
+
+
+@app.command(epilog="Example: dwctl sql table drop sales --yes")
+def drop(name: NameArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Drop a view. Its objects stay, and queries that have begun go on."""
+    confirm(f"Drop view {name}? New queries that name it will fail.", yes=yes, name=name)
+    with admin(context) as client:
+        client.change(client.sql_views.DropView, client.sql_views_pb.DropViewRequest(name=name))
+    output(as_json).value({"dropped": name}, f"dropped view {name}")
+
+
+def _lines(view: sql_views_pb2.SqlView) -> list[str]:
+    lines = [
+        f"view {view.name}: {view.pattern} as {view.format}",
+        view.comment,
+        f"created {when(view.created_unix_ms)} by {view.created_by}",
+        "" if view.columns else f'its columns are not shown here: dwctl sql "describe {view.name}"',
+    ]
+    return [line for line in lines if line]
