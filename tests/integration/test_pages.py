@@ -71,6 +71,10 @@ def test_pages_about_buckets_work_as_they_are_written(three: Machines) -> None:
         how_to(three, name).through()
 
 
+def test_page_about_queries_over_files_works_as_it_is_written(three: Machines) -> None:
+    how_to(three, "query-files").through()
+
+
 def test_pages_about_objectives_work_as_they_are_written(three: Machines) -> None:
     three.run(f"cp {Path(__file__).parents[2] / 'deploy' / 'slo.yaml'} slo.yaml")
     how_to(three, "set-objectives").through()

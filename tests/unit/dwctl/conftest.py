@@ -57,6 +57,7 @@ from dwd.pb.admin.v1 import (
     settings_pb2,
     shards_pb2,
     siem_pb2,
+    sql_views_pb2,
     slos_pb2,
     tokens_pb2,
     topology_pb2,
@@ -105,6 +106,7 @@ class Node:
     events_pb = events_pb2
     shards_pb = shards_pb2
     siem_pb = siem_pb2
+    sql_views_pb = sql_views_pb2
     slos_pb = slos_pb2
     monitor_pb = monitor_pb2
     tokens_pb = tokens_pb2
@@ -159,6 +161,10 @@ class Node:
 
     @property
     def geo(self) -> Node:
+        return self
+
+    @property
+    def sql_views(self) -> Node:
         return self
 
     @property
