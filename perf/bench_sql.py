@@ -4,7 +4,8 @@
 
 One question, a filter and a sum, goes in turn to dwd's REST door, to DuckDB on the same files on the local disk, and to
 DuckDB over S3 against the same cluster. All three have the same threads, find the files in the page cache, and must
-give the same answer. DuckDB's own start is not counted, and that of dwd's worker is.
+give the same answer. DuckDB's own start is not counted, and that of dwd's worker is. A first run of dwd finds nothing in
+the node's cache of ranges, and a repeated one does.
 
 S3 needs DuckDB's extension httpfs, which PyPI's duckdb lacks. `--httpfs` names a Python that has it, such as that of
 `micromamba create -p DIR -c conda-forge python-duckdb duckdb-extension-httpfs`.
@@ -36,11 +37,12 @@ from perf.percentiles import percentiles_ms
 from perf.sql import objects, orders, peer
 
 BUCKET, PATTERN = "lake", "lake/orders/*.parquet"
-OURS, DISK, S3 = "dwd", "DuckDB, disk", "DuckDB, S3"
+FOOTER = "SELECT count(*) FROM read('lake/orders/part-000.parquet')"
+FIRST, AGAIN, DISK, S3 = "dwd, first run", "dwd, repeated", "DuckDB on disk", "DuckDB on S3"
 AIMS = {DISK: 0.7, S3: 1.5}
 """How many times as fast as each yardstick dwd should be."""
 START_MS_MAX, P99_TIMES_MAX = 50, 1.5
-STARTS, BETWEEN_QUERIES_SECONDS = 20, 0.2
+STARTS, BETWEEN_QUERIES_SECONDS = 11, 0.2
 """In the pause the node makes its next worker ready, as it does between the queries of a person."""
 CLIENT_BYTES, CLIENTS, STORED = 4 * KIB, 8, 128
 MEMORY_LOOK_SECONDS = 0.02
@@ -84,6 +86,13 @@ class Bench:
         seconds, self.scanned_bytes = time.perf_counter() - began, int(answer["summary"]["scanned_bytes"])
         time.sleep(BETWEEN_QUERIES_SECONDS if pause else 0)  # a worker's time is counted once it has ended
         return Run(rows=answer["rows"], seconds=seconds, cpu=self._cpu_seconds() - cpu)
+
+    def in_dwd_anew(self) -> Run:
+        """Empties the node's cache first, which the next read does once the setting is 0."""
+        dwctl(self._cluster.folder, "settings", "set", "sql.cache=0", "--yes")
+        self.ask(FOOTER, {})
+        dwctl(self._cluster.folder, "settings", "unset", "sql.cache", "--yes")
+        return self.in_dwd()
 
     def in_duckdb(self, name: str, python: str) -> Run:
         """Raises CalledProcessError."""
@@ -156,24 +165,26 @@ def meanwhile(step: Callable[[], object]) -> Iterator[None]:
 
 
 def compare(bench: Bench, options: argparse.Namespace) -> Iterator[str]:
-    ways = {OURS: bench.in_dwd, DISK: lambda: bench.in_duckdb(DISK, sys.executable)}
-    bench.ask("SELECT 1", {})
-    first = bench.in_dwd()
+    ways = {DISK: lambda: bench.in_duckdb(DISK, sys.executable)}
     try:
         bench.in_duckdb(S3, options.httpfs)
         ways[S3] = lambda: bench.in_duckdb(S3, options.httpfs)
     except subprocess.CalledProcessError as error:
         yield f"{S3} is not measured; see --httpfs: {error.stderr.strip().splitlines()[0][:100]}"
+    ways |= {FIRST: bench.in_dwd_anew, AGAIN: bench.in_dwd}
     rounds = [{name: way() for name, way in ways.items()} for _ in range(options.rounds)]
-    if any(run.rows != first.rows for runs in rounds for run in runs.values()):
+    if any(run.rows != rounds[0][DISK].rows for runs in rounds for run in runs.values()):
         sys.exit(f"the answers differ: {rounds}")
-    yield f"{'filter and sum':<22}{'seconds':>8}{'processor':>11}  dwd's speed over it (aim)"
-    yield f"{'dwd, first run':<22}{first.seconds:8.3f}{first.cpu:11.2f}"
+    aims = {name: aim for name, aim in AIMS.items() if name in ways}
+    yield f"{'filter and sum':<22}{'seconds':>8}{'processor':>11}  speed over {', over '.join(aims)} (aim)"
     for name in ways:
         seconds, cpu = (median(getattr(runs[name], figure) for runs in rounds) for figure in ("seconds", "cpu"))
-        ratio = median(runs[name].seconds / runs[OURS].seconds for runs in rounds)
-        verdict = judged(ratio, least=AIMS[name]) if name in AIMS else ""
-        yield f"{name + ' ' + bench.versions.get(name, ''):<22}{seconds:8.3f}{cpu:11.2f}  {verdict}"
+        line = f"{name + ' ' + bench.versions.get(name, ''):<22}{seconds:8.3f}{cpu:11.2f}"
+        for other in aims if name in {FIRST, AGAIN} else ():
+            line += (
+                f"  {judged(median(runs[other].seconds / runs[name].seconds for runs in rounds), least=aims[other])}"
+            )
+        yield line
     yield f"dwd read {bench.scanned_bytes / MIB:,.0f} MiB of the files"
     yield f"peak of the worker: {judged(bench.worker_peak_mib(), most=Limits().memory_bytes / MIB, digits=0)} MiB"
 
@@ -200,8 +211,9 @@ def measure(folder: Path, options: argparse.Namespace) -> Iterator[str]:
         os.sync()
         yield from compare(bench, options)
         yield f"start, SELECT 1: {judged(bench.start_ms('SELECT 1'), most=START_MS_MAX, digits=0)} ms"
-        counting = bench.start_ms("SELECT count(*) FROM read('lake/orders/part-000.parquet')")
+        counting = bench.start_ms(FOOTER)
         yield f"start, the rows of one file by its footer: {judged(counting, most=START_MS_MAX, digits=0)} ms"
+        dwctl(cluster.folder, "settings", "set", "sql.cache=0", "--yes")  # a heavy query is one that reads the disks
         yield from beside_clients(bench, options)
     finally:
         cluster.down()

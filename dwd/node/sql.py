@@ -20,10 +20,12 @@ from dwd.sql.core.catalogue import Catalogue
 from dwd.sql.engine.pool import WorkerPool
 from dwd.sql.files.passage import Passage
 from dwd.sql.files.query_files import QueryFiles
+from dwd.sql.files.recent import RecentRanges
 from dwd.sql.files.views import Views
 from dwd.sql.files.yielding import Yielding
 from dwd.sql.ports import Asker, Sources
 from dwd.sql.service.queries import QueryService
+from dwd.sql.service.settings import CACHE
 from dwd.sql.service.suspicions import Suspicions
 from dwd.sql.service.telemetry import OPEN
 from dwd.sql.service.usage import Usage
@@ -39,13 +41,14 @@ async def serving_sql(background: Background, context: AdminContext, s3: S3Serve
     essentials, meta, clock = background.essentials, context.meta, context.clock
     passage = Passage(objects=context.objects, seam=essentials.seam, clock=clock, keep_rate=s3.keep_rate)
     yielding, views = Yielding(essentials.seam, clock), Views(meta, context.objects, clock)
+    recent = RecentRanges(clock, lambda: CACHE.of(meta.view.topology(), node=context.node))
 
     async def sources(asker: Asker) -> Sources:
         visible = await views.visible(asker, partial(covers, scope_of_caller(meta.view, asker.request)))
         tables = SystemTables(context, essentials.seam, yielding, asker)
         return Sources(
             catalogue=Catalogue(tables=tables.tables, views=visible, user=asker.caller.user or asker.request.who),
-            files=QueryFiles(asker, passage, yielding),
+            files=QueryFiles(asker, passage, yielding, recent),
             tables=tables,
         )
 

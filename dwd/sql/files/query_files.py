@@ -2,7 +2,7 @@
 
 Invariants:
 * All bytes of a file come from the version that `find` saw. Any other version is an error.
-* No bytes are asked for on a judgement of the asker's rights that is older than JUDGED_SECONDS.
+* No range is begun on a judgement of the asker's rights that is older than JUDGED_SECONDS.
 * A file has one record in the trail, made before its first byte. A file that is found but never read has none.
 """
 
@@ -24,6 +24,7 @@ from dwd.sql.core.catalogue import File
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.globs import Glob, parse_glob
 from dwd.sql.files.passage import Passage
+from dwd.sql.files.recent import RecentRanges
 from dwd.sql.files.yielding import Yielding
 from dwd.sql.ports import Asker
 
@@ -54,8 +55,9 @@ class _Pinned:
 class QueryFiles:
     """Implements `dwd.sql.ports.Files`. Its methods also raise what `Passage` raises."""
 
-    def __init__(self, asker: Asker, passage: Passage, yielding: Yielding) -> None:
+    def __init__(self, asker: Asker, passage: Passage, yielding: Yielding, recent: RecentRanges) -> None:
         self._asker, self._passage, self._yielding, self._clock = asker, passage, yielding, passage.clock
+        self._recent = recent
         self._pinned: dict[str, _Pinned] = {}
         self._open: dict[_Pinned, tuple[ObjectReader, float]] = {}
         """Each reader with the time at which it was judged, the oldest first."""
@@ -84,20 +86,29 @@ class QueryFiles:
             raise PermissionDenied(
                 "sql.file_not_found", "the query asked for bytes that none of its patterns has found"
             )
-        pieces: list[Buffer] = []
         end = min(offset + length, pinned.file.size)
+        if offset >= end:
+            return b""
+        name = pinned.file, pinned.etag, offset, end
+        reader = await self._reader(pinned)
+        known, pieces = self._recent.get(name), list[Buffer]()
         while offset < end:
-            reader = await self._reader(pinned)
-            try:
-                async with self._yielding.turn(end - offset, query=self) as allowed:
-                    async with aclosing(reader.within(ByteRange(start=offset, end=offset + allowed)).spans()) as spans:
-                        pieces += [piece async for span in spans for piece in span]
-                    offset += allowed
-            except (Corrupt, NotFound, Unavailable):  # blocks go with their object, and that is no damage
-                self._open.pop(pinned, None)
-                await self._reader(pinned)
-                raise
-        return b"".join(pieces)
+            async with self._yielding.turn(end - offset, query=self) as allowed:
+                if known is None:  # else only the pace is kept, for passing the bytes on is work too
+                    pieces += await self._fetch(pinned, reader.within(ByteRange(start=offset, end=offset + allowed)))
+            offset += allowed
+        data = known or b"".join(pieces)
+        self._recent.use(name, data)
+        return data
+
+    async def _fetch(self, pinned: _Pinned, reader: ObjectReader) -> list[Buffer]:
+        try:
+            async with aclosing(reader.spans()) as spans:
+                return [piece async for span in spans for piece in span]
+        except (Corrupt, NotFound, Unavailable):  # blocks go with their object, and that is no damage
+            self._open.pop(pinned, None)
+            await self._reader(pinned)
+            raise
 
     async def _find_one(self, bucket: str, key: str) -> File:
         """A key that is named in full needs no right to list."""

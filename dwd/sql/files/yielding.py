@@ -29,6 +29,8 @@ SECONDS_A_REQUEST = 0.02
 """So queries yield all the time from 50 requests a second on."""
 AHEAD_SECONDS_MAX = 1.0
 """Gateway workers tell of their requests once a second."""
+PASSING_ON_SECONDS = 0.000_5
+"""A piece is taken to cost so much more on its way to the worker."""
 WORK_SECONDS_MAX = 0.05
 """A piece that takes longer has waited for a disk or a depot, which is no reason to rest longer."""
 OF_QUERIES = "sql:"
@@ -55,7 +57,8 @@ class Yielding:
             began = self._clock.monotonic()
             yield min(wanted, SMALL_PIECE_BYTES) if yields else wanted
             if yields:
-                await asyncio.sleep(self._pacer.pause_after(min(self._clock.monotonic() - began, WORK_SECONDS_MAX)))
+                work = min(self._clock.monotonic() - began + PASSING_ON_SECONDS, WORK_SECONDS_MAX)
+                await asyncio.sleep(self._pacer.pause_after(work))
 
     def _observe(self, request: Request) -> None:
         now = self._clock.monotonic()

@@ -57,6 +57,13 @@ TEMPORARY_SPACE = Setting(
     per=Level.NODE,
     affects="A query may put this much into the node's data directory when its memory is full.",
 )
+CACHE = Setting(
+    name="sql.cache",
+    kind=Size(least=0, most=TIB),
+    default=256 * MIB,
+    per=Level.NODE,
+    affects="The node keeps this much of what queries have read from files in memory, until a minute after its last use.",
+)
 ROWS = Setting(
     name="sql.rows",
     kind=Whole(least=1, most=1_000_000_000, unit="rows"),
@@ -113,6 +120,7 @@ SETTINGS: tuple[AnySetting, ...] = (
     MEMORY,
     THREADS,
     TEMPORARY_SPACE,
+    CACHE,
     ROWS,
     SCANNED_BYTES,
     DAILY_BYTES,

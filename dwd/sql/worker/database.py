@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import duckdb
 
+from dwd.base.units import KIB
 from dwd.sql.core.frames import LANES
 from dwd.sql.core.statements import Limits
 from dwd.sql.worker.files.system import SCHEME, FoundFiles
@@ -28,6 +29,8 @@ def connect(files: FoundFiles) -> duckdb.DuckDBPyConnection:
             "allow_community_extensions": False,
             "allow_persistent_secrets": False,
             "python_enable_replacements": False,
+            # DuckDB would adapt this to how long reads take, and the same query would read other ranges each time.
+            "parquet_prefetch_column_gap": 64 * KIB,
             "temp_directory": _SPILLS,
         }
     )

@@ -16,9 +16,10 @@ from dwd.meta.core.control.rows import Role
 from dwd.objects import read
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, ObjectHeaders
-from dwd.sql.files import query_files, yielding
+from dwd.sql.files import query_files, recent, yielding
 from dwd.sql.files.query_files import JUDGED_SECONDS
 from dwd.sql.files.yielding import SMALL_PIECE_BYTES
+from tests.twins.manual_clock import ManualClock
 from tests.twins.meta_nodes import soon
 from tests.twins.waiting import until
 from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
@@ -174,6 +175,37 @@ async def test_query_is_bounded_in_files_keys_and_open_readers(lake: Lake, monke
         await lake.files().find("bkt/**/none")
     with pytest.raises(NotFound, match="no_files"):
         await lake.files().find("bkt/none*")
+
+
+async def test_recent_range_is_given_only_of_the_same_version_to_who_may_read_it(lake: Lake) -> None:
+    size, lake.cache_bytes = 100_000, 250_000
+
+    async def fetches(key: str, expected: bytes = b"o") -> bool:
+        files, before = lake.files(), len(lake.node.shelf.reads)
+        await files.find("bkt/*")
+        assert await files.read(f"bkt/{key}", 0, size) == expected * size
+        return len(lake.node.shelf.reads) > before
+
+    for key in "abc":
+        await lake.put(key, b"o" * size)
+    assert [await fetches(key) for key in "abacab"] == [True, True, False, True, False, True]
+    assert sum(one.effect is Effect.READ for one in lake.told) == 6
+    auditor = lake.files(operator(Role.AUDITOR))
+    await auditor.find("bkt/*")
+    with pytest.raises(PermissionDenied):
+        await auditor.read("bkt/b", 0, size)
+    await lake.put("b", b"n" * size)
+    assert await fetches("b", b"n")
+
+
+async def test_recent_ranges_go_by_themselves_when_unused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(recent, "UNUSED_SECONDS", 0.01)
+    clock = ManualClock()
+    ranges = recent.RecentRanges(clock, lambda: 10_000)
+    ranges.use("range", b"x")
+    assert ranges.get("range") == b"x"
+    clock.advance(1)
+    await until(lambda: ranges.get("range") is None)
 
 
 async def test_error_is_clear_when_an_object_needs_a_customers_key(lake: Lake) -> None:
