@@ -4,8 +4,8 @@
 
 One question, a filter and a sum, goes in turn to dwd's REST door, to DuckDB on the same files on the local disk, and to
 DuckDB over S3 against the same cluster. All three have the same threads, find the files in the page cache, and must
-give the same answer. DuckDB's own start is not counted, and that of dwd's worker is. A first run of dwd finds nothing in
-the node's cache of ranges, and a repeated one does.
+give the same answer. DuckDB's own start is not counted, and that of dwd's worker is. A first run of dwd finds nothing
+in the node's cache of ranges, and a repeated one does.
 
 S3 needs DuckDB's extension httpfs, which PyPI's duckdb lacks. `--httpfs` names a Python that has it, such as that of
 `micromamba create -p DIR -c conda-forge python-duckdb duckdb-extension-httpfs`.

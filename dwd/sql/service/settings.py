@@ -62,7 +62,7 @@ CACHE = Setting(
     kind=Size(least=0, most=TIB),
     default=256 * MIB,
     per=Level.NODE,
-    affects="The node keeps this much of what queries have read from files in memory, until a minute after its last use.",
+    affects="The node keeps this much of what queries have read from files in memory, for a minute after its use.",
 )
 ROWS = Setting(
     name="sql.rows",

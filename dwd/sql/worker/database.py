@@ -29,11 +29,11 @@ def connect(files: FoundFiles) -> duckdb.DuckDBPyConnection:
             "allow_community_extensions": False,
             "allow_persistent_secrets": False,
             "python_enable_replacements": False,
-            # DuckDB would adapt this to how long reads take, and the same query would read other ranges each time.
-            "parquet_prefetch_column_gap": 64 * KIB,
             "temp_directory": _SPILLS,
         }
     )
+    # DuckDB would adapt this to how long reads take, and the same query would read other ranges each time.
+    connection.execute("SET GLOBAL parquet_prefetch_column_gap = ?", [64 * KIB])
     connection.register_filesystem(files)  # first, or DuckDB takes the allowed directory for a local one
     connection.execute("SET allowed_directories = ?", [[f"{SCHEME}://"]])
     connection.execute(
