@@ -181,9 +181,8 @@ def compare(bench: Bench, options: argparse.Namespace) -> Iterator[str]:
         seconds, cpu = (median(getattr(runs[name], figure) for runs in rounds) for figure in ("seconds", "cpu"))
         line = f"{name + ' ' + bench.versions.get(name, ''):<22}{seconds:8.3f}{cpu:11.2f}"
         for other in aims if name in {FIRST, AGAIN} else ():
-            line += (
-                f"  {judged(median(runs[other].seconds / runs[name].seconds for runs in rounds), least=aims[other])}"
-            )
+            ratio = median(runs[other].seconds / runs[name].seconds for runs in rounds)
+            line += f"  {judged(ratio, least=aims[other])}"
         yield line
     yield f"dwd read {bench.scanned_bytes / MIB:,.0f} MiB of the files"
     yield f"peak of the worker: {judged(bench.worker_peak_mib(), most=Limits().memory_bytes / MIB, digits=0)} MiB"
