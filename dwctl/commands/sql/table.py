@@ -57,7 +57,10 @@ def show(name: NameArgument, context: ContextOption = None, as_json: JsonFlag = 
     with admin(context) as client:
         found = client.ask(client.sql_views.GetView, client.sql_views_pb.GetViewRequest(name=name))
     columns = table("columns", ("column", "type"), ((one.name, one.type) for one in found.columns))
-    output(as_json).page(_lines(found), [columns] if found.columns else [], as_document(found))
+    out = output(as_json)
+    out.page(_lines(found), [columns], as_document(found))
+    if not found.columns:
+        out.note(f'its columns are not shown here: dwctl sql "describe {name}"')
 
 
 @app.command(epilog="Example: dwctl sql table drop sales --yes")
@@ -70,10 +73,6 @@ def drop(name: NameArgument, yes: YesFlag = False, context: ContextOption = None
 
 
 def _lines(view: sql_views_pb2.SqlView) -> list[str]:
-    lines = [
-        f"view {view.name}: {view.pattern} as {view.format}",
-        view.comment,
-        f"created {when(view.created_unix_ms)} by {view.created_by}",
-        "" if view.columns else f'its columns are not shown here: dwctl sql "describe {view.name}"',
-    ]
-    return [line for line in lines if line]
+    about = f"view {view.name}: {view.pattern} as {view.format}"
+    made = f"created {when(view.created_unix_ms)} by {view.created_by}"
+    return [about, view.comment, made] if view.comment else [about, made]

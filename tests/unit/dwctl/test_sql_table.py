@@ -23,7 +23,7 @@ def test_create_sends_its_options_and_names_the_next_step(dwctl: Dwctl, node: No
 def test_list_and_show_say_what_to_do_when_there_is_nothing_to_show(dwctl: Dwctl, node: Node) -> None:
     node.answers = {"ListViews": pb.ListViewsReply(), "GetView": SALES}
     assert "dwctl sql table create" in dwctl(*TABLE, "list").err
-    assert 'dwctl sql "describe sales"' in dwctl(*TABLE, "show", "sales").out
+    assert 'dwctl sql "describe sales"' in dwctl(*TABLE, "show", "sales").err
 
 
 def test_drop_asks_first(dwctl: Dwctl, node: Node) -> None:
