@@ -51,7 +51,7 @@ READ = """
     scrub status; status; storage-class list; token list; token show; user list; user show; validate explain;
     validate test; wait; why; events;
     shard forecast; shard history; shard hot; shard list; shard mode explain; shard show;
-    sql history; sql query; sql running; sql usage;
+    sql history; sql query; sql running; sql table list; sql table show; sql usage;
     topology autopilot; topology goals; topology tree;
     backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
@@ -85,7 +85,7 @@ ADD_OR_TUNE = """
     bucket survive; node maintenance off; node maintenance on;
     runbook answer; runbook test;
     raft transfer; remote add; scrub period; storage-class set; token create; user create; user enable; user quota;
-    shard mode pause; shard mode resume; shard mode set; sql cancel;
+    shard mode pause; shard mode resume; shard mode set; sql cancel; sql table create;
     alert ack; alert channels add; alert escalation remove; alert escalation set; alert outbox retry; alert resolve;
     alert rules disable; alert rules enable; alert rules reset; alert rules set; alert silence add; alert silence end;
     alert test; console; slo apply;
