@@ -232,3 +232,12 @@ where (brand = 'brand 1' and quantity between 1 and 5 and name in ('bolt', 'nut'
 select substring(email from 1 for 2) as code, count(*), sum(balance) from customers c
 where balance > (select avg(balance) from customers where balance > 0.00)
 and not exists (select * from orders where customer = c.id and status = 'void') group by code
+----
+select id from orders where customer = 1 or 2
+----
+select id from orders where customer between 1 and 5 --
+----
+select id from orders where customer between 1 and 5-- and total > 3
+----
+select id from orders where status = 'paid' and exists (select 1 from parts) union select id from parts
+------------------------------

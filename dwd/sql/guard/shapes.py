@@ -14,12 +14,15 @@ from __future__ import annotations
 
 import operator
 import re
+import string
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
 from dwd.sql.guard.tokens import Kind, Token, tokens
+
+OPERANDS_MAX = 200
 
 KEYWORDS = frozenset(
     """
@@ -46,6 +49,7 @@ _IDIOMS = frozenset({"0", "1", "2"})
 _EVERYTHING = frozenset({"all", "any", "*", "$__all", "__all__", "(all)", "-1"})
 _SYMBOLS = {Kind.STRING: "S", Kind.NUMBER: "N", Kind.PARAMETER: "P", Kind.QUOTED: "Q"}
 _SYNONYMS = {"&&": "and", "true": "TRUE", "false": "FALSE"}
+_LETTER_CODES = frozenset(str(ord(letter)) for letter in string.ascii_letters + string.digits)
 _NEAR_TOKENS = 8
 _PROBE_DIGITS = 3
 _HEX_TEXT = re.compile(r"[xX](?:[2-7][0-9a-fA-F]){3,}+")
@@ -54,7 +58,6 @@ _MYSQL_COMMENT = re.compile(r"/\*M?![0-9]{0,6}([^*]*+)\*/")
 _SPLIT_WORDS = re.compile(r"\b[A-Za-z]++(?:/\*\*/[A-Za-z]++)++")
 _PIECES_MAX = 10
 _BARE_OPERAND = re.compile(r"[\w ]{0,40}[\uff01-\uff20].{0,1024}|\S{8,1024}")  # the first has full-width signs
-OPERANDS_MAX = 200
 # Scanners put a dash or four random letters behind the sign of a comment. What follows is the application's own text.
 _COMMENT = r"(?:--|\#|/\*|\x00)[-+ \t]{0,8}(?:(?![A-Z]?[a-z]{3,4}\b|[A-Z]{4})[A-Za-z]{4}\b)?"
 _NEXT_CLAUSE = r"(?i:(?:and|or) [\w.(]{1,80} ?(?:[=<>!]|(?:like|in|is|not)\b)|order by\b|group by\b|limit \d)"
@@ -91,7 +94,9 @@ def shape_of(text: str, tokens_max: int | None = None) -> Shape:
         comment = text[token.start :] if ends else token.text
         touches = bool(code) and code[-1].end == token.start
         swallows = swallows or bool(code and _SWALLOWS.match(comment))
-        cut = not token.closed or bool(_SAYS_NOTHING.match(comment) or (touches and _HIDES_CLAUSE.match(comment)))
+        # On a line of its own, a comment that says nothing is a ruler.
+        empty = _SAYS_NOTHING.match(comment) and not text.endswith("\n", 0, token.start)
+        cut = not token.closed or bool(empty or (touches and _HIDES_CLAUSE.match(comment)))
         if ends:
             break
         tight += touches and comment.endswith("*/") and " " not in comment
@@ -190,8 +195,7 @@ def _spelled(code: Sequence[Token], index: int) -> tuple[str, int] | None:
     if token.word not in ("char", "chr", "nchar") or _word(code, index + 1) != "(":
         return None
     for count, at in enumerate(range(index + 2, len(code) - 1, 2), 1):
-        number = code[at].text
-        if not (number.isascii() and number.isdecimal() and len(number) <= len("122") and chr(int(number)).isalnum()):
+        if code[at].text not in _LETTER_CODES:
             break
         if code[at + 1].word == ")":
             return " , ".join(["CHAR"] * count), 2 * count + 2

@@ -88,10 +88,10 @@ _IN_TEXT: dict[Technique, tuple[str, ...]] = {
     Technique.TAUTOLOGY: (
         rf" (?:S |N |Q |HEX |null ){_CLOSE}(?:or |\|\| ){_OPEN}(?:TRUE |SAME |PROBE |not {_OPEN}FALSE )",
         rf"\S (?:and|or|xor|having|where) (?:not )?{_OPEN}PROBE {_CLOSE}(?:$|[^o)])",
-        rf" {_VALUE_ENDS}or N {_CLOSE}(?:$|and |order |limit )",
+        rf" {_VALUE_ENDS}or N {_CLOSE}(?:; )?CUT ",
         rf" {_VALUE_ENDS}or {_OPEN}N (?:in \( N \) |between N and N |is not null )",
         rf" {_VALUE_ENDS}or N (?:[-+*/%] N )+{_COMPARED}N ",
-        rf" {_VALUE_ENDS}{_JOINED[1:]}(?:{_CONSTANT}|N ){_CLOSE}(?:limit N )?(?:; )?CUT ",
+        rf" {_VALUE_ENDS}{_JOINED.lstrip()}{_CONSTANT}{_CLOSE}(?:limit N )?(?:; )?CUT ",
         rf"{_JOINED}{_OPEN}(?:exists \( |N = \( |{_PEEK}{_OPEN})?select {_ANY}*CUT ",
     ),
     Technique.STACKED: (rf" {_VALUE_ENDS}; {_WRITE}", rf" {_VALUE_ENDS}; \w{_ANY}+CUT "),

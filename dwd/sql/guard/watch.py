@@ -100,7 +100,7 @@ def _pasted(text: str) -> Iterator[str]:
 
 
 def _is_prose(shape: str) -> bool:
-    """Says whether three words that are no keywords follow each other early on. SQL never has that."""
+    """Says whether three words that are no keywords follow each other early on. SQL hardly ever has that."""
     run = 0
     for symbol in shape.split(maxsplit=_SENTENCE_TOKENS)[:_SENTENCE_TOKENS]:
         run = run + 1 if symbol.isalpha() and symbol.islower() and symbol not in KEYWORDS else 0
