@@ -70,6 +70,12 @@ ALGORITHMS = (
         spelled=("sha256", "hkdf", "hkdf_sha256"),
     ),
     Algorithm(
+        name="PBKDF2 with SHA-256",
+        use="SCRAM, with which clients of PostgreSQL sign in",
+        libraries=_OPENSSL,
+        approved=True,
+    ),
+    Algorithm(
         name="SHA-384, SHA-512",
         use="time stamps and signatures of others",
         libraries=_OPENSSL + _CRYPTOGRAPHY,

@@ -9,18 +9,18 @@ from dataclasses import replace
 
 from dwd.access.facts import RequestFacts
 from dwd.admin.context import AdminContext
-from dwd.admin.tokens import operator_role
 from dwd.base.clock import Clock
 from dwd.base.errors import Unauthenticated
 from dwd.doors.request import Request
-from dwd.meta.core.control.api_tokens import ACT_AS_USERS
 from dwd.meta.core.control.state import Part
 from dwd.node.background import Background
 from dwd.node.tls import tls_for
 from dwd.objects.authentication import Credentials
 from dwd.objects.credentials import ControlCredentials
-from dwd.rest.authentication import ControlTokens, Tokens, bearer_of, caller_of, require_in_force
-from dwd.security.api_tokens import PREFIX, is_word_of
+from dwd.objects.values import Caller
+from dwd.rest.authentication import UNKNOWN_TOKEN, Authenticator, ControlTokens, Tokens
+from dwd.rest.sql.askers import token_asker
+from dwd.security.api_tokens import PREFIX
 from dwd.sql.ports import Asker, Queries
 from dwd.sql.postgres.conversation import Means
 from dwd.sql.postgres.ports import PostgresOptions
@@ -32,41 +32,48 @@ class KeysAndTokens:
     """Implements `dwd.sql.postgres.ports.Accounts`."""
 
     def __init__(self, credentials: Credentials, tokens: Tokens, clock: Clock) -> None:
-        self._credentials, self._tokens, self._clock = credentials, tokens, clock
+        self._credentials, self._tokens, self._clock = credentials, Authenticator(tokens, clock), clock
 
     async def secret_of(self, access_key: str) -> str | None:
         found = await self._credentials.find(access_key)
         return None if found is None else found.secret
 
     async def asker(self, request: Request, secret: str) -> Asker:
-        async def confirm() -> None:
-            await self.asker(request.next(request.action, request.effect), secret)
-
         facts = RequestFacts(address=request.address, tls_version=request.tls_version, unix_ms=self._clock.unix_ms())
-        if not request.credential.startswith(PREFIX):
-            found = await self._credentials.find(request.credential)
-            if found is None or not hmac.compare_digest(found.secret, secret):
-                message = f"the key {request.credential} was revoked, or its user disabled"
-                raise Unauthenticated("sql.revoked_key", message, hint="connect with another key")
-            request.who, request.role = f"user/{found.caller.user}", "admin" if found.caller.admin else "user"
-            return Asker(request=request, caller=replace(found.caller, facts=facts), role=None, confirm=confirm)
-        row, user = await self._tokens.find(request.credential, fresh=True)
-        if row is None or not is_word_of(secret, row.digest):
-            raise wrong_password()
-        caller = caller_of(require_in_force(secret, row, user, facts.unix_ms), user, facts)
-        role = None if row.role in ACT_AS_USERS else operator_role(row.role)
-        request.who, request.role = (
-            f"user/{caller.user}" if role is None else str(bearer_of(row)),
-            row.role.name.lower(),
-        )
-        return Asker(request=request, caller=caller, role=role, scopes=row.scopes, confirm=confirm)
+        if request.credential.startswith(PREFIX):
+            return await self._of_token(request, secret, facts)
+        caller = await self._of_key(request.credential, secret)
+
+        async def confirm() -> None:
+            if await self._of_key(request.credential, secret) != caller:
+                raise _revoked(request.credential)
+
+        request.who, request.role = f"user/{caller.user}", "admin" if caller.admin else "user"
+        return Asker(request=request, caller=replace(caller, facts=facts), role=None, confirm=confirm)
+
+    async def _of_key(self, access_key: str, secret: str) -> Caller:
+        found = await self._credentials.find(access_key)
+        if found is None or not hmac.compare_digest(found.secret.encode(), secret.encode()):
+            raise _revoked(access_key)
+        return found.caller
+
+    async def _of_token(self, request: Request, word: str, facts: RequestFacts) -> Asker:
+        try:
+            principal = await self._tokens.identify(request.credential, word, facts)
+        except Unauthenticated as error:
+            raise (wrong_password() if error.code == UNKNOWN_TOKEN else error) from None
+        request.who, request.role = principal.who, principal.role.name.lower()
+        return token_asker(principal, request, self._tokens)
 
 
 @asynccontextmanager
 async def serving_postgres(background: Background, context: AdminContext, queries: Queries) -> AsyncIterator[None]:
-    """Listens until the block ends. Raises Unavailable when the port is taken."""
+    """Listens until the block ends, if the settings say so. Raises Unavailable when the port is taken."""
     essentials, meta, clock = background.essentials, context.meta, context.clock
     section, files = essentials.settings.sql, essentials.settings.tls
+    if not section.enabled:
+        yield
+        return
     if (tls := tls_for("sql", files.sql_certificate, files.sql_key)) is not None:
         background.workers.add(tls)
     credentials = ControlCredentials(meta.view, meta.freshness, essentials.keyring)
@@ -90,3 +97,8 @@ async def serving_postgres(background: Background, context: AdminContext, querie
         await server.start()
         stack.callback(meta.view.watch(server.accounts_changed, frozenset({Part.USERS, Part.API_TOKENS})))
         yield
+
+
+def _revoked(access_key: str) -> Unauthenticated:
+    message = f"the key {access_key} was revoked, or its user has changed"
+    return Unauthenticated("sql.revoked_key", message, hint="connect again, with a key that is in force")

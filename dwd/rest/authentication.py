@@ -24,6 +24,8 @@ from dwd.rest.principal import Principal
 from dwd.security.api_tokens import id_of, is_word_of
 from dwd.security.peers import Peer, PeerKind
 
+UNKNOWN_TOKEN = "rest.unknown_token"  # noqa: S105 - the code of an error
+
 
 class Tokens(Protocol):
     """Where tokens are found."""
@@ -68,14 +70,13 @@ class Authenticator:
                 "a token came over plain HTTP, where others on the way can read it",
                 hint="revoke it, and call over https; where something in front of dwd does TLS, set [rest] tls_proxy",
             )
+        return await self.identify(token, word, _facts(head, sender, self._clock.unix_ms()), fresh=fresh)
+
+    async def identify(self, token: str, word: str, facts: RequestFacts, *, fresh: bool = True) -> Principal:
+        """Returns who has the token of this id, if `word` is its secret. Raises Unauthenticated and Unavailable."""
         row, user = await self._tokens.find(token, fresh=fresh)
         row = require_in_force(word, row, user, self._clock.unix_ms())
-        return Principal(
-            peer=bearer_of(row),
-            caller=caller_of(row, user, _facts(head, sender, self._clock.unix_ms())),
-            role=row.role,
-            scopes=row.scopes,
-        )
+        return Principal(peer=bearer_of(row), caller=_caller(row, user, facts), role=row.role, scopes=row.scopes)
 
     async def confirm(self, principal: Principal) -> None:
         """Raises Unauthenticated unless the token is still in force, with the same rights. Raises Unavailable."""
@@ -99,7 +100,7 @@ def read_authorization(header: str) -> tuple[str, str]:
 def require_in_force(word: str, row: ApiTokenRow | None, user: UserRow | None, now_ms: int) -> ApiTokenRow:
     """Returns the row if `word` is its secret and it is neither revoked nor expired. Raises Unauthenticated."""
     if row is None or not is_word_of(word, row.digest):
-        raise Unauthenticated("rest.unknown_token", "the token is not known to this cluster")
+        raise Unauthenticated(UNKNOWN_TOKEN, "the token is not known to this cluster")
     _require_standing(row, user, now_ms)
     return row
 
@@ -116,8 +117,7 @@ def bearer_of(row: ApiTokenRow) -> Peer:
     return Peer(kind=PeerKind.BEARER, name=row.token, node_id=None, expires_unix_ms=row.expires_unix_ms)
 
 
-def caller_of(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts) -> Caller:
-    """Returns the caller that the object API sees behind a token. Raises Unauthenticated."""
+def _caller(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts) -> Caller:
     if not row.user:
         return OPERATOR
     if user is None:

@@ -24,3 +24,8 @@ class Principal:
     @property
     def is_operator(self) -> bool:
         return self.role not in ACT_AS_USERS
+
+    @property
+    def who(self) -> str:
+        """To the seam and the audit trail."""
+        return str(self.peer) if self.is_operator else f"user/{self.caller.user}"

@@ -304,7 +304,7 @@ class RestServer:
         except DwError:
             self._keep_rate(sender.address, request)
             raise
-        request.who = str(principal.peer) if principal.is_operator else f"user/{principal.caller.user}"
+        request.who = principal.who
         request.role = principal.role.name.lower()
         self._keep_rate(principal.peer.name, request)
         return principal
