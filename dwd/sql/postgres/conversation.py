@@ -28,6 +28,8 @@ from dwd.sql.postgres.ports import Accounts
 from dwd.sql.postgres.running import Running
 from dwd.sql.postgres.sign_in import Visitor
 
+RUNS_MAX = 4
+"""Each portal that is suspended holds a batch of rows."""
 STEPS_A_TURN = 32
 """A pipeline or a script of commands lets other work run after so many steps."""
 
@@ -44,9 +46,9 @@ class Means:
 
 
 class Conversation:
-    def __init__(self, link: Link, visitor: Visitor, means: Means, tasks: Tasks) -> None:
+    def __init__(self, link: Link, visitor: Visitor, means: Means) -> None:
         self.who = visitor.request.who
-        self._link, self._visitor, self._means, self._tasks = link, visitor, means, tasks
+        self._link, self._visitor, self._means = link, visitor, means
         self._runs: dict[Run, Running] = {}
         self._current: Running | None = None
         self._doubted = False
@@ -63,7 +65,7 @@ class Conversation:
                 self._current, self._heard_at = None, self._means.clock.monotonic()
         finally:
             for running in self._runs.values():
-                running.cancel()
+                await running.stop()
 
     def cancel(self) -> None:
         """Cancels the query that the client is waiting for, if there is one."""
@@ -111,11 +113,13 @@ class Conversation:
     async def _part(self, run: Run) -> Part | DwError:
         await self._link.flush()
         if run not in self._runs:
+            if len(self._runs) == RUNS_MAX:
+                return Failure.BUSY.error(f"the session has {RUNS_MAX} unfinished results", hint="close one first")
             try:
                 asker = await self._asker(run.statement.settings.get(PURPOSE, ""))
             except DwError as error:
                 return error
-            self._runs[run] = Running(partial(self._means.queries.run, asker, run.statement), self._tasks)
+            self._runs[run] = Running(self._means.queries.run(asker, run.statement))
         self._current = self._runs[run]
         part = await self._current.part()
         self._queried_at = self._means.clock.monotonic()

@@ -31,6 +31,7 @@ class Link(asyncio.Protocol):
         self._place, self._serve = place, serve
         self._transport: asyncio.Transport
         self._task: asyncio.Task[None] | None = None
+        self._closing: asyncio.TimerHandle | None = None
         self._held_bytes_max = OPENING_BYTES_MAX
         self._unsent = bytearray()
         self._stirred, self._writable = asyncio.Event(), asyncio.Event()
@@ -58,8 +59,7 @@ class Link(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         del exc
-        self._place.leave()
-        self._end_task()
+        self._end()
 
     def pause_writing(self) -> None:
         self._writable.clear()
@@ -134,16 +134,18 @@ class Link(asyncio.Protocol):
             self._unsent += farewell
             self._write()
             self._transport.close()
-            asyncio.get_running_loop().call_later(SHUTDOWN_SECONDS, self._transport.abort)
+            self._closing = asyncio.get_running_loop().call_later(SHUTDOWN_SECONDS, self.abort)
         else:
-            self._transport.abort()
-        self._place.leave()
+            self.abort()
 
     def abort(self) -> None:
         self._transport.abort()
-        self._end_task()
+        self._end()
 
-    def _end_task(self) -> None:
+    def _end(self) -> None:
+        self._place.leave()
+        if self._closing is not None:
+            self._closing.cancel()
         task, self._task = self._task, None
         if task is not None:
             task.cancel()

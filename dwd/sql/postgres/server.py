@@ -38,7 +38,7 @@ class PostgresServer:
         self._conversations: dict[bytes, Conversation] = {}
         """By the key that cancels their queries."""
         most = options.connections_max
-        self._tasks = Tasks("postgres", self._failed, limit=2 * most * (1 + PORTALS_MAX))
+        self._tasks = Tasks("postgres", self._failed)
         if options.tls is not None:
             options.tls.context.set_alpn_protocols([ALPN])
         self.gate = Gate("postgres", GateLimits(connections=most, per_address=most), means.clock)
@@ -96,7 +96,7 @@ class PostgresServer:
         link.admit()
         # Clients take the first half for a process id, which must be positive. It is as secret as the second.
         key = (1 << 62 | secrets.randbits(62)).to_bytes(8)
-        conversation = self._conversations[key] = Conversation(link, visitor, self._means, self._tasks)
+        conversation = self._conversations[key] = Conversation(link, visitor, self._means)
         try:
             await link.send(backend.key_data(key))
             await conversation.serve(settings, self._options.idle_seconds)

@@ -45,7 +45,10 @@ class Reception:
         if link.tls is not None and link.tls.selected_alpn_protocol() != ALPN:
             raise frontend.violation(f"a client that begins with TLS must name the protocol {ALPN}")
         asked: set[EncryptionRequest] = set()
-        while isinstance(opening := await link.take(link.inbox.opening), EncryptionRequest):
+        while True:
+            opening: frontend.Opening = await link.take(link.inbox.opening)
+            if not isinstance(opening, EncryptionRequest):
+                return opening
             if opening in asked or link.tls is not None:
                 raise frontend.violation("the client asks for encryption again")
             asked.add(opening)
@@ -53,7 +56,6 @@ class Reception:
                 await link.start_tls(self._options.tls.context)
             else:
                 await link.send(backend.DECLINE)
-        return opening
 
     async def sign_in(self, link: Link, startup: Startup) -> Visitor:
         """The form of the user's name decides which proof is asked for, so the question tells a stranger nothing."""

@@ -50,27 +50,25 @@ class Prepared:
     command: Command | None
     """It is None for a query."""
     oids: tuple[int, ...] = ()
-    described: Head | None = None
     promised: tuple[int, ...] | None = None
     """The types of the columns, as the client was last told them. It may decode later results by these."""
     size: int = 0
 
     def describe(self, settings: Mapping[str, str]) -> Steps[None]:
-        """Tells the parameters and the columns. The engine is asked once, and runs nothing."""
+        """Tells the parameters and the columns. The engine runs nothing for it."""
         if self.command is not None:
-            self.described = Head(columns=_shown_columns(self.command))
-        elif self.described is None:
+            head = Head(columns=_shown_columns(self.command))
+        else:
             run = Run(self.statement(settings, Mode.DESCRIBE, {}, ()))
             head = yield from _head_of(run)
             while not isinstance((yield run), Summary):
                 pass
             yield Stop(run)
-            self.described = head
-        found = {one.name: type_of(one.type).oid for one in self.described.parameters}
-        given = self.oids + (0,) * (len(found) - len(self.oids))
-        self.oids = tuple(oid or found.get(str(number), TEXT.oid) for number, oid in enumerate(given, 1))
+        given = self.oids + (0,) * (len(head.parameters) - len(self.oids))
+        # Text is as open as a literal: DuckDB converts it to the type that its place needs.
+        self.oids = tuple(oid or TEXT.oid for oid in given)
         yield backend.parameter_description(self.oids)
-        yield self.promise(self.described.columns, ())
+        yield self.promise(head.columns, ())
 
     def promise(self, columns: Sequence[Column], binary: tuple[bool, ...]) -> bytes:
         """Returns the description of the columns, and remembers it."""

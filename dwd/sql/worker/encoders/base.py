@@ -37,7 +37,7 @@ def columns_of(relation: DuckDBPyRelation) -> list[Expression]:
     return [SQLExpression(f"#{position}") for position in range(1, len(relation.columns) + 1)]
 
 
-def joined(pieces: list[Values], *, null: str | bytes) -> memoryview:
+def joined(pieces: list[Values], *, null: Values) -> memoryview:
     """Joins the pieces of each row. Source: Arrow columnar format, "Variable-size Binary Layout"."""
     join: Callable[..., Values] = pc.binary_join_element_wise
     rows = join(*pieces, null[:0], null_handling="replace", null_replacement=null)

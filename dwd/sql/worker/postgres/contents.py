@@ -28,6 +28,7 @@ _CATALOGUE_OIDS = {
     "pg_trigger": 2_620,
     "pg_extension": 3_079,
 }
+_TABLESPACE = {"oid": 1_663, "spcname": "pg_default", "spcowner": _OWNER_OID}
 _UTF8 = 6
 
 Rows: TypeAlias = Iterator[dict[str, Any]]
@@ -58,6 +59,7 @@ class Contents:
             "pg_roles": self._roles,
             "pg_settings": self._settings,
             "pg_tables": lambda: self._relations(Table),
+            "pg_tablespace": lambda: iter([_TABLESPACE]),
             "pg_type": _types,
             "pg_views": lambda: self._relations(View),
             f"{INFORMATION}columns": self._columns,
@@ -177,6 +179,7 @@ def _databases() -> Rows:
         "oid": _DATABASE_OID,
         "datname": DATABASE,
         "datdba": _OWNER_OID,
+        "dattablespace": _TABLESPACE["oid"],
         "encoding": _UTF8,
         "datlocprovider": "c",
         "datallowconn": True,

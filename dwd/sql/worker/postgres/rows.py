@@ -58,7 +58,7 @@ class PostgresEncoder:
         lengths: Values = pa.scalar(4 + 2 + 4 * batch.num_columns, pa.int32())
         for column, kind, binary in zip(batch.columns, self._kinds, self._binary, strict=True):
             values = _written(column, kind, binary=binary)
-            sizes = pc.binary_length(values)
+            sizes: Values = pc.binary_length(values)
             fields += (_big_endian(sizes.fill_null(-1)), values)
             lengths = pc.add(lengths, sizes.fill_null(0))
         return joined([b"D", _big_endian(lengths), batch.num_columns.to_bytes(2), *fields], null=b"")

@@ -26,12 +26,12 @@ from dwd.node.tls import ReloadingTls
 from dwd.objects.authentication import Credential
 from dwd.objects.values import Caller
 from dwd.sql.postgres import sign_in
-from dwd.sql.postgres.conversation import Means
+from dwd.sql.postgres.conversation import RUNS_MAX, Means
 from dwd.sql.postgres.ports import PostgresOptions
 from dwd.sql.postgres.server import PostgresServer
 from tests.twins.counting_queries import CountingQueries
 from tests.twins.manual_clock import ManualClock
-from tests.twins.postgres_client import GSS_REQUEST, SSL_REQUEST, message, query, startup, told
+from tests.twins.postgres_client import GSS_REQUEST, SSL_REQUEST, bind, execute, parse, message, query, startup, told
 
 PATIENCE_SECONDS = 60
 SECRET = "s" * 40
@@ -281,6 +281,12 @@ async def test_query_ends_when_its_client_goes_away_and_never_runs_far_ahead_of_
     wire.writer.transport.abort()
     await within(door.queries.ended)
     assert door.queries.parts < 1_000
+
+
+async def test_session_holds_only_a_few_unfinished_results(door: Door) -> None:
+    portals = (bind(portal=f"p{n}") + execute(f"p{n}", 1) for n in range(RUNS_MAX + 1))
+    answer = await (await door.session()).last(parse("rows 9") + b"".join(portals) + message(b"X"))
+    assert answer == "1 " + "2 D(0) s " * RUNS_MAX + "2 E(53300)"
 
 
 async def test_revocation_ends_an_idle_session_and_no_other(door: Door) -> None:
