@@ -10,12 +10,10 @@ import secrets
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.compliance.enforcer import PURPOSE_HEADER
-from dwd.runtime.tasks import Tasks
 from dwd.sql.core.answers import Part
 from dwd.sql.core.errors import Failure
 from dwd.sql.ports import Asker, Queries

@@ -15,7 +15,6 @@ from dwd.sql.core.errors import Failure
 from dwd.sql.postgres.conversation import Conversation, Means
 from dwd.sql.postgres.core import backend
 from dwd.sql.postgres.core.frontend import CancelRequest
-from dwd.sql.postgres.core.session import PORTALS_MAX
 from dwd.sql.postgres.core.settings import at_startup
 from dwd.sql.postgres.link import Link
 from dwd.sql.postgres.ports import PostgresOptions

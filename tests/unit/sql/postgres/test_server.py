@@ -31,7 +31,7 @@ from dwd.sql.postgres.ports import PostgresOptions
 from dwd.sql.postgres.server import PostgresServer
 from tests.twins.counting_queries import CountingQueries
 from tests.twins.manual_clock import ManualClock
-from tests.twins.postgres_client import GSS_REQUEST, SSL_REQUEST, bind, execute, parse, message, query, startup, told
+from tests.twins.postgres_client import GSS_REQUEST, SSL_REQUEST, bind, execute, message, parse, query, startup, told
 
 PATIENCE_SECONDS = 60
 SECRET = "s" * 40

@@ -168,9 +168,7 @@ def test_error_in_a_pipeline_skips_all_up_to_sync() -> None:
 
 def test_result_is_refused_when_its_types_differ_from_the_description() -> None:
     client = Client()
-    assert client(parse("changes", "s"), describe(b"S", "s"), bind("s"), execute(), SYNC) == (
-        "1 t T 2 E(0A000) Z(I)"
-    )
+    assert client(parse("changes", "s"), describe(b"S", "s"), bind("s"), execute(), SYNC) == ("1 t T 2 E(0A000) Z(I)")
     assert [statement.mode for statement in client.statements] == [Mode.DESCRIBE, Mode.RUN]
 
 
