@@ -35,6 +35,8 @@ _EXAMPLES = {
     "s3_key": '"/etc/dwd/s3.key"',
     "admin_certificate": '"/etc/dwd/admin.pem"',
     "admin_key": '"/etc/dwd/admin.key"',
+    "sql_certificate": '"/etc/dwd/sql.pem"',
+    "sql_key": '"/etc/dwd/sql.key"',
     "database": '"/var/lib/dwd/advisories.db"',
     "public_key": f'"{"0" * 64}"',
     "ignore": '"/etc/dwd/ignore.toml"',

@@ -16,7 +16,7 @@ import pytest
 from dwctl.dev import cluster, processes
 from dwctl.dev.cluster import unplaced
 from dwctl.dev.commands import alone
-from dwctl.dev.layout import DevFolder, daemon_names, free_ports, load_plan, make_plan, write_config
+from dwctl.dev.layout import DevFolder, daemon_names, free_ports, load_plan, make_plan, open_sql, write_config
 from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.config.load import load
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -265,3 +265,13 @@ def test_cluster_has_not_settled_when_a_device_waits_for_an_automatic_layout() -
     assert "1 of 2" in unplaced(layout_pb2.LayoutView(automatic=True, devices=devices))
     assert not unplaced(layout_pb2.LayoutView(automatic=True, devices=devices[:1]))
     assert not unplaced(layout_pb2.LayoutView(automatic=False, devices=devices))
+
+
+def test_door_for_postgresql_opens_only_while_the_cluster_is_down_and_stays_open(folder: DevFolder) -> None:
+    started(folder, "n1")
+    with pytest.raises(DwError, match="running without the door"):
+        cluster.up(folder, nodes=3, profile="auto", report=print, sql=True)
+    open_sql(folder, load_plan(folder))
+    plan = load_plan(folder)
+    write_config(folder, plan, plan.nodes[1])
+    assert str(load(folder.config("n2"), {}).bound["sql.listen"]) == plan.nodes[1].sql
