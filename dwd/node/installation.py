@@ -14,6 +14,7 @@ from dwd.node.essentials import Essentials
 
 def installation_of(essentials: Essentials) -> Installation:
     settings = essentials.settings
+    sql = _listener("sql", settings.sql.listen, settings.tls.sql_certificate, proxied=settings.sql.tls_proxy)
     return Installation(
         name=settings.node.name,
         data=settings.node.data_dir,
@@ -21,6 +22,7 @@ def installation_of(essentials: Essentials) -> Installation:
         listeners=(
             _listener("s3", settings.listen.s3, settings.tls.s3_certificate),
             _listener("admin", settings.listen.admin, settings.tls.admin_certificate, proxied=settings.rest.tls_proxy),
+            *([sql] if settings.sql.enabled else []),
         ),
         loopback=settings.advertise.is_loopback,
         descriptors_needed=essentials.descriptors.needed,

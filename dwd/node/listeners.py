@@ -103,8 +103,7 @@ class Listeners:
             background.workers.add(await stack.enter_async_context(siem_courier(essentials, metadata)))
             rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
             _heed(background.survival.door, rest, s3, crew)
-            if settings.sql.enabled:
-                await stack.enter_async_context(serving_postgres(background, admin_context, queries))
+            await stack.enter_async_context(serving_postgres(background, admin_context, queries))
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
                 tokens = token_server(essentials, network.certificate, metadata, services, door)
