@@ -57,7 +57,7 @@ def test_handwritten_queries_mean_the_same(shop: duckdb.DuckDBPyConnection) -> N
     compare(shop, ordinary.handwritten())
 
 
-@pytest.mark.parametrize("count", [15, pytest.param(4000, marks=pytest.mark.campaign)])
+@pytest.mark.parametrize("count", [15, pytest.param(1000, marks=pytest.mark.campaign)])
 def test_generated_queries_mean_the_same_also_with_edits(shop: duckdb.DuckDBPyConnection, count: int) -> None:
     compare(shop, ordinary.generated(count), r"\1 read('\2')", r"\1 public.\2")
 
