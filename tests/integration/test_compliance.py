@@ -100,9 +100,6 @@ def test_bucket_under_hipaa_from_enabling_to_a_violation(make_cluster: MakeClust
     dwctl("compliance", "break-glass", "open", "--bucket", "phi", "--reason", "the patient is in surgery").good()
     dwctl("object", "stat", "phi", "chart").good()
     dwctl("why", "phi/chart").good()
-    asking = ("sql", "select key from objects where bucket = 'phi'", "--purpose")
-    assert dwctl(*asking, "emergency").good().json["rows"] == [["chart"]]
-    assert dwctl(*asking, "research").json["error"]["code"] == "compliance.refused.access.purpose"
     until("it alerts", lambda: "BreakGlassUsed" in dwctl("alert", "list").out)
 
     dwctl("settings", "set", "compliance.logoff=1m").good()
@@ -114,6 +111,20 @@ def test_bucket_under_hipaa_from_enabling_to_a_violation(make_cluster: MakeClust
     until("it is found", lambda: states(cluster, "status")["operations.changes"]["state"] == "violated", seconds=120)
     assert re.match("on n1, .* changed by hand", states(cluster, "status")["operations.changes"]["why"])
     until("it alerts", lambda: "ComplianceViolated" in dwctl("alert", "list").out)
+
+
+@pytest.mark.campaign
+def test_query_reads_for_the_purpose_that_it_states(make_cluster: MakeCluster, tmp_path: Path) -> None:
+    dwctl = with_tls(make_cluster, tmp_path, 1).dwctl
+    (tmp_path / "a.csv").write_text("pulse\n60\n")
+    dwctl("object", "put", "phi", "a.csv", str(tmp_path / "a.csv")).good()
+    dwctl("compliance", "enable", "hipaa", "--bucket", "phi", "--yes").good()
+    dwctl("compliance", "sign-in").good()
+    granting = ("compliance", "grant", "add", "operator", "--bucket", "phi", "--role", "editor")
+    dwctl(*granting, "--purpose", "treatment").good()
+    asking = ("sql", "select pulse from read('phi/a.csv')", "--purpose")
+    assert dwctl(*asking, "treatment").good().json["rows"] == [[60]]
+    assert dwctl(*asking, "research").json["error"]["code"] == "compliance.refused.access.purpose"
 
 
 @pytest.mark.campaign
