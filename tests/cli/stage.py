@@ -62,7 +62,8 @@ def examples(verb: str) -> list[list[str]]:
     found = []
     for example in page_of(verb, tree.find(root(), verb.split()).command).examples:
         line = example[example.index("dwctl ") :].removesuffix(')"' if example.startswith("eval") else "")
-        found.append(list(takewhile(lambda word: word not in {"|", ">", ">>", "<", "&&"}, shlex.split(line)))[1:])
+        words = list(takewhile(lambda word: word not in {"|", ">", ">>", "<", "&&"}, shlex.split(line)))
+        found.append(list(tree.spelled_out(words[1:])))
     return found
 
 

@@ -49,6 +49,7 @@ def furnish(cluster: Cluster) -> None:
         "the region is founded", lambda: cluster.dwctl("region", "init", "known", "--endpoint", endpoint, "-y").good()
     )
     cluster.dwctl("user", "create", "known").good()
+    cluster.dwctl("settings", "set", "sql.watch.failures=off", "--yes").good()  # nearly all its queries fail
     s3 = Anywhere(cluster)
     s3.call(lambda client: client.create_bucket(Bucket="known"))
     s3.call(lambda client: client.put_object(Bucket="known", Key="known", Body=b"x" * 20_000))
