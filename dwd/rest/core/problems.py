@@ -80,7 +80,7 @@ _BY_CODE = {
     "rest.request_timeout": 408,
     "rest.too_many_requests": 429,
     "security.slowed": 429,
-    "sql.timeout": 504,
+    "sql.timeout": 422,  # the same query would run out of time again
     "sql.too_many_failures": 429,
 }
 _TITLES = {

@@ -125,7 +125,7 @@ async def test_lines_end_in_a_summary(api: Api) -> None:
 async def test_error_after_rows_never_looks_like_a_result(api: Api) -> None:
     text = api.node.script("late", batches=FIVE, error=Failure.TIMEOUT.error("too slow"))
     page = await api.post(text)
-    assert (page.status, page.json["detail"], page.json["fields"]) == (504, "too slow", {"sqlstate": "57014"})
+    assert (page.status, page.json["detail"], page.json["fields"]) == (422, "too slow", {"sqlstate": "57014"})
     assert json.loads((await api.post(text, NDJSON)).body.splitlines()[-1])["error"]["code"] == "sql.timeout"
     with pytest.raises(aiohttp.ClientError):
         await api.post(text, ARROW)
