@@ -28,7 +28,7 @@ TAIL_BYTES_MAX = MIB
 TAILS_MAX = 16
 
 
-class FoundFiles(AbstractFileSystem):
+class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
     """Has the methods of fsspec that DuckDB needs for reading."""
 
     protocol = SCHEME
