@@ -60,13 +60,13 @@ class Wire:
     async def ask(self, data: bytes) -> bytes:
         """Returns the next message."""
         self.writer.write(data)
-        head = await self.reader.readexactly(5)
+        head = await asyncio.wait_for(self.reader.readexactly(5), PATIENCE_SECONDS)
         return head + await self.reader.readexactly(int.from_bytes(head[1:]) - 4)
 
     async def last(self, data: bytes = b"") -> str:
         """Returns all that comes until the server closes."""
         self.writer.write(data)
-        return told(await self.reader.read())
+        return told(await asyncio.wait_for(self.reader.read(), PATIENCE_SECONDS))
 
     async def challenge(self, user: str, first: str) -> str:
         await self.ask(startup(user=user, database="dwd"))
