@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pyarrow as pa
@@ -12,6 +13,8 @@ from dwd.sql.core.answers import Column
 from dwd.sql.core.pages import BETWEEN, ITEM, NULL, split_page
 from dwd.sql.core.tables import INTEGER, LIST, MAP, NUMBER, TEXT, TIME, TRUTH
 
+PAGES_BEFORE_AHEAD = 4
+"""A scan that a LIMIT ends early reads nothing in vain."""
 _TYPES: Mapping[str, pa.DataType] = {
     TEXT: pa.string(),
     INTEGER: pa.int64(),
@@ -34,13 +37,29 @@ class Stream:
         return self._schema.__arrow_c_schema__()
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
-        reader = pa.RecordBatchReader.from_batches(self._schema, map(self.batch, self._pages()))
+        reader = pa.RecordBatchReader.from_batches(self._schema, map(self._batch, _read_ahead(self._pages())))
         return reader.__arrow_c_stream__(requested_schema)
 
-    def batch(self, page: bytes) -> pa.RecordBatch:
+    def _batch(self, page: bytes) -> pa.RecordBatch:
         rows, written = split_page(page)
         arrays = [_array(one, column.type) for one, column in zip(written, self._columns, strict=True)]
         return pa.record_batch([one if len(one) == rows else pa.repeat(one[0], rows) for one in arrays], self._schema)
+
+
+def _read_ahead(pages: Iterable[bytes]) -> Iterator[bytes]:
+    """Has the daemon make the next page while this one is worked on."""
+    rest = iter(pages)
+    for count, page in enumerate(rest, 1):
+        yield page
+        if count == PAGES_BEFORE_AHEAD:
+            break
+    else:
+        return
+    thread = ThreadPoolExecutor(1)  # nothing waits for it to end: the process ends with the query
+    coming = thread.submit(next, rest, b"")
+    while page := coming.result():
+        coming = thread.submit(next, rest, b"")
+        yield page
 
 
 def _array(written: bytes, kind: str) -> Any:

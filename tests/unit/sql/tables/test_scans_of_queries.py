@@ -9,6 +9,7 @@ import duckdb
 import pytest
 
 from dwd.base.errors import DwError
+from dwd.base.units import DAY_MS
 from dwd.sql.core.catalogue import Catalogue
 from dwd.sql.core.scans import RANGES_MAX, Scan, decode_scan
 from dwd.sql.core.statements import Mode, Statement, Value
@@ -21,7 +22,6 @@ from tests.twins.memory_tables import MemoryTables
 from tests.twins.sql_worker import Sql
 
 CATALOGUE = Catalogue(tables=TABLES)
-DAY_MS = 86_400_000
 
 
 def scan(text: str, **parameters: Value) -> Scan:
@@ -102,6 +102,13 @@ def test_limit_ends_the_scan_early(sql: Sql) -> None:
 
     assert len(sql.run("SELECT key FROM objects LIMIT 3", tables=tables, catalogue=CATALOGUE).rows) == 3
     assert tables.pages_given < 20
+
+
+def test_table_is_whole_each_time_that_it_is_read(sql: Sql) -> None:
+    tables = MemoryTables({"objects": [{"size": size} for size in range(100)]}, page_rows=7)
+    text = "WITH c AS NOT MATERIALIZED (FROM objects) SELECT count(*), sum(size) FROM c a JOIN c USING (size)"
+
+    assert sql.run(text, tables=tables, catalogue=CATALOGUE).rows == [[100, 4950]]
 
 
 def test_explain_shows_the_scan_and_reads_nothing(sql: Sql) -> None:
