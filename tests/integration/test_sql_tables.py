@@ -21,8 +21,7 @@ def rows(cluster: Cluster, text: str) -> Any:
     return cluster.dwctl("sql", text).good().json["rows"]
 
 
-def test_every_node_has_the_objects_and_a_reading_of_the_trail_is_recorded(cluster: Cluster) -> None:
-    """Some of the six nodes have no replica of the shard."""
+def test_other_nodes_have_the_objects_and_a_reading_of_the_trail_is_recorded(cluster: Cluster) -> None:
     token = cluster.dwctl("token", "create", "tables", "--role", "auditor").good().json
     with bucket(cluster, "sql-tables") as name:
         for key in ("a/1", "a/2", "b"):
@@ -60,8 +59,8 @@ def test_queries_of_the_page_run_and_scans_outlive_a_split_and_name_a_silent_nod
         seconds=120,
     )
 
-    cluster.dwctl("shard", "split", "1", "--at", "photos/2019/10", "--yes", "--wait").good()
-    token = cluster.dwctl("token", "create", "tables", "--role", "viewer").good().json["secret"]
+    cluster.dwctl("shard", "split", "1", "--at", "photos/2019/10", "--yes").good()
+    token = cluster.dwctl("token", "create", "tables", "--role", "auditor").good().json["secret"]
     catch_up(cluster)
     for node in cluster.names:
         found = call(cluster, node, token, "", {"sql": "SELECT key FROM object_versions WHERE bucket = 'photos'"})

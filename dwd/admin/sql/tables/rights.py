@@ -88,7 +88,7 @@ class AskerGate:
         async with self._seam.passing(request):
             if asker.role is not None:
                 self._require_role(method, "do this")
-            elif bucket:
+            if bucket:
                 asker.require(need, bucket, prefix)
             yield request
 

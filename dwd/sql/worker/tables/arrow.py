@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
 from typing import Any
 
 import pyarrow as pa
@@ -37,24 +38,20 @@ class Stream:
         return self._schema.__arrow_c_schema__()
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
-        reader = pa.RecordBatchReader.from_batches(self._schema, map(self._batch, _read_ahead(self._pages())))
+        reader: Any = pa.RecordBatchReader.from_batches(self._schema, map(self._batch, _read_ahead(self._pages())))
         return reader.__arrow_c_stream__(requested_schema)
 
     def _batch(self, page: bytes) -> pa.RecordBatch:
         rows, written = split_page(page)
         arrays = [_array(one, column.type) for one, column in zip(written, self._columns, strict=True)]
-        return pa.record_batch([one if len(one) == rows else pa.repeat(one[0], rows) for one in arrays], self._schema)
+        whole = [one if len(one) == rows else pa.repeat(one[0], rows) for one in arrays]
+        return pa.RecordBatch.from_arrays(whole, schema=self._schema)
 
 
 def _read_ahead(pages: Iterable[bytes]) -> Iterator[bytes]:
     """Has the daemon make the next page while this one is worked on."""
     rest = iter(pages)
-    for count, page in enumerate(rest, 1):
-        yield page
-        if count == PAGES_BEFORE_AHEAD:
-            break
-    else:
-        return
+    yield from islice(rest, PAGES_BEFORE_AHEAD)
     thread = ThreadPoolExecutor(1)  # nothing waits for it to end: the process ends with the query
     coming = thread.submit(next, rest, b"")
     while page := coming.result():

@@ -44,7 +44,7 @@ class _Use:
 
     @property
     def alias(self) -> str:
-        name: str = self.table.get("alias", self.table["table_name"])
+        name: str = self.table.get("alias") or self.table["table_name"]
         return name.lower()
 
 

@@ -34,7 +34,7 @@ from tests.twins.object_node import ObjectNode, object_node
 from tests.unit.objects.bodies import BytesBody
 
 OWNER, GUEST = (Caller(user=name, access_key="K", admin=False) for name in ("u", "guest"))
-KEYS = ("home/a", "home/b", "other")
+KEYS = ("team/a", "team/b", "zone")
 
 
 class Bench:
@@ -80,7 +80,7 @@ async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
         await node.meta.control(CreateUser(name="guest"), deadline=soon())
         await node.service.create_bucket(OWNER, "bkt", deadline=soon())
         for key in KEYS:
-            headers = ObjectHeaders(tags={"open": "yes" if key == "home/a" else "no"})
+            headers = ObjectHeaders(tags={"open": "yes" if key == "team/a" else "no"})
             await node.service.put(OWNER, "bkt", key, BytesBody(b"x"), headers=headers, deadline=soon())
         yield Bench(node)
 
@@ -96,7 +96,7 @@ async def test_user_has_their_own_buckets_and_those_that_they_name_and_may_list(
 
     assert await bench.cells(GUEST, of_objects("size", "etag", "modified", "storage_class")) == list(KEYS)
     for column in ("content_type", "metadata", "tags", "checksum", "encryption", "version"):
-        with pytest.raises(PermissionDenied, match=f"{column} of bkt/home/a cannot be read"):
+        with pytest.raises(PermissionDenied, match=f"{column} of bkt/team/a cannot be read"):
             await bench.cells(GUEST, of_objects(column))
     with pytest.raises(PermissionDenied, match="ListBucketVersions"):
         await bench.cells(GUEST, of_objects(table="object_versions"))
@@ -104,14 +104,14 @@ async def test_user_has_their_own_buckets_and_those_that_they_name_and_may_list(
 
 async def test_listing_is_judged_by_the_prefix_of_its_range_and_by_nothing_that_the_caller_says(bench: Bench) -> None:
     await bench.allow(
-        {"Action": "s3:ListBucket", "Condition": {"StringLike": {"s3:prefix": "home/*"}}},
+        {"Action": "s3:ListBucket", "Condition": {"StringLike": {"s3:prefix": "team/*"}}},
         {"Action": "s3:ListBucket", "Condition": {"StringEquals": {"s3:delimiter": "/"}}},
     )
-    liar = replace(GUEST, facts=RequestFacts(query={"prefix": "home/", "delimiter": "/"}))
-    wider = beginning(b"home/")._replace(end=b"z")
+    liar = replace(GUEST, facts=RequestFacts(query={"prefix": "team/", "delimiter": "/"}))
+    wider = beginning(b"team/")._replace(end=b"z")
 
-    assert await bench.cells(GUEST, of_objects(prefix="home/")) == ["home/a", "home/b"]
-    for scan in (of_objects(), of_objects(prefix="home"), replace(of_objects(), filter=({"key": (wider,)},))):
+    assert await bench.cells(GUEST, of_objects(prefix="team/")) == ["team/a", "team/b"]
+    for scan in (of_objects(), of_objects(prefix="team"), replace(of_objects(), filter=({"key": (wider,)},))):
         with pytest.raises(PermissionDenied):
             await bench.cells(liar, scan)
 
@@ -123,12 +123,12 @@ async def test_scan_is_refused_at_the_first_object_whose_columns_may_not_be_read
         {"Action": "s3:GetObject", "Resource": "arn:aws:s3:::bkt/*", "Condition": condition},
     )
 
-    assert await bench.cells(GUEST, of_objects("metadata", prefix="home/a")) == ["home/a"]
+    assert await bench.cells(GUEST, of_objects("metadata", prefix="team/a")) == ["team/a"]
     with pytest.raises(PermissionDenied, match="GetObjectTagging"):
-        await bench.cells(GUEST, of_objects("tags", prefix="home/a"))
-    with pytest.raises(PermissionDenied, match="bkt/home/b"):
+        await bench.cells(GUEST, of_objects("tags", prefix="team/a"))
+    with pytest.raises(PermissionDenied, match="bkt/team/b"):
         await bench.cells(GUEST, of_objects("metadata"))
-    assert (bench.seen[-1].key, bench.seen[-1].refused) == ("home/b", True)
+    assert (bench.seen[-1].key, bench.seen[-1].refused) == ("team/b", True)
 
 
 async def test_scan_ends_when_its_right_is_taken_away_between_two_pages(
@@ -156,11 +156,11 @@ async def test_headers_stay_hidden_under_a_customers_key(bench: Bench) -> None:
 
 
 async def test_token_reaches_only_its_scopes(bench: Bench) -> None:
-    home, elsewhere = (TokenScope(bucket="bkt", prefix="home/"),), (TokenScope(bucket="else"),)
+    team, elsewhere = (TokenScope(bucket="bkt", prefix="team/"),), (TokenScope(bucket="else"),)
 
-    assert await bench.cells(OWNER, of_objects(prefix="home/"), home) == ["home/a", "home/b"]
+    assert await bench.cells(OWNER, of_objects(prefix="team/"), team) == ["team/a", "team/b"]
     assert await bench.cells(OWNER, replace(of_objects(), named=()), elsewhere) == []
-    for scopes in (home, elsewhere):
+    for scopes in (team, elsewhere):
         with pytest.raises(PermissionDenied, match="the token may not"):
             await bench.cells(OWNER, of_objects(), scopes)
 
@@ -168,19 +168,19 @@ async def test_token_reaches_only_its_scopes(bench: Bench) -> None:
 async def test_each_range_passes_the_seam_and_headers_are_audited_as_strictly_as_the_listing(bench: Bench) -> None:
     bench.seam.demands.append(lambda request: Audit.STRICT if request.effect is Effect.LIST else Audit.OFF)
 
-    await bench.cells(OWNER, of_objects("metadata", prefix="home/"))
+    await bench.cells(OWNER, of_objects("metadata", prefix="team/"))
 
     assert [(one.action, one.effect, one.bucket, one.key, one.audit) for one in bench.seen] == [
-        ("sql:ListObjects", Effect.LIST, "bkt", "home/", Audit.STRICT),
-        ("sql:HeadObjects", Effect.READ, "bkt", "home/", Audit.STRICT),
+        ("sql:ListObjects", Effect.LIST, "bkt", "team/", Audit.STRICT),
+        ("sql:HeadObjects", Effect.READ, "bkt", "team/", Audit.STRICT),
     ]
 
 
 async def test_roles_decide_tables_and_columns(bench: Bench) -> None:
-    assert await bench.cells(Role.VIEWER, of_objects("metadata")) == list(KEYS)
+    assert await bench.cells(Role.AUDITOR, of_objects("metadata")) == list(KEYS)
     assert await bench.cells(Role.BACKUP, of_objects("tags")) == list(KEYS)
-    assert await bench.cells(Role.VIEWER, Scan(table="buckets", columns=("object_count",))) == ["3"]
-    for who, scan in ((Role.VIEWER, of_objects("tags")), (OWNER, Scan(table="buckets", columns=("size",)))):
+    assert await bench.cells(Role.AUDITOR, Scan(table="buckets", columns=("object_count",))) == ["3"]
+    for who, scan in ((Role.AUDITOR, of_objects("tags")), (OWNER, Scan(table="buckets", columns=("size",)))):
         with pytest.raises(DwError, match="makes no sense"):
             await bench.cells(who, scan)
     for table in OF_TABLES:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable
 from contextlib import closing
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -57,7 +58,7 @@ def test_period_chooses_rows_of_metrics_and_never_changes_them() -> None:
     now = MIDNIGHT_MS + 1_234_567
     whole = times(0, UNIX_MS_MAX, now)
 
-    assert all(at - step * 1000 == before for (at, step), (before, _) in zip(whole, whole[1:], strict=False))
+    assert all(at - step * 1000 == before for (at, step), (before, _) in pairwise(whole))
     for since, until in (
         (now - 60_000, now),
         (MIDNIGHT_MS - 15 * DAY_MS, MIDNIGHT_MS),
