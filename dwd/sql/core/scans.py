@@ -38,6 +38,8 @@ class Scan:
     filter: Filter = EVERY_ROW
     named: tuple[str, ...] = ()
     """The buckets that the statement names. S3 does not tell a user which buckets of others they may list."""
+    distinct: bool = False
+    """It does not matter to the query how often a row comes."""
 
     def ranges(self, column: str) -> Ranges:
         return ranges_of(self.filter, column)
@@ -70,13 +72,13 @@ def encode_scan(scan: Scan) -> bytes:
         {column: [[first.hex(), end.hex()] for first, end in ranges] for column, ranges in case.items()}
         for case in scan.filter
     ]
-    return json.dumps([scan.table, scan.columns, cases, scan.named]).encode()
+    return json.dumps([scan.table, scan.columns, cases, scan.named, scan.distinct]).encode()
 
 
 def decode_scan(request: bytes, tables: Iterable[Table]) -> Scan:
     """Takes any bytes. Raises a DwError unless they ask for columns of one of these tables, within the bounds."""
     try:
-        name, columns, cases, named = json.loads(request)
+        name, columns, cases, named, distinct = json.loads(request)
         known = {column.name for column in {table.name: table for table in tables}[name].columns}
         if (
             0 < len(columns) == len(known.intersection(columns))
@@ -87,7 +89,7 @@ def decode_scan(request: bytes, tables: Iterable[Table]) -> Scan:
             and all(map(may_be_bucket, named))
         ):
             made = tuple({column: united(map(_range, ranges)) for column, ranges in case.items()} for case in cases)
-            return Scan(table=name, columns=tuple(columns), filter=made, named=tuple(named))
+            return Scan(table=name, columns=tuple(columns), filter=made, named=tuple(named), distinct=bool(distinct))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         pass
     raise Failure.INTERNAL.error("the worker asked for a scan that makes no sense")

@@ -1,4 +1,4 @@
-"""The table `metrics`, newest first.
+"""The table `metrics`: one metric after the other, newest first.
 
 Invariant: the step of a row depends on its age alone. So a filter chooses rows, and never changes them.
 """
@@ -24,6 +24,9 @@ MINUTES, HOURS = RESOLUTIONS[1:]
 MINUTES_SECONDS = MINUTES.kept - DAY_SECONDS
 POINTS_A_CALL = 360
 CALL_SECONDS = 8.0
+_OF_METRIC = frozenset({"name", "kind"})
+_OF_SERIES = _OF_METRIC | {"node", "labels"}
+"""A query that wants only the distinct values of these gets one row for each series."""
 _READS: Mapping[str, Mapping[str, tuple[Read, float]]] = {
     "counter": {"value": (Read.RATE, 0), "increase": (Read.INCREASE, 0)},
     "gauge": {"value": (Read.MEAN, 0), "min": (Read.MIN, 0), "max": (Read.MAX, 0)},
@@ -39,23 +42,43 @@ _READS: Mapping[str, Mapping[str, tuple[Read, float]]] = {
 
 async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     """Raises Unavailable if a node that the filter admits does not answer."""
-    names, nodes = scan.ranges("name"), scan.ranges("node")
-    instruments = [one for one in metrics.instruments() if holds(names, one.name)]
-    for whole in spans(*scan.period(), now_ms=clock.unix_ms()) if instruments else ():
-        for instrument in instruments:
-            queries, waiting = _queries(instrument, scan), [whole]
-            while waiting:
-                span = waiting.pop()
-                try:
-                    answer = await history.ask(tuple(queries.values()), span, clock.monotonic() + CALL_SECONDS)
-                except InvalidArgument:  # the metric has too many series for so many points
-                    if span.points == 1:
-                        raise
-                    waiting += _halves(span)
-                    continue
-                if missing := [node for node in answer.unreachable if holds(nodes, node)]:
-                    raise silent(missing)
-                yield _rows(instrument, list(queries), span, answer)
+    names, now_ms = scan.ranges("name"), clock.unix_ms()
+
+    async def ask(queries: Iterable[Query], span: Span) -> Answer:
+        answer = await history.ask(tuple(queries), span, clock.monotonic() + CALL_SECONDS)
+        if missing := [node for node in answer.unreachable if holds(scan.ranges("node"), node)]:
+            raise silent(missing)
+        return answer
+
+    for instrument in (one for one in metrics.instruments() if holds(names, one.name)):
+        queries = _queries(instrument, scan)
+        first = next(iter(queries.values()))
+        if scan.distinct and _OF_SERIES.issuperset(scan.columns):
+            span = _one_window(HOURS.step if _OF_METRIC.issuperset(scan.columns) else HOURS.kept, now_ms)
+            if not (answer := await ask([first], span)).results[0]:
+                answer = await ask([first], span := _one_window(HOURS.kept, now_ms))
+            yield _rows(instrument, list(queries), span, answer)
+            continue
+        waiting, in_gap = list(spans(*scan.period(), now_ms=now_ms))[::-1], False
+        while waiting:
+            span = waiting.pop()
+            try:
+                answer = await ask(queries.values(), span)
+            except InvalidArgument:  # the metric has too many series for so many points
+                if span.points == 1:
+                    raise
+                waiting += _halves(span)
+                continue
+            yield _rows(instrument, list(queries), span, answer)
+            if waiting and not answer.results[0] and not in_gap:  # one look may spare asking for each older span
+                older = _one_window(HOURS.kept, waiting[-1].end_unix_ms)
+                waiting = waiting if (await ask([first], older)).results[0] else []
+            in_gap = not answer.results[0]
+
+
+def _one_window(seconds: int, until_ms: int) -> Span:
+    """Returns a single point, which tells of all minutes that have ended in so many seconds."""
+    return Span(step_seconds=seconds, end_unix_ms=until_ms - until_ms % (MINUTES.step * 1000))
 
 
 def spans(since_ms: int, until_ms: int, *, now_ms: int) -> Iterator[Span]:

@@ -119,7 +119,7 @@ class ObjectScan:
         at = await self._visit(query.bucket, prefix)
         judged = at.rules is not None and bool(self._guarded)
         try:
-            async with self._yielding.turn(PAGE_BYTES, query=self._gate) as allowed:
+            async with self._yielding.turn(PAGE_BYTES, query=id(self._gate)) as allowed:
                 limit = min(query.limit, ROWS_MAX * allowed // PAGE_BYTES)
                 query = replace(query, facts=self._facts + (_JUDGED_BY if judged else ()), limit=limit)
                 page, following = await next_page(self._context.meta, query, deadline=self._deadline())

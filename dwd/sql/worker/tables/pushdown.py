@@ -20,7 +20,7 @@ from dwd.sql.core.tables import NARROWING, OBJECT_VERSIONS, OBJECTS, TEXT
 from dwd.sql.guard.checked import Node
 from dwd.sql.guard.tree import children, nodes
 from dwd.sql.worker.tables.conditions import Conditions, both, either
-from dwd.sql.worker.tables.constants import Constants
+from dwd.sql.worker.tables.constants import PLAIN_SELECT, Constants
 
 _SELECT = "SELECT_NODE"
 _PLAIN_JOINS = frozenset({"REGULAR", "CROSS"})
@@ -63,6 +63,7 @@ def scan_of(table: Table, tree: Node, constants: Constants) -> Scan:
         columns=every if whole else tuple(name for name in every if name in names) or every[:1],
         filter=either(_filter(use, table, constants) for use in uses),
         named=named,
+        distinct=all(map(_is_distinct, uses)),
     )
 
 
@@ -94,6 +95,20 @@ def _filter(use: _Use, table: Table, constants: Constants) -> Filter:
         return columns.get(name) if qualifier == [use.alias] or not (qualifier or use.shares_names) else None
 
     return reduce(both, map(Conditions(constants, resolve).filter, use.conditions), EVERY_ROW)
+
+
+def _is_distinct(use: _Use) -> bool:
+    """Returns whether the use is a SELECT DISTINCT of plain columns, from this table alone."""
+    select = use.select
+    first, *others = select.get("modifiers", ({},))
+    classes = {node.get("class") for part in (*select["select_list"], *others) for node in nodes(part)}
+    return (
+        first == {"type": "DISTINCT_MODIFIER"}
+        and select["from_table"] is use.table
+        and "sample" not in use.table
+        and set(select) <= {*PLAIN_SELECT, "select_list", "modifiers", "where_clause"}
+        and classes <= {None, "COLUMN_REF", "CONSTANT", "PARAMETER", "STAR"}
+    )
 
 
 def _names(node: Node) -> list[str]:

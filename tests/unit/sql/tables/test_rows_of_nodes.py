@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Iterable
 from contextlib import closing
 from dataclasses import replace
@@ -72,8 +73,11 @@ class OneHistory:
 
     def __init__(self, node: HistoryNode) -> None:
         self._node = node
+        self.calls = 0
 
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
+        self.calls += 1
+        await asyncio.sleep(0)  # the history counts a read as over in the next turn
         if span.points > 2:
             raise InvalidArgument("metrics.query", "too large")
         results = tuple([await self._node.ask(query, span) for query in queries])
@@ -99,6 +103,24 @@ async def test_metrics_have_a_row_a_minute_and_need_every_node_that_is_asked_for
     assert [(row["time"], row["node"], row["increase"], row["value"]) for row in rows] == [
         (MIDNIGHT_MS + minute * 60_000, "n1", minute * 6, pytest.approx(minute / 10)) for minute in range(5, 0, -1)
     ]
+
+
+async def test_names_of_metrics_and_an_empty_past_cost_few_calls(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = HistoryNode(tmp_path / "history")
+    monkeypatch.setattr("dwd.observability.metrics.instruments", lambda: [node.requests, node.level])
+    scan = Scan(table="metrics", columns=("name",), filter=({"node": (point(b"n1"),)},))
+    with closing(node.archive):
+        await node.local.begin()
+        await node.serve(6)
+        await node.tick(2 * 3_600)
+        for asked, calls_max in ((replace(scan, distinct=True), 4), (scan, 400)):
+            history = OneHistory(node)
+            rows = await every(metric_rows(history, node.clock, asked))
+
+            assert {row["name"] for row in rows} == {node.requests.name}
+            assert history.calls <= calls_max
 
 
 async def test_ledger_gives_each_repair_once_when_pages_end_inside_a_millisecond(

@@ -78,6 +78,20 @@ def test_buckets_are_named_also_when_nothing_is_pushed_down() -> None:
     assert scan("FROM (FROM objects) WHERE bucket IN ('b', $p) OR size > 1", p="a").named == ("a", "b")
 
 
+@pytest.mark.parametrize(
+    ("text", "distinct"),
+    [
+        ("SELECT DISTINCT name FROM metrics WHERE node = 'n1' ORDER BY ALL LIMIT 40", True),
+        ("SELECT name FROM metrics", False),
+        ("SELECT DISTINCT count(*) FROM metrics", False),
+        ("SELECT DISTINCT name FROM metrics GROUP BY name HAVING count(*) > 1", False),
+        ("SELECT DISTINCT name FROM metrics WHERE 1 < (SELECT count(*) FROM metrics)", False),
+    ],
+)
+def test_scan_may_drop_duplicates_only_when_nothing_counts_them(text: str, distinct: bool) -> None:
+    assert scan(text).distinct is distinct
+
+
 def test_long_list_is_widened_until_it_fits() -> None:
     keys = tuple(f"k/{number:04}" for number in range(RANGES_MAX + 1))
 
@@ -124,17 +138,17 @@ def test_explain_shows_the_scan_and_reads_nothing(sql: Sql) -> None:
     "asked",
     [
         None,
-        ["secrets", ["key"], [], []],
-        ["objects", [], [], []],
-        ["objects", ["headers"], [], []],
-        ["objects", ["key", "key"], [], []],
-        ["objects", {"key": 1}, [[]], []],
-        ["objects", ["key"], [{"size": []}], []],
-        ["objects", ["key"], [{"key": [["zz", "ff"]]}], []],
-        ["objects", ["key"], [{"key": [["00" * 2000, "ff"]]}], []],
-        ["objects", ["key"], [{"key": [["", "ff"]] * (RANGES_MAX + 1)}], []],
-        ["objects", ["key"], [{}], [7]],
-        ["objects", ["key"], [{}], ["b" * 5000]],
+        ["secrets", ["key"], [], [], False],
+        ["objects", [], [], [], False],
+        ["objects", ["headers"], [], [], False],
+        ["objects", ["key", "key"], [], [], False],
+        ["objects", {"key": 1}, [[]], [], False],
+        ["objects", ["key"], [{"size": []}], [], False],
+        ["objects", ["key"], [{"key": [["zz", "ff"]]}], [], False],
+        ["objects", ["key"], [{"key": [["00" * 2000, "ff"]]}], [], False],
+        ["objects", ["key"], [{"key": [["", "ff"]] * (RANGES_MAX + 1)}], [], False],
+        ["objects", ["key"], [{}], [7], False],
+        ["objects", ["key"], [{}], ["b" * 5000], False],
     ],
 )
 def test_daemon_refuses_a_scan_that_makes_no_sense(asked: object) -> None:
