@@ -40,7 +40,7 @@ def env(
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Print what a shell or an S3 client needs to use the development cluster. It holds the secret key."""
+    """Print what a shell, psql or an S3 client needs to use the development cluster. It holds the secret key."""
     path = find_cluster(str(directory.absolute()) if directory else context).path.resolve()
     facts = {**_s3(folder_of(None, str(path)).cluster, path), "context": str(path)}
     if as_json:
@@ -55,7 +55,9 @@ def _s3(outermost: Path, chosen: Path) -> dict[str, str]:
         document = json.loads(outermost.read_text())
         s3 = (document["regions"][chosen.parent.name] if "regions" in document else document)["s3"]
         trust = ("ca_bundle",) if "ca_bundle" in s3 else ()
-        return {name: s3[name] for name in ("endpoint", "region", "access_key", "secret_key", *trust)}
+        first = document["nodes"][0] if "nodes" in document else {}
+        sql = {"sql": first["sql"]} if "sql" in first else {}
+        return {name: s3[name] for name in ("endpoint", "region", "access_key", "secret_key", *trust)} | sql
     except (OSError, ValueError, LookupError, TypeError) as error:
         raise InvalidArgument(
             "dev.no_key",
@@ -71,6 +73,7 @@ def _lines(reader: Reader, facts: dict[str, str]) -> list[str]:
     variables |= {"AWS_ENDPOINT_URL": endpoint, "AWS_REGION": region, "AWS_DEFAULT_REGION": region}
     bundle = facts.get("ca_bundle", "")
     variables |= {"AWS_CA_BUNDLE": bundle} if bundle else {}
+    variables |= _for_libpq(facts) if "sql" in facts else {}
     quoted = [(name, shlex.quote(value)) for name, value in {**variables, ENVIRONMENT: facts["context"]}.items()]
     match reader:
         case Reader.SHELL:
@@ -89,6 +92,14 @@ def _lines(reader: Reader, facts: dict[str, str]) -> list[str]:
             return _section("default", **place, bucket_location=region, access_key=key, secret_key=secret)
         case _:
             assert_never(reader)
+
+
+def _for_libpq(facts: dict[str, str]) -> dict[str, str]:
+    """Returns the variables with which psql and psycopg reach the first node."""
+    host, _, port = facts["sql"].rpartition(":")
+    trust = {"PGSSLMODE": "verify-full", "PGSSLROOTCERT": facts["ca_bundle"]} if "ca_bundle" in facts else {}
+    user = {"PGUSER": facts["access_key"], "PGPASSWORD": facts["secret_key"]}
+    return {"PGHOST": host, "PGPORT": port, "PGDATABASE": "dwd", **user, **trust}
 
 
 def _section(title: str, **settings: str) -> list[str]:

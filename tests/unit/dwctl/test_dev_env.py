@@ -41,3 +41,14 @@ def test_a_missing_directory_is_not_taken_for_the_context_of_that_name(dwctl: Dw
     assert dwctl("context", "use", with_key(cluster), "--name", "elsewhere").code == 0
     ran = dwctl("dev", "env", "--dir", "elsewhere")
     assert (ran.code, ran.out) == (3, "")
+
+
+def test_the_shell_gets_the_variables_of_psql_only_when_the_door_is_open(dwctl: Dwctl, cluster: Path) -> None:
+    folder = with_key(cluster)
+    assert "PG" not in dwctl("dev", "env", "--dir", folder).out.replace(folder, "")
+    document = json.loads(cluster.read_text())
+    document["nodes"][0]["sql"] = "127.0.0.1:7432"
+    cluster.write_text(json.dumps(document))
+    printed = dwctl("dev", "env", "--dir", folder).out
+    assert "export PGHOST=127.0.0.1\nexport PGPORT=7432\n" in printed
+    assert f"export PGUSER={document['s3']['access_key']}\n" in printed
