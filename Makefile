@@ -1,6 +1,6 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
-#   users        setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust test
+#   users        setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust tour-sql test
 #   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 SHELL := /bin/bash
@@ -27,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign console sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -69,6 +69,9 @@ tour-seeing: $(READY) ## a node is killed, and pager, console and budget follow;
 
 tour-trust: $(READY) ## a bucket under HIPAA, from the first refusal to the auditor; writes docs/tour-trust.md
 	$(PY) -m perf.tour.trust
+
+tour-sql: $(READY) ## queries from dwctl, psql and a dashboard, and an injection; writes docs/tour-sql.md (needs psql)
+	$(PY) -m perf.tour.sql
 
 # Tests that start real processes come second: one worker has the shared cluster, the other those of single files.
 test: $(READY) ## every test but the campaign

@@ -87,6 +87,12 @@ class Record:
         return _SECRET.sub(r"\1…", text)
 
 
+def expect(text: str, *phrases: str) -> None:
+    """Ends the tour unless the text has all the phrases, however its lines are broken."""
+    if missing := [one for one in phrases if one not in " ".join(text.split())]:
+        sys.exit(f"the output lacks {missing}:\n{text}")
+
+
 def _folded(text: str) -> str:
     """Breaks the lines of programs that leave that to the terminal."""
     return "\n".join(textwrap.fill(line, COLUMNS) if len(line) > PAGE_COLUMNS else line for line in text.split("\n"))

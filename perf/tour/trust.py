@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 import tempfile
 import time
 from contextlib import closing
@@ -17,7 +16,7 @@ from pathlib import Path
 
 from perf.cluster import dwctl
 from perf.tour.chapters import LAB
-from perf.tour.record import Record
+from perf.tour.record import Record, expect
 
 PAGE = Path(__file__).parents[2] / "docs" / "tour-trust.md"
 LOGOFF_SECONDS = 10
@@ -59,18 +58,18 @@ def _refuse(record: Record) -> None:
     record.say("## What is refused")
     record.say("Plain HTTP is refused. So is a key that belongs to no person, and a person without a purpose.")
     record.do("echo 'blood group A' > chart.txt")
-    _expect(record.show("aws s3 ls s3://phi --endpoint-url ${AWS_ENDPOINT_URL/https/http}", code=AWS_REFUSED), "tls")
-    _expect(record.show("aws s3 ls s3://phi", code=AWS_REFUSED), "access.unique_user")
+    expect(record.show("aws s3 ls s3://phi --endpoint-url ${AWS_ENDPOINT_URL/https/http}", code=AWS_REFUSED), "tls")
+    expect(record.show("aws s3 ls s3://phi", code=AWS_REFUSED), "access.unique_user")
     record.show("dwctl compliance key assign $AWS_ACCESS_KEY_ID jane")
     _wait_for_s3(record, "access.purpose")
     record.show("aws s3 ls s3://phi", code=AWS_REFUSED)
     record.show("dwctl compliance grant add jane --bucket phi --role editor --purpose treatment")
     _wait_for_s3(record, "listed")
     record.show("aws s3 cp --no-progress chart.txt s3://phi/ward-3/chart.txt")
-    _expect(record.show("aws s3 cp s3://phi/ward-3/chart.txt -"), "blood group A")
+    expect(record.show("aws s3 cp s3://phi/ward-3/chart.txt -"), "blood group A")
     record.say("The trail has each access, with the person and the purpose.")
     shown = record.show("dwctl audit query --bucket phi --limit 8")
-    _expect(shown, "refused", "s3:PutObject", "s3:GetObject phi/ward-3/chart.txt by jane for treatment")
+    expect(shown, "refused", "s3:PutObject", "s3:GetObject phi/ward-3/chart.txt by jane for treatment")
 
 
 def _log_off(record: Record) -> None:
@@ -78,7 +77,7 @@ def _log_off(record: Record) -> None:
     record.say(f"That takes 15 minutes. The tour shortens them to {LOGOFF_SECONDS} seconds.")
     record.show(f"dwctl settings set compliance.logoff={LOGOFF_SECONDS}s")
     time.sleep(LOGOFF_SECONDS + 2)
-    _expect(record.show("dwctl user create late", code=NOT_ALLOWED), "access.logoff")
+    expect(record.show("dwctl user create late", code=NOT_ALLOWED), "access.logoff")
     record.show("dwctl compliance sign-in")
     record.show("dwctl settings set compliance.logoff=10m")
 
@@ -89,10 +88,10 @@ def _hand_over(record: Record) -> None:
     record.show("dwctl audit export trail.jsonl --with-verifier")
     record.say("The auditor's Python has one package. It finds a single letter that was changed.")
     record.show("python -m venv auditor && auditor/bin/pip install --quiet cryptography 2> /dev/null")
-    _expect(record.do("auditor/bin/python -c 'import dwd'", code=1), "No module named 'dwd'")
-    _expect(record.show("auditor/bin/python verify-audit.py trail.jsonl --key audit.key"), "intact")
+    expect(record.do("auditor/bin/python -c 'import dwd'", code=1), "No module named 'dwd'")
+    expect(record.show("auditor/bin/python verify-audit.py trail.jsonl --key audit.key"), "intact")
     record.show("sed 's/ward-3/ward-4/' trail.jsonl > forged.jsonl")
-    _expect(record.show("auditor/bin/python verify-audit.py forged.jsonl --key audit.key", code=1), "HashMismatch")
+    expect(record.show("auditor/bin/python verify-audit.py forged.jsonl --key audit.key", code=1), "HashMismatch")
 
 
 def _break_a_control(record: Record) -> None:
@@ -103,13 +102,13 @@ def _break_a_control(record: Record) -> None:
     record.do(f'python -c "{edit}" {LAB}/n2/{CONTROL} "{EDIT}"')
     record.show("dwctl dev start n2")
     record.until("the edit is found", lambda: '"violated"' in json.dumps(record.ask("compliance status")))
-    _expect(record.show("dwctl compliance status hipaa"), "violated since", "n2")
+    expect(record.show("dwctl compliance status hipaa"), "violated since", "n2")
 
 
 def _report(record: Record) -> None:
     record.say("## The report, and the evidence")
     record.say("The report has every control with its evidence. What software cannot attest is marked as yours.")
-    _expect(record.show("dwctl compliance report hipaa --from 1h --pdf hipaa.pdf"), "hipaa.pdf")
+    expect(record.show("dwctl compliance report hipaa --from 1h --pdf hipaa.pdf"), "hipaa.pdf")
     record.show("dwctl compliance evidence evidence.zip --from 1h")
     record.show(f"dwctl dev down --dir {LAB}")
     record.say("Both are signed, and are verified without a cluster.")
@@ -120,11 +119,6 @@ def _report(record: Record) -> None:
 def _wait_for_s3(record: Record, word: str) -> None:
     """A node's copy of control may be a moment old."""
     record.until(f"S3 says {word}", lambda: word in record.do("aws s3 ls s3://phi && echo listed || true"))
-
-
-def _expect(text: str, *phrases: str) -> None:
-    if missing := [one for one in phrases if one not in " ".join(text.split())]:
-        sys.exit(f"the output lacks {missing}:\n{text}")
 
 
 def main() -> None:
