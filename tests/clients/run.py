@@ -20,6 +20,7 @@ from tests.s3.certificate import self_signed
 
 HERE = Path(__file__).parent
 NODES = 3
+DWCTL = {"DWD_DWCTL": str(Path(sys.executable).with_name("dwctl"))}
 
 
 def main() -> None:
@@ -35,7 +36,7 @@ def main() -> None:
             with one_node_with_tls(cluster) as secure:
                 done = subprocess.run(
                     [options.python.absolute(), "-m", "pytest", "-c", HERE / "pytest.ini", "-v", "-rs", *chosen],
-                    env={**os.environ, **secure, "DWD_S3_CLUSTER": str(cluster.root / "cluster.json")},
+                    env={**os.environ, **secure, **DWCTL, "DWD_S3_CLUSTER": str(cluster.root / "cluster.json")},
                     check=False,
                 )
                 cluster.wait_healthy()
