@@ -115,7 +115,9 @@ class WorkerPool:
             )
 
     def _rest(self) -> None:
-        if not self._runs and self._template is not None:
+        if self._template is not None and not self._template.alive:
+            self._retire()
+        elif not self._runs and self._template is not None:
             self._idle = asyncio.get_running_loop().call_later(self._idle_seconds, self._retire)
 
     def _retire(self) -> None:

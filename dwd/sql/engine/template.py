@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -40,6 +41,7 @@ class Template:
     def __init__(self, directory: Path, *, yielding: bool) -> None:
         """Raises OSError if no process can be started."""
         self._numbers = itertools.count(1)
+        self._directory = directory
         with ExitStack() as failing:
             self._control, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
             failing.callback(self._control.close)
@@ -92,6 +94,8 @@ class Template:
                 await asyncio.wait_for(ended(self._process), EXIT_SECONDS)
         finally:
             self._process.kill()
+        if self._process.poll() != 0:  # it could not remove the spills, which hold what queries have read
+            await asyncio.to_thread(shutil.rmtree, self._directory / str(self._process.pid), ignore_errors=True)
 
 
 def _spawn(control: socket.socket, directory: Path, *, yielding: bool) -> subprocess.Popen[bytes]:

@@ -40,6 +40,7 @@ _BY_KIND = {
     "invalid": Failure.INVALID_DATA,
     "io": Failure.INVALID_FILE,
     "serialization": Failure.INVALID_FILE,
+    "data corruption": Failure.INVALID_FILE,
     "not implemented": Failure.NOT_SUPPORTED,
 }
 _BY_WORDS = (
@@ -47,6 +48,8 @@ _BY_WORDS = (
     (re.compile(r"^Table with name|^Referenced table"), Failure.NO_SUCH_TABLE),
     (re.compile(r"Function with name|^No function matches|^Could not choose a best"), Failure.NO_SUCH_FUNCTION),
 )
+_OF_A_FILE = re.compile(rf"{SCHEME}://|Parquet|TProtocolException|^CSV Error")
+"""The readers of files call their errors invalid input, as functions do."""
 _LOCKED = frozenset({"permission", "extension autoloading", "missing extension", "invalid configuration"})
 _OWN_MISTAKES = (ImportError, AttributeError, NameError)
 """Their messages speak of code. Those of other exceptions may quote data."""
@@ -62,6 +65,8 @@ def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
         return Failure.TOO_COMPLEX.error("the query or its data is nested too deeply"), ""
     # An error in mid-result comes through Arrow, which keeps only its text.
     kind, text = _report(str(error)) if isinstance(error, duckdb.Error | pa.ArrowException | OSError) else ("", "")
+    if type(error) is duckdb.Error and not kind and "Traceback" not in text:
+        kind = "serialization"  # the library that reads a Parquet footer gives its errors no kind
     if known := _of_duckdb(kind, text, limits):
         return known, ""
     return Failure.INTERNAL.error("the query met a bug"), _origin(error, kind)
@@ -88,6 +93,8 @@ def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
     if kind in _LOCKED or "configuration has been locked" in text:
         return Failure.FORBIDDEN_FUNCTION.error("a query can reach no local file, extension or setting")
     failure = _BY_KIND.get(kind)
+    if failure is Failure.INVALID_DATA and _OF_A_FILE.search(text):
+        failure = Failure.INVALID_FILE
     if failure is Failure.INVALID_QUERY:
         failure = next((finer for words, finer in _BY_WORDS if words.search(text)), failure)
     return None if failure is None else failure.error(_INTERNALS.sub("", text).replace(f"{SCHEME}://", "").strip())

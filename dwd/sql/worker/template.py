@@ -10,7 +10,6 @@ import select
 import shutil
 import signal
 import socket
-import tempfile
 import traceback
 from contextlib import suppress
 from pathlib import Path
@@ -33,9 +32,10 @@ class Template:
         self._workers: dict[int, int] = {}
         self._dying: dict[int, int] = {}
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for left in directory.iterdir():  # a template that was killed could not clean up
+        for left in directory.iterdir():  # a node that was killed could not clean up
             shutil.rmtree(left, ignore_errors=True)
-        self._directory = Path(tempfile.mkdtemp(prefix="", dir=directory))
+        self._directory = directory / str(os.getpid())
+        self._directory.mkdir(mode=0o700, exist_ok=True)
 
     def serve(self) -> NoReturn:
         """Obeys the daemon until that hangs up or dies."""

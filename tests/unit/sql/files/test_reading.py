@@ -16,6 +16,7 @@ import zstandard
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.sql.core.catalogue import Catalogue, View
 from dwd.sql.worker.files.system import OpenFile
+from tests.twins.lying_files import lies
 from tests.twins.sql_worker import MemoryFiles, Sql
 
 CSV, LINES = b"a,b\n1,x\n2,y\n", b'{"a":1,"b":"x"}\n{"a":2,"b":"y"}\n'
@@ -122,6 +123,12 @@ def test_query_fails_cleanly_when_a_file_is_not_what_it_says(sql: Sql) -> None:
     with pytest.raises(DwError, match=r"b/t\.parquet") as caught:
         sql.run("FROM read('b/t.parquet')", files={"b/t.parquet": CSV * 3})
     assert "dwd://" not in caught.value.message
+
+
+@pytest.mark.parametrize("lie", ["a footer of 4 GiB", "0 rows in the group", "a page at 5"])
+def test_parquet_that_lies_is_an_invalid_file_and_no_bug(sql: Sql, lie: str) -> None:
+    with pytest.raises(DwError, match=r"sql\.invalid_file"):
+        sql.run("FROM read('b/t.parquet')", files={"b/t.parquet": lies()[lie]})
 
 
 def test_read_starts_where_its_thread_sought_and_a_stream_goes_on_in_any_thread() -> None:
