@@ -31,9 +31,16 @@ def make_cluster(tmp_path: Path) -> Iterator[Callable[..., Cluster]]:
     """Clusters of one test."""
     made: list[Cluster] = []
 
-    def make(nodes: int, *, profile: str = "auto", name: str = "own", source: Path | None = None) -> Cluster:
+    def make(
+        nodes: int,
+        *,
+        profile: str = "auto",
+        name: str = "own",
+        source: Path | None = None,
+        options: tuple[str, ...] = (),
+    ) -> Cluster:
         made.append(Cluster(tmp_path / name, nodes, profile=profile))
-        made[-1].source = source
+        made[-1].source, made[-1].options = source, options
         running.append(made[-1])
         return made[-1].up()
 

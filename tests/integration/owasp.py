@@ -17,6 +17,7 @@ from botocore.credentials import Credentials
 
 from tests.console.visitor import ANSWER_SECONDS, Seen, Visitor
 from tests.integration.harness import Cluster, Ran, running
+from tests.integration.sql_doors import Door, Postgres, Rest
 
 SECRET = b"what only the victim may read"
 PRIVATE = "/victim/private"
@@ -71,6 +72,10 @@ class Target:
         headers = {"Authorization": f"Bearer {self.tokens.get(who, who)}", "Content-Type": "application/json"}
         return send(self.rest_address, method, f"/api/v1{path}", body or b"", headers, source=source)
 
+    def sql_doors(self, user: str) -> dict[str, Door]:
+        postgres = Postgres(self.cluster.node("n1")["sql"], self.keys[user])
+        return {"rest": Rest(self.rest_address, self.tokens[user]), "postgres": postgres}
+
     def in_console(self, name: str = "admin", token: str = "") -> Visitor:
         return Visitor(f"http://{self.rest_address}").sign_in(user=name, key=token or self.tokens[name])
 
@@ -109,9 +114,11 @@ def send(
 def attacked(root: Path) -> Iterator[Target]:
     cluster = Cluster(root, 1)
     cluster.env |= DEFAULTS
+    cluster.options = ("--sql",)
     running.append(cluster)
     try:
         admin = cluster.up().dwctl("token", "create", "admin", "--role", "admin").good().json["secret"]
+        cluster.dwctl("settings", "set", "sql.watch.failures=off").good()  # each attack would delay the next
         target = Target(cluster=cluster, keys={}, tokens={"admin": admin})
         for role in ("auditor", "operator"):
             target.tokens[role] = _made(target, "/tokens", name=role, role=role)["secret"]

@@ -26,7 +26,9 @@ from tests.console.visitor import Seen
 from tests.integration.clients import client_at
 from tests.integration.harness import until
 from tests.integration.owasp import PRIVATE, SECRET, Target, attacked, send
+from tests.integration.sql_doors import ask, state_of
 from tests.twins.advisory_sources import CRITICAL, PUBLIC_KEY, osv, write_database
+from tests.twins.lying_files import lies
 
 pytestmark = pytest.mark.integration
 PUBLIC = {"/api/v1/openapi.json", "/metrics", "/health/live", "/health/started", "/health/ready", "/health/region"}
@@ -136,8 +138,9 @@ def test_api3_field_that_is_not_offered_is_refused_and_not_ignored(target: Targe
 
 
 def test_api5_token_of_an_application_opens_no_operation_of_operators(target: Target) -> None:
-    own = ("/api/v1/blobs", "/api/v1/whoami", *PUBLIC)
+    own = ("/api/v1/blobs", "/api/v1/whoami", "/api/v1/sql/pages", *PUBLIC)
     tried = [(method, filled(path)) for method, path, _ in target.operations() if not path.startswith(own)]
+    tried.remove(("POST", "/sql"))  # a query reads with the rights of its token
     assert len(tried) > 150
     assert [one for one in tried if target.rest("mallory", *one).status != 403] == []
 
@@ -250,6 +253,31 @@ def test_a05_sql_and_shell_in_a_key_are_only_a_key(target: Target, text: str) ->
     assert target.s3("mallory", "PUT", f"/mallory/{word}", b"x").status == 200
     listed = target.rest("mallory", "GET", f"/blobs/mallory?prefix={word}").json
     assert [one["key"] for one in listed["blobs"]] == [text]
+
+
+@pytest.mark.parametrize("name", ["rest", "postgres"])
+def test_a05_sql_in_a_parameter_is_a_value_and_in_the_text_is_refused(target: Target, name: str) -> None:
+    door = target.sql_doors("mallory")[name]
+    for payload in ("x' OR '1'='1' --", "x' UNION SELECT key FROM objects --", "x'; DROP TABLE objects; --"):
+        assert ask(door, "select $1, count(*) from objects where key = $1", payload) == [[payload, "0"]]
+        assert state_of(ask(door, f"select key from objects where key = '{payload}'")) == "42501"
+
+
+@pytest.mark.parametrize(
+    ("text", "state"),
+    [
+        ("from read_csv('/etc/passwd')", "42501"),
+        ("copy (select 1) to 'dwd://victim/private'", "0A000"),
+        ("from read('victim/private', format => 'csv')", "42501"),
+    ],
+)
+def test_a05_sql_reaches_no_local_file_and_no_bucket_of_another(target: Target, text: str, state: str) -> None:
+    assert [state_of(ask(door, text)) for door in target.sql_doors("mallory").values()] == [state, state]
+
+
+def test_a05_parquet_that_lies_is_an_error_of_its_query(target: Target) -> None:
+    assert target.s3("mallory", "PUT", "/mallory/lie.parquet", lies()[f"a page at {2**40}"]).status == 200
+    assert state_of(ask(target.sql_doors("mallory")["rest"], "from read('mallory/lie.parquet')")) == "22P04"
 
 
 def test_a05_markup_in_a_key_is_shown_as_text_in_the_console(target: Target) -> None:

@@ -15,7 +15,7 @@ from tools.sql_rule.names import Function, Program, Scope
 from tools.tidy import GENERATED, ROOT, SHOWN, module_name
 
 # The methods of SQLite and of DuckDB that take SQL, and those of our transactions. Many other things can `run`.
-_OF_DATABASES = re.compile(r"execute(many|script)?|pragma|from_query|extract_statements|run_many|SQLExpression")
+_OF_DATABASES = re.compile(r"execute(many|script)?|pragma|from_query|run_many|SQLExpression")
 _OF_CONNECTIONS = frozenset({"run", "row", "rows", "sql"})
 _OF_RELATIONS = frozenset({"aggregate", "filter", "order", "project", "query", "select"})  # of text, or of expressions
 _CONNECTION = re.compile(r"(?i)(\b|_)(tx|reader|db|con|connection|cursor|duckdb|SqliteTx|DuckDBPyConnection)$")
