@@ -18,7 +18,7 @@ from dwd.node.background import Background
 from dwd.runtime.tasks import Tasks
 from dwd.sql.core.catalogue import Catalogue
 from dwd.sql.engine.pool import WorkerPool
-from dwd.sql.files.passage import Passage
+from dwd.sql.files.object_access import ObjectAccess
 from dwd.sql.files.query_files import QueryFiles
 from dwd.sql.files.recent import RecentRanges
 from dwd.sql.files.views import Views
@@ -39,7 +39,7 @@ _log = structlog.get_logger("dwd.sql")
 async def serving_sql(background: Background, context: AdminContext, s3: S3Server) -> AsyncIterator[QueryService]:
     """Yields what the doors call. Its queries end with the block."""
     essentials, meta, clock = background.essentials, context.meta, context.clock
-    passage = Passage(objects=context.objects, seam=essentials.seam, clock=clock, keep_rate=s3.keep_rate)
+    access = ObjectAccess(objects=context.objects, seam=essentials.seam, clock=clock, keep_rate=s3.keep_rate)
     yielding, views = Yielding(essentials.seam, clock), Views(meta, context.objects, clock)
     recent = RecentRanges(clock, lambda: CACHE.of(meta.view.topology(), node=context.node))
 
@@ -48,7 +48,7 @@ async def serving_sql(background: Background, context: AdminContext, s3: S3Serve
         tables = SystemTables(context, essentials.seam, yielding, asker)
         return Sources(
             catalogue=Catalogue(tables=tables.tables, views=visible, user=asker.caller.user or asker.request.who),
-            files=QueryFiles(asker, passage, yielding, recent),
+            files=QueryFiles(asker, access, yielding, recent),
             tables=tables,
         )
 

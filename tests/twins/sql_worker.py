@@ -98,7 +98,7 @@ class Sql:
     def __init__(self, runner: asyncio.Runner, directory: Path) -> None:
         self.runner = runner
         self.directory = directory
-        self.pool = WorkerPool(directory, SystemClock(), yielding=False)
+        self.pool = WorkerPool(directory, SystemClock(), low_priority=False)
 
     def run(
         self,

@@ -25,7 +25,7 @@ CALL_SECONDS = 2 * 3_600.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wishes:
+class QueryOptions:
     """What the command line says about every query."""
 
     parameters: Mapping[str, Mapping[str, object]]
@@ -35,17 +35,17 @@ class Wishes:
     purpose: str
 
 
-def ask(client: AdminClient, sink: Output, wishes: Wishes, text: str) -> None:
+def ask(client: AdminClient, sink: Output, options: QueryOptions, text: str) -> None:
     """Raises DwError, also after some rows were printed. Ctrl-C cancels the query."""
-    printer = printer_for(sink, arrow=wishes.arrow, plan=wishes.mode != "run")
+    printer = printer_for(sink, arrow=options.arrow, plan=options.mode != "run")
     request = client.sql_pb.RunQueryRequest(
         text=text,
-        parameters=wishes.parameters,
-        mode=wishes.mode,
+        parameters=options.parameters,
+        mode=options.mode,
         encoding=printer.encoding,
-        timeout_seconds=wishes.timeout_seconds,
+        timeout_seconds=options.timeout_seconds,
     )
-    metadata = ((PURPOSE_HEADER, wishes.purpose),) if wishes.purpose else ()
+    metadata = ((PURPOSE_HEADER, options.purpose),) if options.purpose else ()
     try:
         with ExitStack() as stack:
 
@@ -63,7 +63,7 @@ def ask(client: AdminClient, sink: Output, wishes: Wishes, text: str) -> None:
         sink.interrupted("the query was cancelled")
         raise
     figures = f"{format_bytes(summary.scanned_bytes)} scanned, {format_duration(summary.seconds)}"
-    sink.note(f"{counted(summary.rows, 'row')}, {figures}" if wishes.mode == "run" else figures)
+    sink.note(f"{counted(summary.rows, 'row')}, {figures}" if options.mode == "run" else figures)
 
 
 def _print(replies: Iterator[sql_pb2.RunQueryReply], printer: Printer, sink: Output) -> sql_pb2.QuerySummary:

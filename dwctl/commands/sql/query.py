@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.sql.asking import Wishes, ask
+from dwctl.commands.sql.asking import QueryOptions, ask
 from dwctl.output import can_ask
 from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwd.base.errors import InvalidArgument
@@ -60,7 +60,7 @@ def query(
         raise _usage("Arrow is not for a terminal", "send it to a file or a pipe")
     if not re.fullmatch(r"[a-z-]*", purpose):
         raise _usage("that is no purpose", "`dwctl compliance grant list` shows yours")
-    wishes = Wishes(
+    options = QueryOptions(
         parameters=_parameters(param or ()),
         mode="explain" if explain else "analyze" if analyze else "run",
         arrow=arrow,
@@ -71,7 +71,7 @@ def query(
     if not prompts:
         text = text or _read(file)
     with admin(context) as client:
-        run = partial(ask, client, output(as_json), wishes)
+        run = partial(ask, client, output(as_json), options)
         if prompts:
             from dwctl.commands.sql.prompt import converse
 

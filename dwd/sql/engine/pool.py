@@ -20,7 +20,7 @@ from dwd.sql.core.answers import Part
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.frames import Order, Protection
 from dwd.sql.core.statements import Limits, Statement
-from dwd.sql.engine.run import Judge, Run, not_started
+from dwd.sql.engine.execution import Execution, Judge, not_started
 from dwd.sql.engine.supply import Supply
 from dwd.sql.engine.template import Template, Worker
 from dwd.sql.ports import Sources
@@ -33,21 +33,21 @@ _log = structlog.get_logger("dwd.sql")
 class WorkerPool:
     """It runs as many queries at once as it is given: the slots are its caller's affair.
 
-    `directory` is its own, for what queries spill. With `yielding`, workers give way to every other process.
+    `directory` is its own, for what queries spill. With `low_priority`, workers give way to every other process.
     """
 
     def __init__(
-        self, directory: Path, clock: Clock, *, yielding: bool = True, idle_seconds: float = IDLE_SECONDS
+        self, directory: Path, clock: Clock, *, low_priority: bool = True, idle_seconds: float = IDLE_SECONDS
     ) -> None:
         self.protections: frozenset[Protection] = frozenset()
         """Those that took hold in the last worker."""
         self._directory = directory
         self._clock = clock
-        self._yielding = yielding
+        self._low_priority = low_priority
         self._idle_seconds = idle_seconds
         self._template: Template | None = None
         self._spare: Worker | None = None
-        self._runs: set[Run] = set()
+        self._runs: set[Execution] = set()
         self._idle: asyncio.TimerHandle | None = None
         self._retiring: set[asyncio.Task[None]] = set()
         self._tasks = Tasks("sql.engine", lambda name, error: _log.error("a task failed", task=name, exc_info=error))
@@ -67,7 +67,9 @@ class WorkerPool:
             stack.callback(self._rest)
             template, worker = self._take()
             stack.callback(template.discard, worker)
-            run = Run(worker, order, Supply(sources, limits.scanned_bytes), self._clock, partial(template.end, worker))
+            run = Execution(
+                worker, order, Supply(sources, limits.scanned_bytes), self._clock, partial(template.end, worker)
+            )
             self._runs.add(run)
             stack.callback(self._forget, run)
             stack.push_async_callback(run.close)
@@ -92,7 +94,7 @@ class WorkerPool:
         if self._template is not None and not self._template.alive:
             self._retire()
         try:
-            template = self._template = self._template or Template(self._directory, yielding=self._yielding)
+            template = self._template = self._template or Template(self._directory, low_priority=self._low_priority)
             worker, self._spare = self._spare, None
             if worker is not None and worker.line.hung_up:
                 template.discard(worker)
@@ -105,7 +107,7 @@ class WorkerPool:
             self._spare = template.fork()
         return template, worker
 
-    def _forget(self, run: Run) -> None:
+    def _forget(self, run: Execution) -> None:
         self._runs.remove(run)
         if run.ready is not None and run.ready.protections != self.protections:
             self.protections = run.ready.protections

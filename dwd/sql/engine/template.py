@@ -38,7 +38,7 @@ class Worker:
 class Template:
     """No command has a reply, so none can be cancelled half-way, and none waits for the template to be ready."""
 
-    def __init__(self, directory: Path, *, yielding: bool) -> None:
+    def __init__(self, directory: Path, *, low_priority: bool) -> None:
         """Raises OSError if no process can be started."""
         self._numbers = itertools.count(1)
         self._directory = directory
@@ -46,7 +46,7 @@ class Template:
             self._control, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
             failing.callback(self._control.close)
             with other:
-                self._process = _spawn(other, directory, yielding=yielding)
+                self._process = _spawn(other, directory, low_priority=low_priority)
             failing.pop_all()
         self._control.setblocking(False)
 
@@ -98,8 +98,8 @@ class Template:
             await asyncio.to_thread(shutil.rmtree, self._directory / str(self._process.pid), ignore_errors=True)
 
 
-def _spawn(control: socket.socket, directory: Path, *, yielding: bool) -> subprocess.Popen[bytes]:
-    arguments = [VERSION, str(control.fileno()), str(directory.absolute()), str(int(yielding))]
+def _spawn(control: socket.socket, directory: Path, *, low_priority: bool) -> subprocess.Popen[bytes]:
+    arguments = [VERSION, str(control.fileno()), str(directory.absolute()), str(int(low_priority))]
     inherited = {name: os.environ[name] for name in _INHERITED if name in os.environ}
     return subprocess.Popen(  # noqa: S603 - this interpreter, and no argument comes from outside
         [sys.executable, "-P", "-m", "dwd.sql.worker", *arguments],

@@ -23,7 +23,7 @@ from dwd.runtime.turns import in_turns
 from dwd.sql.core.catalogue import File
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.globs import Glob, parse_glob
-from dwd.sql.files.passage import Passage
+from dwd.sql.files.object_access import ObjectAccess
 from dwd.sql.files.recent import RecentRanges
 from dwd.sql.files.yielding import Yielding
 from dwd.sql.ports import Asker
@@ -53,10 +53,10 @@ class _Pinned:
 
 
 class QueryFiles:
-    """Implements `dwd.sql.ports.Files`. Its methods also raise what `Passage` raises."""
+    """Implements `dwd.sql.ports.Files`. Its methods also raise what `ObjectAccess` raises."""
 
-    def __init__(self, asker: Asker, passage: Passage, yielding: Yielding, recent: RecentRanges) -> None:
-        self._asker, self._passage, self._yielding, self._clock = asker, passage, yielding, passage.clock
+    def __init__(self, asker: Asker, access: ObjectAccess, yielding: Yielding, recent: RecentRanges) -> None:
+        self._asker, self._access, self._yielding, self._clock = asker, access, yielding, access.clock
         self._recent = recent
         self._pinned: dict[str, _Pinned] = {}
         self._open: dict[_Pinned, tuple[ObjectReader, float]] = {}
@@ -69,7 +69,7 @@ class QueryFiles:
         if glob.rest is None:
             return (await self._find_one(glob.bucket, glob.prefix),)
         found: list[File] = []
-        async with self._passage.listing(self._asker, glob) as pages, aclosing(pages):
+        async with self._access.listing(self._asker, glob) as pages, aclosing(pages):
             async for page in pages:
                 self._listed += len(page.objects) + len(page.prefixes)
                 if self._listed > LISTED_MAX:
@@ -114,7 +114,7 @@ class QueryFiles:
         """A key that is named in full needs no right to list."""
         if (pinned := self._pinned.get(f"{bucket}/{key}")) is None:
             judged_at = self._clock.monotonic()
-            reader = await self._passage.open(self._asker, bucket, key)
+            reader = await self._access.open(self._asker, bucket, key)
             pinned = self._pin(reader.info)
             self._keep(pinned, reader, judged_at)
         return pinned.file
@@ -143,7 +143,7 @@ class QueryFiles:
             if (kept := self._open.get(pinned)) is not None and now - kept[1] < JUDGED_SECONDS:
                 return kept[0]
             bucket, _, key = pinned.file.path.partition("/")
-            opening = self._passage.open_again if pinned.recorded else self._passage.open
+            opening = self._access.open_again if pinned.recorded else self._access.open
             try:
                 reader = await opening(self._asker, bucket, key)
             except NotFound:

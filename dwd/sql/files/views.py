@@ -29,7 +29,7 @@ from dwd.objects.ports import Objects
 from dwd.sql.core.catalogue import View
 from dwd.sql.core.formats import Format, format_of
 from dwd.sql.core.globs import Glob, parse_glob
-from dwd.sql.files.passage import caller_of, listing_parameters
+from dwd.sql.files.object_access import caller_of, listing_parameters
 from dwd.sql.ports import Asker
 from dwd.validation.fields import Refusal, TextField, declare
 from dwd.validation.rules import form, length

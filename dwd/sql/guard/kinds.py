@@ -52,7 +52,7 @@ logging.getLogger("sqlglot").disabled = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Query:
+class BareQuery:
     """A statement of a kind that may run."""
 
     tokens: Sequence[Token]
@@ -63,18 +63,18 @@ class Query:
     lists_tables: bool = False
 
 
-def one_query(text: str) -> Query:
+def one_query(text: str) -> BareQuery:
     """Returns the query of a text. Raises a DwError for all that is not exactly one statement that only reads."""
     _check_characters(text)
     found = _one_statement(text)
     words = [token.word for token in found]
     if words in (["show", "tables"], ["pragma", "show_tables"]):
         listing = Edit(0, len(text), "SELECT unnest($tables::VARCHAR[]) AS name")
-        return Query(tokens=(), edits=(listing,), lists_tables=True)
+        return BareQuery(tokens=(), edits=(listing,), lists_tables=True)
     if words == ["pragma", "version"]:
-        return Query(tokens=(), edits=(Edit(0, len(text), "SELECT * FROM pragma_version()"),))
+        return BareQuery(tokens=(), edits=(Edit(0, len(text), "SELECT * FROM pragma_version()"),))
     if words[:3] == ["pragma", "table_info", "("] and words[4:] == [")"]:
-        return Query(tokens=(), edits=(Edit(0, found[3].start, _TABLE_INFO), Edit(found[3].end, len(text), ")")))
+        return BareQuery(tokens=(), edits=(Edit(0, found[3].start, _TABLE_INFO), Edit(found[3].end, len(text), ")")))
     explain, skipped = _explain(words)
     first = next((token for token in found[skipped:] if token.word != "("), found[-1])
     if first.word not in _QUERIES:
@@ -85,7 +85,7 @@ def one_query(text: str) -> Query:
     if first.word in ("describe", "desc", "summarize") and words[skipped + 1 : skipped + 3] == ["read", "("]:
         # DuckDB describes a table or a query, and a call is neither.
         edits.append(Edit(first.end, first.end, " FROM"))
-    return Query(tokens=found, edits=tuple(edits), explain=explain)
+    return BareQuery(tokens=found, edits=tuple(edits), explain=explain)
 
 
 def _check_characters(text: str) -> None:

@@ -1,4 +1,4 @@
-"""The shapes of attacks. `dwd.sql.guard.shapes` explains the capitals.
+"""The skeletons of attacks. `dwd.sql.guard.skeletons` explains the capitals.
 
 RE2 matches them, so time is linear in the length of any input. The functions of other databases are here too: they do
 nothing in DuckDB, and so only a scanner calls them.
@@ -15,14 +15,14 @@ from dwd.sql.core.findings import Technique
 
 
 class Signatures:
-    """Patterns of shapes, by technique."""
+    """Patterns of skeletons, by technique."""
 
     def __init__(self, *tables: Mapping[Technique, tuple[str, ...]]) -> None:
         patterns = {technique: [one for table in tables for one in table.get(technique, ())] for technique in Technique}
         self._each = {technique: re2.compile("|".join(some).encode()) for technique, some in patterns.items() if some}
 
-    def found_in(self, shape: str) -> set[Technique]:
-        encoded = shape.encode()
+    def found_in(self, skeleton: str) -> set[Technique]:
+        encoded = skeleton.encode()
         return {technique for technique, pattern in self._each.items() if pattern.search(encoded)}
 
 

@@ -15,7 +15,7 @@ from dwd.sql.core.findings import Finding, Technique
 from dwd.sql.core.statements import TEXT_BYTES_MAX, Statement, Value
 from dwd.sql.guard import signatures
 from dwd.sql.guard.decoding import decodings
-from dwd.sql.guard.shapes import KEYWORDS, Shape, shape_of
+from dwd.sql.guard.skeletons import KEYWORDS, Skeleton, skeleton_of
 
 FINDINGS_MAX = 32
 VALUE_CHARACTERS_MAX = 16 << 10
@@ -41,22 +41,22 @@ def inspect(statement: Statement) -> tuple[Finding, ...]:
 
 
 def _in_text(text: str) -> set[Technique]:
-    shape = shape_of(text)
-    if found := _in_query(shape):
+    skeleton = skeleton_of(text)
+    if found := _in_query(skeleton):
         return found
-    operands = _within_bounds(("", operand) for operand in shape.operands)
+    operands = _within_bounds(("", operand) for operand in skeleton.operands)
     return next(filter(None, (_in_encoded_value(operand) for _, operand in operands)), set())
 
 
-def _in_query(shape: Shape) -> set[Technique]:
-    clause = signatures.FIRST_CLAUSE.search(shape.text)
-    if clause is None or not shape.text.startswith(_QUERIES):
+def _in_query(skeleton: Skeleton) -> set[Technique]:
+    clause = signatures.FIRST_CLAUSE.search(skeleton.text)
+    if clause is None or not skeleton.text.startswith(_QUERIES):
         return set()
-    own, rest = shape.text[: clause.start()], shape.text[clause.start() :]
+    own, rest = skeleton.text[: clause.start()], skeleton.text[clause.start() :]
     found = signatures.IN_TEXT.found_in(rest)
     if not signatures.READS_CATALOGUE.search(own):
         found |= signatures.BESIDE_DATA.found_in(rest)
-    if shape.swallows or (shape.disguised and (found or signatures.WIDENS.search(rest))):
+    if skeleton.swallows or (skeleton.disguised and (found or signatures.WIDENS.search(rest))):
         found.add(Technique.COMMENT)
     return found
 
@@ -76,11 +76,11 @@ def _in_plain_value(text: str) -> set[Technique]:
     if _PLAIN.fullmatch(text):
         return set()
     for fragment in _pasted(text):
-        shape = shape_of(fragment, VALUE_TOKENS_MAX)
-        breaks_out = signatures.BREAKS_OUT.search(shape.text) and not _is_prose(shape.text)
-        found = signatures.UNMISTAKABLE.found_in(shape.text)
-        found |= signatures.IN_VALUE.found_in(shape.text) if breaks_out else set()
-        if signatures.ONLY_CUTS.search(shape.text) or (found and shape.disguised):
+        skeleton = skeleton_of(fragment, VALUE_TOKENS_MAX)
+        breaks_out = signatures.BREAKS_OUT.search(skeleton.text) and not _is_prose(skeleton.text)
+        found = signatures.UNMISTAKABLE.found_in(skeleton.text)
+        found |= signatures.IN_VALUE.found_in(skeleton.text) if breaks_out else set()
+        if signatures.ONLY_CUTS.search(skeleton.text) or (found and skeleton.disguised):
             found.add(Technique.COMMENT)
         if found:
             return found
@@ -99,10 +99,10 @@ def _pasted(text: str) -> Iterator[str]:
         yield "'' " + text[closing.end() :]
 
 
-def _is_prose(shape: str) -> bool:
+def _is_prose(skeleton: str) -> bool:
     """Says whether three words that are no keywords follow each other early on. SQL hardly ever has that."""
     run = 0
-    for symbol in shape.split(maxsplit=_SENTENCE_TOKENS)[:_SENTENCE_TOKENS]:
+    for symbol in skeleton.split(maxsplit=_SENTENCE_TOKENS)[:_SENTENCE_TOKENS]:
         run = run + 1 if symbol.isalpha() and symbol.islower() and symbol not in KEYWORDS else 0
         if run == _PROSE_WORDS:
             return True

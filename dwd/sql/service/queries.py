@@ -36,8 +36,8 @@ from dwd.sql.ports import Asker, Engine, Sources
 from dwd.sql.service import settings, telemetry
 from dwd.sql.service.history import Entry, State
 from dwd.sql.service.meter import metered
-from dwd.sql.service.run import Run
-from dwd.sql.service.settings import Answer
+from dwd.sql.service.open_query import OpenQuery
+from dwd.sql.service.settings import WatchAnswer
 from dwd.sql.service.shapes import shape_of
 from dwd.sql.service.slots import Slots
 from dwd.sql.service.suspicions import Suspicions
@@ -78,7 +78,7 @@ class QueryService:
         self.usage = usage
         self._slots = Slots(lambda: (settings.SLOTS.of(stored(), node=node), settings.USER_SLOTS.of(stored())))
         self._penalties = Penalties()
-        self._open: dict[Run, asyncio.Task[None]] = {}
+        self._open: dict[OpenQuery, asyncio.Task[None]] = {}
         self.history: deque[Entry] = deque(maxlen=HISTORY_MAX)
         """The queries that have ended last."""
 
@@ -93,7 +93,7 @@ class QueryService:
             shape=shape_of(statement.text, parsed=False),
             began_unix_ms=self._clock.unix_ms(),
         )
-        run = Run(replace(asker, request=request), statement, entry, self._clock.monotonic())
+        run = OpenQuery(replace(asker, request=request), statement, entry, self._clock.monotonic())
         task = self._open[run] = self._tasks.spawn(self._carry_out(run), name="query")
         try:
             async with aclosing(run.parts()) as parts:
@@ -121,7 +121,7 @@ class QueryService:
                 return run.entry
         return None
 
-    async def _carry_out(self, run: Run) -> None:
+    async def _carry_out(self, run: OpenQuery) -> None:
         trace = sampling.begin_request(self._clock)
         outcome: Summary | DwError = Failure.STOPPING.error("this node is shutting down")
         try:
@@ -135,7 +135,7 @@ class QueryService:
             self._record(run, outcome)
             telemetry.ended(run.entry, trace, own_fault=not isinstance(outcome, (Summary, Busy, *_ASKERS_FAULTS)))
 
-    async def _answer(self, run: Run) -> Summary:
+    async def _answer(self, run: OpenQuery) -> Summary:
         await self._look_at(run)
         await self._seam.admit(run.asker.request)
         self._require_allowance(run)
@@ -151,7 +151,7 @@ class QueryService:
         finally:
             watch.cancel()
 
-    async def _execute(self, run: Run) -> Summary:
+    async def _execute(self, run: OpenQuery) -> Summary:
         entry, statement, limits = run.entry, run.statement, settings.limits_of(self._stored(), self._node)
         entry.state = State.RUNNING
         # The engine ends a query on time unless its client has stopped reading.
@@ -171,7 +171,7 @@ class QueryService:
                     entry.rows += part.rows
         raise InvariantViolation("the engine has ended an answer without a summary")
 
-    async def _watch(self, run: Run) -> None:
+    async def _watch(self, run: OpenQuery) -> None:
         try:
             while True:
                 await asyncio.sleep(LOOK_SECONDS)
@@ -179,7 +179,7 @@ class QueryService:
         except Exception as error:  # noqa: BLE001 - a query that cannot be watched does not go on
             run.stop(_told(error, run.entry.id))
 
-    async def _look_at(self, run: Run) -> None:
+    async def _look_at(self, run: OpenQuery) -> None:
         """Raises why the query may not go on."""
         if self._clock.monotonic() >= run.deadline:
             raise Failure.TIMEOUT.error("the time of the query ran out before its client had taken the rows")
@@ -198,29 +198,29 @@ class QueryService:
                 raise error
             await asyncio.sleep(seconds)
 
-    def _count(self, run: Run, size: int) -> None:
+    def _count(self, run: OpenQuery, size: int) -> None:
         run.entry.scanned_bytes += size
         self.usage.charge(run.entry.user, scanned_bytes=size)
         telemetry.SCANNED.add(size)
         self._require_allowance(run)
 
-    def _require_allowance(self, run: Run) -> None:
+    def _require_allowance(self, run: OpenQuery) -> None:
         allowance = settings.DAILY_BYTES.of(self._stored())
         if allowance is not None and self.usage.bytes_today(run.entry.user) > allowance:
             raise Failure.ALLOWANCE.error(f"your queries have read the {format_bytes(allowance)} that a day allows")
 
-    def _judge(self, run: Run, findings: tuple[Finding, ...]) -> None:
+    def _judge(self, run: OpenQuery, findings: tuple[Finding, ...]) -> None:
         if not findings:
             return
         techniques = run.entry.techniques = tuple(dict.fromkeys(one.technique for one in findings))
         answer, in_text = settings.ANSWER.of(self._stored()), any(not one.parameter for one in findings)
-        refused = answer is Answer.REFUSE_ALL or (answer is Answer.REFUSE and in_text)
+        refused = answer is WatchAnswer.REFUSE_ALL or (answer is WatchAnswer.REFUSE and in_text)
         self._suspicions.report(run.asker.request, findings, refused=refused)
         if refused:
             place = "the text" if in_text else "a parameter"
             raise Failure.INJECTION.error(f"{place} of the query looks like SQL injection: {', '.join(techniques)}")
 
-    def _record(self, run: Run, outcome: Summary | DwError) -> None:
+    def _record(self, run: OpenQuery, outcome: Summary | DwError) -> None:
         entry, request = run.entry, run.asker.request
         entry.seconds, entry.state = self._clock.monotonic() - run.began, State.DONE
         if isinstance(outcome, DwError):

@@ -15,7 +15,7 @@ _BYTES = Size(least=KIB, most=1024 * TIB)
 _DEFAULTS = Limits()
 
 
-class Answer(StrEnum):
+class WatchAnswer(StrEnum):
     """What is done with a query in which the injection watch has found something. Each of them raises the alert."""
 
     ALERT = "alert"
@@ -103,8 +103,8 @@ QUEUE_TIME = Setting(
 )
 ANSWER = Setting(
     name="sql.watch.answer",
-    kind=OneOf({answer.value: answer for answer in Answer}),
-    default=Answer.REFUSE,
+    kind=OneOf({answer.value: answer for answer in WatchAnswer}),
+    default=WatchAnswer.REFUSE,
     affects="A query that looks like an injection always raises an alert. With refuse it is also refused if its text "
     "looks so. With refuse-all a parameter is enough, although parameters cannot change a query.",
 )

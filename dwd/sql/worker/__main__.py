@@ -1,4 +1,4 @@
-"""Runs the template. The daemon starts it: `python -m dwd.sql.worker VERSION DESCRIPTOR DIRECTORY YIELDING`.
+"""Runs the template. The daemon starts it: `python -m dwd.sql.worker VERSION DESCRIPTOR DIRECTORY LOW_PRIORITY`.
 
 Hazard: a daemon of any release may start this file after an upgrade. The first argument must therefore never change.
 """
@@ -27,4 +27,4 @@ if __name__ == "__main__":
     preload()
     os.environ.clear()
     control = socket.socket(fileno=int(sys.argv[2]))
-    Template(control, Path(sys.argv[3]), isolated=isolated, yielding=sys.argv[4] == "1").serve()
+    Template(control, Path(sys.argv[3]), isolated=isolated, low_priority=sys.argv[4] == "1").serve()

@@ -47,7 +47,7 @@ def leave_network() -> bool:
     return os.waitpid(child, 0)[1] == 0 and _holds(_leave_network_unprivileged)
 
 
-def enter(directory: Path, descriptors: Collection[int], *, yielding: bool) -> set[Protection]:
+def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) -> set[Protection]:
     """Confines this process to `directory`, which becomes its working directory, and to `descriptors`."""
     template = os.getppid()
     os.setpgid(0, 0)
@@ -57,7 +57,7 @@ def enter(directory: Path, descriptors: Collection[int], *, yielding: bool) -> s
     _lower(resource.RLIMIT_CORE, 0)
     _lower(resource.RLIMIT_NOFILE, OPEN_FILES_MAX)
     steps: dict[Protection, Callable[[], object]] = {
-        **({Protection.LOW_PRIORITY: _yield_to_others} if yielding else {}),
+        **({Protection.LOW_PRIORITY: _yield_to_others} if low_priority else {}),
         Protection.FIRST_TO_KILL: lambda: Path("/proc/self/oom_score_adj").write_bytes(b"1000"),
         Protection.EMPTY_ROOT: lambda: os.chroot("."),
         Protection.OWN_USER: _become_own_user,

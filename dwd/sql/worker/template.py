@@ -25,10 +25,10 @@ from dwd.sql.worker.pipeline import serve_one_query
 class Template:
     """`isolated` says that this process has left the network."""
 
-    def __init__(self, control: socket.socket, directory: Path, *, isolated: bool, yielding: bool) -> None:
+    def __init__(self, control: socket.socket, directory: Path, *, isolated: bool, low_priority: bool) -> None:
         self._control = control
         self._protections = {Protection.NO_NETWORK} if isolated else set()
-        self._yielding = yielding
+        self._low_priority = low_priority
         self._workers: dict[int, int] = {}
         self._dying: dict[int, int] = {}
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -77,7 +77,7 @@ class Template:
     def _work(self, number: int, descriptors: list[int]) -> NoReturn:
         try:
             self._control.close()
-            protections = sandbox.enter(self._directory / str(number), descriptors, yielding=self._yielding)
+            protections = sandbox.enter(self._directory / str(number), descriptors, low_priority=self._low_priority)
             line, *lanes = (socket.socket(fileno=descriptor) for descriptor in descriptors)
             serve_one_query(Daemon(line, lanes), frozenset(protections | self._protections))
         finally:

@@ -76,7 +76,7 @@ def passed_by_the_kernel(home: Path, report: int, *, namespaces: bool) -> dict[s
     address, parent = listener.getsockname(), os.getppid()
     listener.close()
     has = {"no-network"} if namespaces and sandbox.leave_network() else set()
-    has |= sandbox.enter(home / "worker", [report], yielding=False)
+    has |= sandbox.enter(home / "worker", [report], low_priority=False)
     sandbox.limit(Limits())
     attempts: dict[str, Callable[[], object]] = {
         "descriptor": lambda: os.fstat(INHERITED),

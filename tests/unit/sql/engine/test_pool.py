@@ -127,7 +127,7 @@ def test_no_process_runs_two_queries(sql: Sql) -> None:
 
 async def test_an_idle_pool_ends_its_processes_and_removes_what_a_crash_left(tmp_path: Path) -> None:
     (tmp_path / "crashed" / "1").mkdir(parents=True)
-    pool = WorkerPool(tmp_path, SystemClock(), yielding=False, idle_seconds=0.0)
+    pool = WorkerPool(tmp_path, SystemClock(), low_priority=False, idle_seconds=0.0)
     try:
         assert pool._template is None
         async with running(pool):

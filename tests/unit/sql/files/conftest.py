@@ -16,7 +16,7 @@ from dwd.doors.seam import Seam
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.rows import Role
 from dwd.objects.values import Caller, ObjectHeaders
-from dwd.sql.files.passage import Passage
+from dwd.sql.files.object_access import ObjectAccess
 from dwd.sql.files.query_files import QueryFiles
 from dwd.sql.files.recent import RecentRanges
 from dwd.sql.files.yielding import Yielding
@@ -68,13 +68,13 @@ class Lake:
         self.seam.observers.append(self.told.append)
         self.rated: list[str] = []
         self.slow_downs = 0
-        self.passage = Passage(objects=node.service, seam=self.seam, clock=self.clock, keep_rate=self._keep_rate)
+        self.access = ObjectAccess(objects=node.service, seam=self.seam, clock=self.clock, keep_rate=self._keep_rate)
         self.yielding = Yielding(self.seam, self.clock)
         self.cache_bytes = 0
         self.recent = RecentRanges(self.clock, lambda: self.cache_bytes)
 
     def files(self, asker: Asker = OWNER) -> QueryFiles:
-        return QueryFiles(asker, self.passage, self.yielding, self.recent)
+        return QueryFiles(asker, self.access, self.yielding, self.recent)
 
     async def put(self, key: str, data: bytes = b"x", **how: Any) -> None:
         await self.node.service.put(ADMIN, "bkt", key, BytesBody(data), headers=ObjectHeaders(), deadline=soon(), **how)

@@ -38,8 +38,8 @@ Judge: TypeAlias = Callable[[tuple[Finding, ...]], None]
 _log = structlog.get_logger("dwd.sql")
 
 
-class Run:
-    """`kill` ends the worker's process."""
+class Execution:
+    """Talks to one worker until its query has ended. `kill` ends the worker's process."""
 
     def __init__(self, worker: Worker, order: Order, supply: Supply, clock: Clock, kill: Callable[[], None]) -> None:
         self.ready: Ready | None = None

@@ -20,7 +20,7 @@ from dwd.sql.ports import Asker
 from dwd.sql.service.history import Entry
 
 
-class Run:
+class OpenQuery:
     """Times are monotonic seconds. The request of `asker` is the query's own."""
 
     def __init__(self, asker: Asker, statement: Statement, entry: Entry, now: float) -> None:

@@ -18,7 +18,7 @@ from dwd.sql.core.frames import HEADER, RANGE, RANGE_BYTES_MAX, Failed, Findings
 from dwd.sql.core.statements import Limits, Statement
 from dwd.sql.engine import run as run_module
 from dwd.sql.engine.channel import Channel, Frame
-from dwd.sql.engine.run import Run
+from dwd.sql.engine.execution import Execution
 from dwd.sql.engine.supply import OPEN_SCANS_MAX, Supply
 from dwd.sql.engine.template import Worker
 from tests.twins.manual_clock import ManualClock
@@ -43,7 +43,9 @@ class Played:
         self.line, *self.lanes = self.channels[1::2]
         order = Order(statement=Statement(text=""), catalogue=Catalogue(), limits=LIMITS)
         supply = Supply(sources_of(self.files, self), LIMITS.scanned_bytes)
-        self.run = Run(Worker(number=1, line=line, lanes=tuple(lanes)), order, supply, self.clock, self.killed.set)
+        self.run = Execution(
+            Worker(number=1, line=line, lanes=tuple(lanes)), order, supply, self.clock, self.killed.set
+        )
         self.run.start(self.judge)
 
     def judge(self, findings: tuple[Finding, ...]) -> None:

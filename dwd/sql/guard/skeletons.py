@@ -1,6 +1,6 @@
-"""Reduces SQL, or a fragment of it, to its shape. Spacing, case, comments and the values of literals drop out.
+"""Reduces SQL, or a fragment of it, to its skeleton. Spacing, case, comments and the values of literals drop out.
 
-A shape is tokens with one space before and after each. Words and signs are in lower case. These stand for more:
+A skeleton is tokens with one space before and after each. Words and signs are in lower case. These stand for more:
 
     S, N, P, Q    a string, a number, a parameter, a quoted name
     TRUE, FALSE   what query builders write for them, such as 1=1 and 1=0
@@ -67,8 +67,8 @@ _SWALLOWS = re.compile(rf"""{_COMMENT}(?:\w{{4}})?%?['"][) ]{{0,8}}(?:;?\s*+$|{_
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Shape:
-    """The shape of a text, and what its comments and strings were."""
+class Skeleton:
+    """The skeleton of a text, and what its comments and strings were."""
 
     text: str
     disguised: bool
@@ -79,8 +79,8 @@ class Shape:
     """What it compares with, as it is written. Patterns are left out, since analysts search logs for attacks."""
 
 
-def shape_of(text: str, tokens_max: int | None = None) -> Shape:
-    """Returns the shape of a text, or of its first tokens."""
+def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
+    """Returns the skeleton of a text, or of its first tokens."""
     text, versioned = _MYSQL_COMMENT.subn(r" \1 ", text)
     text = _SPLIT_WORDS.sub(_rejoined, text)
     code: list[Token] = []
@@ -100,7 +100,7 @@ def shape_of(text: str, tokens_max: int | None = None) -> Shape:
         if ends:
             break
         tight += touches and comment.endswith("*/") and " " not in comment
-    return Shape(
+    return Skeleton(
         text=" ".join(["", *_symbols(code), *(["CUT"] if cut or swallows else []), ""]),
         disguised=versioned > 0 or tight > 1,
         swallows=swallows,

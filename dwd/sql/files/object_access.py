@@ -22,7 +22,7 @@ LIST_FILES, READ_FILE = "sql:ListFiles", "sql:ReadFile"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Passage:
+class ObjectAccess:
     """One for each node. Its methods raise what the seam, `Asker.require` and the object API raise."""
 
     objects: Objects
