@@ -9,7 +9,7 @@ import asyncio
 import secrets
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
@@ -30,6 +30,8 @@ RUNS_MAX = 4
 """Each portal that is suspended holds a batch of rows."""
 STEPS_A_TURN = 32
 """A pipeline or a script of commands lets other work run after so many steps."""
+STEP_BYTES = 64
+"""A message counts one more step for so many of its bytes, because it is read on the event loop."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,6 +43,8 @@ class Means:
     clock: Clock
     logoff_seconds: Callable[[], float]
     """How long a session may go without a query. It is infinite unless a framework of compliance asks for a limit."""
+    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """Busy sessions go on one after the other, so their work does not add up in one turn of the event loop."""
 
 
 class Conversation:
@@ -87,7 +91,7 @@ class Conversation:
             if (left := ends_at - self._means.clock.monotonic()) <= 0:
                 raise Failure.IDLE.error("the session was idle for too long")
             if (frame := self._link.inbox.frame(MESSAGE_BYTES_MAX)) is not None:
-                await self._count_step()
+                await self._count_steps(1 + len(frame.body) // STEP_BYTES)
                 return frame
             await self._link.wait(left)
 
@@ -99,7 +103,7 @@ class Conversation:
             except StopIteration:
                 return
             reply = None
-            await self._count_step()
+            await self._count_steps(1)
             if isinstance(step, bytes):
                 await self._link.send(step)
             elif isinstance(step, Stop):
@@ -131,7 +135,9 @@ class Conversation:
         request.id, request.headers = secrets.token_hex(8), {PURPOSE_HEADER: purpose} if purpose else {}
         return await self._means.accounts.asker(request, self._visitor.secret)
 
-    async def _count_step(self) -> None:
-        self._steps += 1
-        if self._steps % STEPS_A_TURN == 0:
-            await asyncio.sleep(0)
+    async def _count_steps(self, steps: int) -> None:
+        self._steps += steps
+        if self._steps >= STEPS_A_TURN:
+            self._steps = 0
+            async with self._means.turn:
+                await asyncio.sleep(0)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import re
 import secrets
 from contextlib import suppress
 from functools import lru_cache
@@ -26,6 +27,7 @@ ITERATIONS = 4_096
 KEPT_MAX = 1_024
 DERIVATIONS_MAX = 1
 """So many threads derive keys at once."""
+_NAME = re.compile(",n=[^,]*")
 
 Keys = tuple[bytes, bytes]
 """StoredKey and ServerKey."""
@@ -61,8 +63,9 @@ class Exchange:
             channel_binding=("tls-server-end-point", self._binding) if self._binding else None,
             s_nonce=self._nonce,
         )
-        # libpq leaves the user's name empty, which scramp refuses. The proof still covers what the client has sent.
-        server.set_client_first(self._first.replace(",n=,", ",n=*,", 1))
+        # The name counts for nothing here. scramp refuses the empty one of libpq, and takes long to prepare a long one.
+        # The proof still covers what the client has sent.
+        server.set_client_first(_NAME.sub(",n=*", self._first))
         server.client_first_bare = self._first.split(",", 2)[2]
         return server
 

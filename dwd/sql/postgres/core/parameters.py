@@ -17,12 +17,13 @@ from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 
 from dwd.base.errors import DwError
+from dwd.base.units import KIB, format_bytes
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.statements import Value
 from dwd.sql.postgres.core.frontend import Bind, Cursor, spread, utf8, violation
 from dwd.sql.postgres.core.types import BY_OID, NUMERIC_NEGATIVE, TEXT, PgType
 
-ELEMENTS_MAX = 5_000
+ELEMENTS_MAX, ARRAY_BYTES_MAX = 5_000, 256 * KIB
 """In all arrays of one Bind together. They are read on the event loop."""
 NUMBER_CHARACTERS_MAX = 400
 BOOLEANS = {
@@ -41,12 +42,15 @@ def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
     if len(bind.values) < len(oids):
         raise violation(f"Bind gives {len(bind.values)} parameters, and the statement has {len(oids)}")
     values: dict[str, Value] = {}
-    room = ELEMENTS_MAX
+    room, array_bytes = ELEMENTS_MAX, 0
     for index, (raw, binary) in enumerate(zip(bind.values, spread(bind.binary_values, len(bind.values)), strict=True)):
         oid = oids[index] if index < len(oids) else 0
         if binary and oid and oid not in BY_OID and raw is not None:
             raise Failure.NOT_SUPPORTED.error(f"the type of ${index + 1} is not known here", hint="send it as text")
         kind = BY_OID.get(oid, TEXT)
+        array_bytes += len(raw) if raw and kind.element else 0
+        if array_bytes > ARRAY_BYTES_MAX:
+            raise _too_many()
         try:
             value = None if raw is None else _binary(raw, kind, room) if binary else _text(utf8(raw), kind, room)
         except (ValueError, KeyError, ArithmeticError, struct.error):
@@ -109,7 +113,8 @@ def _binary(raw: bytes, kind: PgType, room: int) -> Value:
 
 def _too_many() -> DwError:
     hint = "store a long list as an object, and join it with read()"
-    return Failure.TOO_LONG.error(f"the arrays of one query hold at most {ELEMENTS_MAX} elements", hint=hint)
+    most = f"{ELEMENTS_MAX} elements and {format_bytes(ARRAY_BYTES_MAX)}"
+    return Failure.TOO_LONG.error(f"the arrays of one query hold at most {most}", hint=hint)
 
 
 def _bytea(text: str) -> bytes:
@@ -127,9 +132,9 @@ def _numeric(raw: bytes) -> Decimal:
     if max(4 * count, 4 * abs(weight), scale) > NUMBER_CHARACTERS_MAX or sign not in {0, NUMERIC_NEGATIVE}:
         raise ValueError("the number is too long")
     digits = struct.unpack(f"!{count}H", raw[_NUMERIC_HEAD.size :])
-    if any(digit > 9_999 for digit in digits):
+    if max(digits, default=0) > 9_999:
         raise ValueError("a digit is too large")
-    whole, shift = int("0" + "".join(f"{digit:04}" for digit in digits)), 4 * (weight + 1 - count) + scale
+    whole, shift = int("0" + "%04d" * count % digits), 4 * (weight + 1 - count) + scale
     scaled = whole * 10**shift if shift >= 0 else whole // 10**-shift
     return Decimal(f"{'-' if sign else ''}{scaled}E-{scale}")
 

@@ -19,6 +19,7 @@ _ON, _OFF = "on|true|yes|1", "off|false|no|0"
 _DURATION = re.compile(r"(\d{1,9}) ?(ms|s|min|h|d|)")
 _SECONDS = {"": 0.001, "ms": 0.001, "s": 1, "min": 60, "h": 3_600, "d": 86_400}
 _OPTION = re.compile(r"\s*(?:-c\s*|--)([\w.-]+)=((?:[^\s\\]|\\.)*)\s*")
+_OPTIONS = re.compile(rf"(?>{_OPTION.pattern})*+\s*")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -120,6 +121,8 @@ def timeout_seconds(settings: Mapping[str, str]) -> float | None:
 
 def _options(text: str) -> dict[str, str]:
     """Reads "-c name=value --name=value", where a backslash protects a space."""
-    if _OPTION.sub("", text).strip():
+    if not _OPTIONS.fullmatch(text):
         raise Failure.INVALID_PARAMETER.error("the options cannot be read", hint="write them as: -c name=value")
-    return {name.lower().replace("-", "_"): re.sub(r"\\(.)", r"\1", value) for name, value in _OPTION.findall(text)}
+    return {
+        name.lower().replace("-", "_"): re.sub(r"\\(.)", r"\1", value) for name, value in _OPTION.findall(text.lstrip())
+    }

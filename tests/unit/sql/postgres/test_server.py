@@ -27,6 +27,8 @@ from dwd.objects.authentication import Credential
 from dwd.objects.values import Caller
 from dwd.sql.postgres import sign_in
 from dwd.sql.postgres.conversation import RUNS_MAX, Means
+from dwd.sql.postgres.core import frontend
+from dwd.sql.postgres.core.frontend import Frame, Message
 from dwd.sql.postgres.ports import PostgresOptions
 from dwd.sql.postgres.server import PostgresServer
 from tests.twins.counting_queries import CountingQueries
@@ -70,7 +72,8 @@ class Wire:
 
     async def challenge(self, user: str, first: str) -> str:
         await self.ask(startup(user=user, database="dwd"))
-        return (await self.ask(message(b"p", "SCRAM-SHA-256", len(first).to_bytes(4), first.encode())))[9:].decode()
+        raw = first.encode()
+        return (await self.ask(message(b"p", "SCRAM-SHA-256", len(raw).to_bytes(4), raw)))[9:].decode()
 
     async def sign_in(self, user: str = "ANN") -> tuple[str, str]:
         """Returns the two messages of SCRAM that it has sent."""
@@ -176,6 +179,11 @@ async def test_challenge_does_not_tell_whether_a_key_exists(door: Door) -> None:
     door.keys.known.clear()
     unknown = await (await door.wire()).challenge("ANN", "n,,n=,r=abc")
     assert known.split(",")[1:] == unknown.split(",")[1:]
+
+
+async def test_name_in_scram_is_never_prepared(door: Door) -> None:
+    """SASLprep would refuse this one, and would keep the event loop for long with a stranger's long one."""
+    assert (await (await door.wire()).challenge("ANN", "n,,n=\ufffd,r=abc")).startswith("r=abc")
 
 
 async def test_recorded_proof_cannot_be_replayed(door: Door) -> None:
@@ -287,6 +295,25 @@ async def test_session_holds_only_a_few_unfinished_results(door: Door) -> None:
     portals = (bind(portal=f"p{n}") + execute(f"p{n}", 1) for n in range(RUNS_MAX + 1))
     answer = await (await door.session()).last(parse("rows 9") + b"".join(portals) + message(b"X"))
     assert answer == "1 " + "2 D(0) s " * RUNS_MAX + "2 E(53300)"
+
+
+async def test_all_sessions_together_read_one_large_message_in_a_turn_of_the_loop(
+    door: Door, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    wires, read = [await door.session() for _ in range(3)], list[Frame]()
+    decode = frontend.decode
+
+    def counted(frame: Frame) -> Message:
+        read.append(frame)
+        return decode(frame)
+
+    monkeypatch.setattr(frontend, "decode", counted)
+    for wire in wires:
+        wire.writer.write(parse("x" * 4_000) * 4)
+    async with asyncio.timeout(PATIENCE_SECONDS):
+        while (before := len(read)) < 12:
+            await asyncio.sleep(0)
+            assert len(read) <= before + 1
 
 
 async def test_revocation_ends_an_idle_session_and_no_other(door: Door) -> None:

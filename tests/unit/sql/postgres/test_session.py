@@ -16,7 +16,7 @@ from dwd.base.errors import DwError, Unauthenticated
 from dwd.sql.core.answers import Part
 from dwd.sql.core.statements import Mode, Statement, Value
 from dwd.sql.postgres.core.frontend import MESSAGE_BYTES_MAX, Inbox
-from dwd.sql.postgres.core.parameters import ELEMENTS_MAX
+from dwd.sql.postgres.core.parameters import ARRAY_BYTES_MAX, ELEMENTS_MAX
 from dwd.sql.postgres.core.portals import Run, Steps, Stop
 from dwd.sql.postgres.core.session import PORTALS_MAX, STATEMENTS_MAX, Session
 from dwd.sql.postgres.core.settings import DEFAULTS, at_startup, timeout_seconds
@@ -214,8 +214,9 @@ def test_parameters_arrive_as_values(oid: int, *, binary: bool, raw: bytes, valu
         (23, b"secret", "22P02"),
         (25, b"secret\xff", "22021"),
         (1007, b"{%s}" % b",".join([b"1"] * (ELEMENTS_MAX + 1)), "54000"),
+        (1009, b"{%s}" % (b"x" * ARRAY_BYTES_MAX), "54000"),
     ],
-    ids=["number", "encoding", "length"],
+    ids=["number", "encoding", "length", "bytes"],
 )
 def test_bad_parameter_is_refused_and_not_repeated(oid: int, raw: bytes, state: str) -> None:
     answer = Client().raw(parse("rows 0", oids=[oid]), bind(values=[raw]))
