@@ -16,7 +16,7 @@ from dwd.sql.core.catalogue import Catalogue
 from dwd.sql.core.findings import Finding, Technique
 from dwd.sql.core.frames import HEADER, RANGE, RANGE_BYTES_MAX, Failed, Findings, Kind, Order, Ready
 from dwd.sql.core.statements import Limits, Statement
-from dwd.sql.engine import run as run_module
+from dwd.sql.engine import execution
 from dwd.sql.engine.channel import Channel, Frame
 from dwd.sql.engine.execution import Execution
 from dwd.sql.engine.supply import OPEN_SCANS_MAX, Supply
@@ -179,5 +179,5 @@ async def test_a_worker_is_killed_when_it_holds_memory_that_duckdb_does_not_coun
     played: Played, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await played.begin()
-    monkeypatch.setattr(run_module, "anonymous_bytes", lambda _: LIMITS.memory_bytes + 1)
+    monkeypatch.setattr(execution, "anonymous_bytes", lambda _: LIMITS.memory_bytes + 1)
     assert (await played.failure()).code == "sql.out_of_memory"
