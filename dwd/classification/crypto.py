@@ -22,6 +22,7 @@ from dwd.security.renewal import Life
 from dwd.settings.frameworks import frameworks_of
 
 KEY_TOO_OLD = "crypto.key_too_old"
+_WITH_KEYS = frozenset({Door.S3, Door.POSTGRES})
 RENEWALS = {
     KeyKind.KEYRING: "say `dwctl keyring rotate`",
     KeyKind.ACCESS_KEY: "make a new key with `dwctl key create`, and delete the old one",
@@ -74,7 +75,7 @@ class KeyAges:
 
     def check(self, request: Request) -> None:
         """A check of the doors: where ISO 27001 holds, it refuses an access key that is too old."""
-        if request.door is Door.S3 and request.credential:
+        if request.door in _WITH_KEYS and request.credential:
             key = self._meta.view.access_key(request.credential).key
             if key is not None:
                 self.require_young(key, request.bucket)

@@ -71,8 +71,9 @@ async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(no
     ages.check(request)
 
     await setting(node, "compliance.iso27001@bucket/bkt")
-    with refused(KEY_TOO_OLD):
-        ages.check(request)
+    for door in (Door.S3, Door.POSTGRES):
+        with refused(KEY_TOO_OLD):
+            ages.check(replace(request, door=door))
     assert "refused" in await checks.key_age(SCOPE)
     job = Job(JobPlan(steps=(), lines=()), {})
     job.node = node
