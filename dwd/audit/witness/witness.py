@@ -132,8 +132,13 @@ class TrailWitness:
 
 
 def _is_coalesced(request: Request) -> bool:
-    """A stranger's failures count as refusals do, because anybody can cause any number of them."""
-    return request.refused or bool(request.code and not request.who)
+    """A stranger's failures count as refusals do, because anybody can cause any number of them.
+
+    A query that was refused after it had read something may have given rows, so it keeps its own record.
+    """
+    if request.refused:
+        return not (request.size and request.effect is Effect.QUERY)
+    return bool(request.code and not request.who)
 
 
 def _is_wanted(request: Request) -> bool:

@@ -36,6 +36,13 @@ async def test_flood_from_one_address_is_counted(watched: Watched) -> None:
     assert (last.address, last.bucket, last.credential) == ("10.0.0.1", "b", "")
 
 
+def test_query_that_has_read_something_cannot_hide_among_refusals(watched: Watched) -> None:
+    for size in (*[0] * 2 * SINGLES_PER_SOURCE, 7):
+        query = Request(door=Door.REST, who="user/eve", effect=Effect.QUERY, target=f"shape {size}", size=size)
+        watched.seam.refuse(query, PermissionDenied("objects.access_denied", "no"))
+    assert [one.target for one in watched.trail.acts if one.target] == ["shape 0"] * SINGLES_PER_SOURCE + ["shape 7"]
+
+
 def test_flood_from_many_addresses_is_bounded_and_hides_no_known_caller(watched: Watched) -> None:
     for number in range(3 * SOURCES_MAX):
         watched.seam.refuse(Request(door=Door.S3, address=f"2001:db8::{number:x}"), WRONG)
