@@ -88,7 +88,7 @@ class Sentry:
                 deleted, regranted = effect is _DELETE, request.action in REGRANTS
         harmful = deleted or regranted or scrambled > 0
         use = self.tally.use(who, who and request.credential, request.address, bucket, request.presigned, harmful)
-        use.requests += request.whole is None
+        use.requests += request.whole is None or request.whole.effect is Effect.QUERY  # its parts stand for requests
         if harmful:
             use.deletes += deleted
             use.scrambled += scrambled

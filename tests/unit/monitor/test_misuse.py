@@ -8,7 +8,7 @@ import random  # noqa: TID251 - seeded contents
 
 import pytest
 
-from dwd.doors.request import SAMPLE_BYTES, Effect
+from dwd.doors.request import SAMPLE_BYTES, Door, Effect, Request
 from dwd.monitor.core.familiar import FORGET_MS, NETWORKS_MAX
 from dwd.monitor.core.overwrites import Overwrites, looks_encrypted
 from dwd.monitor.core.tally import USES_MAX
@@ -117,6 +117,16 @@ def test_rate_is_found_also_when_it_comes_from_more_addresses_than_a_report_hold
     assert len(watched.sentry.tally._uses) == USES_MAX * 5 // 4 + 1
     watched.passes(1)
     assert watched.told() == ["rate alert KEY0 of user/ann"]
+
+
+def test_each_file_of_a_query_counts_as_a_request_and_the_keys_of_a_batch_do_not() -> None:
+    watched = Watched({"rate.limit": "50"})
+    key = watched.key("ann", home=HOME)
+    for effect, told in ((Effect.DELETE, []), (Effect.QUERY, ["rate alert KEY0 of user/ann"])):
+        for _ in range(50):
+            watched.send(key, HOME, Effect.READ, bucket="ann-1", whole=Request(door=Door.REST, effect=effect))
+        watched.passes(1)
+        assert watched.told() == told
 
 
 def test_honest_heavy_clients_raise_nothing_even_from_a_new_network() -> None:
