@@ -75,7 +75,9 @@ class ObjectScan:
         found = {one.name for one in own if self._gate.reaches(one.name)}
         for name in set(self._scan.named) - found:
             with suppress(NotFound):
-                found.add((await bucket_row(self._context, name, deadline=self._deadline())).name)
+                if self._gate.reaches(name):  # else its listing is refused, which must not tell whether it exists
+                    await bucket_row(self._context, name, deadline=self._deadline())
+                found.add(name)
         wanted = self._scan.ranges("bucket")
         return sorted(name for name in found if holds(wanted, name))
 

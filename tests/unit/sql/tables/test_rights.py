@@ -158,11 +158,17 @@ async def test_headers_stay_hidden_under_a_customers_key(bench: Bench) -> None:
 async def test_token_reaches_only_its_scopes(bench: Bench) -> None:
     team, elsewhere = (TokenScope(bucket="bkt", prefix="team/"),), (TokenScope(bucket="else"),)
 
-    assert await bench.cells(OWNER, of_objects(prefix="team/"), team) == ["team/a", "team/b"]
+    assert await bench.cells(OWNER, replace(of_objects(prefix="team/"), named=("bkt",)), team) == ["team/a", "team/b"]
     assert await bench.cells(OWNER, replace(of_objects(), named=()), elsewhere) == []
     for scopes in (team, elsewhere):
         with pytest.raises(PermissionDenied, match="the token may not"):
             await bench.cells(OWNER, of_objects(), scopes)
+
+
+async def test_token_does_not_learn_whether_a_bucket_outside_its_scopes_exists(bench: Bench) -> None:
+    for name in ("bkt", "missing"):
+        with pytest.raises(PermissionDenied, match="the token may not"):
+            await bench.cells(OWNER, replace(of_objects(), named=(name,)), (TokenScope(bucket="else"),))
 
 
 async def test_each_range_passes_the_seam_and_headers_are_audited_as_strictly_as_the_listing(bench: Bench) -> None:
