@@ -14,7 +14,7 @@ from dwd.meta.core.control.rows import Role
 from dwd.meta.view import ControlView
 from dwd.security.peers import Peer, PeerKind
 
-OVERSEEING = ("advisories.", "audit.", "classes.", "compliance.", "security.", "siem.", "sql.watch")
+OVERSEEING = ("advisories.", "audit.", "classes.", "compliance.", "security.", "siem.", "sql.sandbox", "sql.watch")
 """Only admins change the settings, and hold back the workers, whose names begin so."""
 _START_JOB, _SET_QUOTA = "Jobs/StartJob", "Lifecycle/SetQuota"
 _JOBS_ON_CONTENTS = frozenset({"bucket.copy", "bucket.empty", "bucket.import", "bucket.mirror", "object.delete"})

@@ -71,6 +71,7 @@ class Failure(Enum):
     TOO_MANY_FAILURES = ("53400", Busy, "wait a little; queries that succeed are soon no longer delayed")
     ALLOWANCE = ("53400", PermissionDenied, "a new day begins at 00:00 UTC; an operator can raise sql.daily_bytes")
     DISABLED = ("55000", Conflict, "ask another node, or have an operator switch sql.enabled on")
+    NO_SANDBOX = ("55000", Conflict, "the node needs Landlock; see SQL in docs/how-to/hardening.md")
     NO_SUCH_CURSOR = ("34000", NotFound, "ask the node that ran the query, or run the query again")
     STOPPING = ("57P01", Unavailable, "ask another node")
     PROTOCOL = ("08P01", InvalidArgument, "the client does not keep to PostgreSQL's protocol")

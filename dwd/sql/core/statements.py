@@ -81,3 +81,5 @@ class Limits:
     threads: int = 2
     rows: int = 1_000_000
     scanned_bytes: int = 64 << 30
+    sandbox_required: bool = True
+    """It is given to no worker that could open the daemon's files."""

@@ -23,7 +23,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.sql.core.answers import Batch, Head, Part, Progress, Summary
 from dwd.sql.core.errors import CODES, Failure
 from dwd.sql.core.findings import Finding
-from dwd.sql.core.frames import FRACTION_WHOLE, LINE_BYTES_MAX, Failed, Findings, Kind, Order, Ready
+from dwd.sql.core.frames import FRACTION_WHOLE, LINE_BYTES_MAX, Failed, Findings, Kind, Order, Protection, Ready
 from dwd.sql.engine.channel import Frame, HungUp, broke_protocol, message, text
 from dwd.sql.engine.supply import Supply
 from dwd.sql.engine.template import Worker
@@ -32,6 +32,8 @@ LOOK_SECONDS = 0.025
 """How often the clock and the worker's memory are looked at."""
 PROGRESS_SECONDS = 0.25
 _FIELDS = ("sqlstate", "position")
+_HIDE_FILES = frozenset({Protection.OWN_USER, Protection.EMPTY_ROOT, Protection.LANDLOCK})
+"""Each of these alone keeps a worker from the node's keys."""
 
 Judge: TypeAlias = Callable[[tuple[Finding, ...]], None]
 
@@ -84,6 +86,8 @@ class Execution:
 
     async def _converse(self, judge: Judge) -> None:
         self.ready = message(Ready, (await self._next(Kind.READY)).payload)
+        if self._order.limits.sandbox_required and _HIDE_FILES.isdisjoint(self.ready.protections):
+            raise Failure.NO_SANDBOX.error("this node runs no queries, because it cannot keep them from its own files")
         self._idle_bytes = anonymous_bytes(self.ready.process)
         await self._worker.line.send(Kind.ORDER, pickle.dumps(self._order))
         judge(message(Findings, (await self._next(Kind.FINDINGS)).payload).findings)

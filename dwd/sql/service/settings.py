@@ -30,6 +30,14 @@ ENABLED = Setting(
     per=Level.NODE,
     affects="The node answers queries. Switching it off also ends those that run.",
 )
+SANDBOX_REQUIRED = Setting(
+    name="sql.sandbox_required",
+    kind=SWITCH,
+    default=True,
+    per=Level.NODE,
+    affects="The node refuses queries unless its kernel keeps their processes from its files. Without that, a flaw in "
+    "DuckDB would give the node's keys to anybody who can ask a query.",
+)
 TIMEOUT = Setting(
     name="sql.timeout",
     kind=Duration(least=1, most=3_600),
@@ -116,6 +124,7 @@ FAILURES = Setting(
 )
 SETTINGS: tuple[AnySetting, ...] = (
     ENABLED,
+    SANDBOX_REQUIRED,
     TIMEOUT,
     MEMORY,
     THREADS,
@@ -141,4 +150,5 @@ def limits_of(stored: Stored, node: NodeId) -> Limits:
         threads=THREADS.of(stored, node=node),
         rows=ROWS.of(stored),
         scanned_bytes=SCANNED_BYTES.of(stored),
+        sandbox_required=SANDBOX_REQUIRED.of(stored, node=node),
     )

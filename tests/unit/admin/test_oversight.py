@@ -32,6 +32,7 @@ async def test_settings_of_oversight_are_neither_set_nor_rolled_back_by_an_opera
             wishing("audit.objects", None, bucket="phi"),
             wishing("audit.hot_period", "1d"),
             wishing("sql.watch.answer", "alert"),
+            wishing("sql.sandbox_required", "off"),
             settings_pb2.SettingsChangeRequest(rollback=settings_pb2.SettingsRollback()),
         ):
             with pytest.raises(PermissionDenied, match="the role operator may not change"):

@@ -14,7 +14,7 @@ from dwd.base.json_form import to_json
 from dwd.sql.core.answers import Batch, Head, Part, Summary
 from dwd.sql.core.catalogue import Catalogue
 from dwd.sql.core.findings import Finding, Technique
-from dwd.sql.core.frames import HEADER, RANGE, RANGE_BYTES_MAX, Failed, Findings, Kind, Order, Ready
+from dwd.sql.core.frames import HEADER, RANGE, RANGE_BYTES_MAX, Failed, Findings, Kind, Order, Protection, Ready
 from dwd.sql.core.statements import Limits, Statement
 from dwd.sql.engine import execution
 from dwd.sql.engine.channel import Channel, Frame
@@ -61,7 +61,7 @@ class Played:
             self.open_scans -= 1
 
     async def begin(self, *findings: Finding) -> None:
-        await self.line.send(Kind.READY, to_json(Ready(process=0, protections=frozenset())))
+        await self.line.send(Kind.READY, to_json(Ready(process=0, protections=frozenset({Protection.LANDLOCK}))))
         await self.line.receive({Kind.ORDER: 10_000})
         await self.line.send(Kind.FINDINGS, to_json(Findings(findings=findings)))
 
@@ -100,6 +100,15 @@ async def test_ranges_and_pages_are_served_and_counted(played: Played) -> None:
     await played.line.send(Kind.DONE)
     summary = Summary(rows=2, scanned_bytes=6, seconds=0.0)
     assert await played.parts() == [Head(columns=()), Batch(rows=2, data=b"rows"), summary]
+
+
+async def test_a_worker_that_could_open_the_keys_of_the_node_gets_no_query(played: Played) -> None:
+    bare = frozenset(Protection) - {Protection.OWN_USER, Protection.EMPTY_ROOT, Protection.LANDLOCK}
+    await played.line.send(Kind.READY, to_json(Ready(process=0, protections=bare)))
+    await played.line.send(Kind.FAILED, to_json(FAILED))
+    assert (await played.failure()).code == "sql.no_sandbox"
+    with pytest.raises(BlockingIOError):
+        played.line._socket.recv(1)
 
 
 async def test_nothing_is_read_for_a_worker_whose_findings_are_refused(played: Played) -> None:
