@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import asdict
 from typing import Annotated, Any, Literal
 
@@ -86,6 +87,8 @@ def summary_of(summary: answers.Summary, query: str) -> SqlSummary:
 
 def _value(name: str, given: object) -> Value:
     match given:
+        case float() if not math.isfinite(given):
+            raise Failure.INVALID_PARAMETER.error(f"the parameter {name[:64]!r} is beyond the range of a double")
         case None | bool() | int() | float() | str():
             return given
         case list():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import datetime as dt
+import math
 from collections.abc import Callable, Mapping
 from decimal import Decimal
 
@@ -23,6 +24,14 @@ def _short(text: str) -> str:
     return text
 
 
+def float_of(text: str) -> float:
+    """Raises ValueError also for a number that is too large, of which `float` would make an infinity."""
+    number = float(text)
+    if math.isinf(number) and "inf" not in text.lower():
+        raise ValueError
+    return number
+
+
 def _decimal(text: str) -> Decimal:
     number = Decimal(_short(text))
     if not number.is_finite() or abs(number.adjusted()) > NUMBER_CHARACTERS_MAX:
@@ -37,7 +46,7 @@ def _interval(text: str) -> dt.timedelta:
 _TYPES: Mapping[str, tuple[Callable[[str], Value], str]] = {
     "text": (str, "anything"),
     "int": (lambda text: int(_short(text)), "42"),
-    "float": (lambda text: float(_short(text)), "2.5e3"),
+    "float": (lambda text: float_of(_short(text)), "2.5e3"),
     "decimal": (_decimal, "19.99"),
     "bool": (lambda text: _TRUTH[text.lower()], "true or false"),
     "date": (dt.date.fromisoformat, "2026-03-01"),

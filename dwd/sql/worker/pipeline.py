@@ -15,6 +15,7 @@ from dwd.sql.worker.daemon import Daemon
 from dwd.sql.worker.failures import explained
 from dwd.sql.worker.files.binding import bind_files
 from dwd.sql.worker.files.system import FoundFiles
+from dwd.sql.worker.numbers import require_exact
 from dwd.sql.worker.postgres.dialect import check_postgres
 from dwd.sql.worker.query import Query
 from dwd.sql.worker.tables.binding import bind_tables
@@ -51,6 +52,7 @@ def compiled(query: Query) -> Compiled:
     else:
         checked = check(query.statement, query.catalogue)
         position = checked.position
+    require_exact(query.connection, checked.values)
     bind_files(query, checked)
     scans = bind_tables(query.connection, checked, query.daemon.scan)
     return Compiled(

@@ -20,6 +20,7 @@ from dwd.base.errors import DwError
 from dwd.base.units import KIB, format_bytes
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.statements import Value
+from dwd.sql.core.typed_values import float_of
 from dwd.sql.postgres.core.frontend import Bind, Cursor, spread, utf8, violation
 from dwd.sql.postgres.core.types import BY_OID, NUMERIC_NEGATIVE, TEXT, PgType
 
@@ -165,7 +166,7 @@ _FROM_TEXT: Mapping[str, Callable[[str], Value]] = {
     "bool": lambda text: BOOLEANS[text.strip().lower()],
     "bytea": _bytea,
     **dict.fromkeys(("int2", "int4", "int8", "oid"), int),
-    **dict.fromkeys(("float4", "float8"), float),
+    **dict.fromkeys(("float4", "float8"), float_of),
     "numeric": Decimal,
 }
 _FROM_BINARY: Mapping[str, Callable[[bytes], Value]] = {

@@ -13,7 +13,7 @@ import pytest
 
 from dwd.base.errors import DwError
 from dwd.sql.core.answers import Batch, Column
-from dwd.sql.core.statements import Encoding, Mode
+from dwd.sql.core.statements import Encoding, Mode, Value
 from tests.twins.sql_worker import Sql
 
 JSON_EDGES = {
@@ -140,3 +140,19 @@ def test_two_queries_draw_different_random_values_though_both_are_forks(sql: Sql
 @pytest.mark.parametrize("encoding", [Encoding.JSON, Encoding.CSV, Encoding.ARROW])
 def test_a_value_of_100_megabytes_arrives_whole(sql: Sql, encoding: Encoding) -> None:
     assert b"x" * 100_000_000 in sql.run("select repeat('x', 100000000) as a", encoding=encoding).data
+
+
+@pytest.mark.parametrize(
+    "value",
+    [Decimal("1e400"), Decimal("9" * 39), (Decimal("1e30"), Decimal("1e-30")), ((2**60 + 1, None, 0.5),)],
+    ids=range(4),
+)
+def test_a_parameter_is_refused_when_duckdb_would_round_it(sql: Sql, value: Value) -> None:
+    with pytest.raises(DwError, match=r"sql\.invalid_parameter"):
+        sql.run("select $a", {"a": value})
+
+
+def test_the_widest_decimals_are_taken_as_parameters(sql: Sql) -> None:
+    widest = Decimal("0." + "9" * 38)
+    rows = sql.run("select $a, $b, $c", {"a": widest, "b": Decimal("NaN"), "c": (1, None, 0.5)}).rows
+    assert rows == [[widest, "NaN", [1, None, Decimal("0.5")]]]

@@ -212,11 +212,12 @@ def test_parameters_arrive_as_values(oid: int, *, binary: bool, raw: bytes, valu
     ("oid", "raw", "state"),
     [
         (23, b"secret", "22P02"),
+        (701, b"1e400", "22P02"),
         (25, b"secret\xff", "22021"),
         (1007, b"{%s}" % b",".join([b"1"] * (ELEMENTS_MAX + 1)), "54000"),
         (1009, b"{%s}" % (b"x" * ARRAY_BYTES_MAX), "54000"),
     ],
-    ids=["number", "encoding", "length", "bytes"],
+    ids=["number", "range", "encoding", "length", "bytes"],
 )
 def test_bad_parameter_is_refused_and_not_repeated(oid: int, raw: bytes, state: str) -> None:
     answer = Client().raw(parse("rows 0", oids=[oid]), bind(values=[raw]))

@@ -62,6 +62,7 @@ def test_value_is_read_as_its_type(kind: str, text: str, value: Value) -> None:
         ("interval", "1e300"),
         ("decimal", "1e999999999"),
         ("decimal", "NaN"),
+        ("float", "1e400"),
         ("int", "9" * 5_000),
     ],
 )
