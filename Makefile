@@ -159,8 +159,9 @@ campaign: $(READY) $(SECURITY_READY) ## the long ones: damaged disks, logs and d
 console: $(READY) ## every page of the console in Chromium, against a cluster with faults (PICTURES=folder keeps screenshots)
 	CONSOLE_PICTURES=$(PICTURES) $(PYTEST) -m campaign tests/console
 
-sql-guard: $(READY) ## how often the watch for SQL injection is wrong, on ordinary queries and on attacks
-	$(PY) -m tests.sql_corpus.rates
+SQLMAP ?=
+sql-guard: $(READY) ## how often the watch for SQL injection is wrong, on ordinary queries and on attacks (SQLMAP=DIR adds sqlmap's)
+	$(PY) -m tests.sql_corpus.rates $(if $(SQLMAP),--sqlmap "$(SQLMAP)")
 
 SEEDS ?=
 sim: $(READY) ## a simulated cluster under faults: seeds that failed once, then five minutes of fresh ones (or SEEDS=100000)

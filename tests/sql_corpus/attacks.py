@@ -98,9 +98,7 @@ def attacks() -> Iterator[Attack]:
             yield from _both(technique, tamper, value, query)
         tamper = random.choice(list(ENCODINGS))
         value = ENCODINGS[tamper](f"{start} {body}{random.choice(endings)}")
-        in_parameter, in_text = _both(Technique.ENCODING, tamper, value, query)
-        # An encoded payload in a LIKE pattern is what an analyst writes who searches logs. The watch lets it pass.
-        yield from (in_parameter,) if " like " in query else (in_parameter, in_text)
+        yield from _both(Technique.ENCODING, tamper, value, query)
     for (start, mark, query), ending in product(BOUNDARIES, ENDINGS[:-1]):
         if mark:
             yield from _both(Technique.COMMENT, "plain", start + ending, query)

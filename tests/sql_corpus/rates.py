@@ -6,9 +6,11 @@ import argparse
 import sys
 from collections import Counter
 from collections.abc import Iterable
+from pathlib import Path
 
 from dwd.sql.core.statements import Statement
 from dwd.sql.guard.watch import inspect
+from tests.sql_corpus import sqlmap
 from tests.sql_corpus.attacks import attacks
 from tests.sql_corpus.ordinary import statements
 
@@ -42,7 +44,21 @@ def measure(*, show: bool) -> bool:
     return met
 
 
+def measure_sqlmap(directory: Path, *, show: bool) -> bool:
+    detected = flagged("sqlmap's payloads", sqlmap.attacks(directory), show=False if show else None)["all"]
+    met = detected >= DETECTION_MIN
+    print(f"\nDetection of sqlmap's payloads: {detected:.2%}. The aim is {'met' if met else 'missed'}.")
+    return met
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--show", action="store_true", help="print each statement that is judged wrongly")
-    sys.exit(0 if measure(show=parser.parse_args().show) else 1)
+    parser.add_argument("--sqlmap", type=Path, metavar="DIR", help="also measure the payloads of the sqlmap in DIR")
+    arguments = parser.parse_args()
+    if arguments.sqlmap and not (arguments.sqlmap / "sqlmap.py").is_file():
+        parser.error(f"{arguments.sqlmap} holds no sqlmap.py")
+    passed = measure(show=arguments.show)
+    if arguments.sqlmap:
+        passed &= measure_sqlmap(arguments.sqlmap, show=arguments.show)
+    sys.exit(0 if passed else 1)
