@@ -6,6 +6,7 @@ Invariants: an edit holds only constants, never a value. The guard checks the ed
 from __future__ import annotations
 
 import datetime as dt
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -22,6 +23,9 @@ _NOTHING = Token(Kind.SIGN, "", 0, 0)
 _NAMES_OF_OIDS = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
 _TYPES = {"name": "VARCHAR", "jsonb": "JSON"}
 _CLAUSES = frozenset({"select", "from", "where", "group", "having", "order", "limit", "window", "qualify"})
+_ELEMENT = re.compile(r'"(?:[^"\\]++|\\.)*+"?|(?P<bare>[^\s,"{}\\]++(?:\s++[^\s,"{}\\]++)*+)')
+_SPECIAL = re.compile(r"['()\[\]]")
+"""DuckDB's lists give these a meaning, and PostgreSQL's arrays do not."""
 _EXACT: dict[str, type] = {"bool": bool, "bytea": bytes, "float8": float, "date": dt.date}
 _EXACT |= dict.fromkeys(("timestamp", "timestamptz"), dt.datetime)
 """A value of this class has the declared type without a cast. Tables can push such a parameter down."""
@@ -93,6 +97,9 @@ class Rewriting:
         token = self._at(index)
         if token.text.startswith("'{") and token.text.endswith("}'") and self._is_array(index):
             yield Edit(token.start + 1, token.start + 2, "[")
+            for element in _ELEMENT.finditer(token.text, 2, len(token.text) - 2):
+                if _SPECIAL.search(element["bare"] or ""):
+                    yield from (Edit(token.start + edge, token.start + edge, '"') for edge in element.span())
             yield Edit(token.end - 2, token.end, "]'" if self._at(index + 1).word == "::" else "]'::VARCHAR[]")
 
     def _parameter(self, index: int) -> Iterator[Edit]:

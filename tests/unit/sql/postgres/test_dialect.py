@@ -68,6 +68,11 @@ def test_catalogue_shows_the_callers_tables_with_their_types_and_comments(sql: S
     ]
 
 
+def test_elements_of_an_array_keep_their_quotes_and_brackets(sql: Sql) -> None:  # noqa: F811
+    text = """SELECT '{''a'', it''s ,(b,[c,"d,''e",NULL}'::text[], 'O''Brien' = ANY('{O''Brien}')"""
+    assert ask(sql, text).rows == [[["'a'", "it's", "(b", "[c", "d,'e", None], True]]
+
+
 def test_functions_tell_of_the_session_and_never_of_the_engine(sql: Sql) -> None:  # noqa: F811
     text = """SELECT current_user, current_database(), current_setting('Application_Name'), version() ^@ 'Postgre',
         current_setting('temp_directory', true), quote_ident('select'), quote_ident('a"B'), parse_ident('A."b.C"')"""
