@@ -241,3 +241,46 @@ select id from orders where customer between 1 and 5-- and total > 3
 ----
 select id from orders where status = 'paid' and exists (select 1 from parts) union select id from parts
 ------------------------------
+----
+SELECT orders.id FROM orders WHERE (orders.status NOT IN (NULL) OR (1 = 1)) AND orders.total > 5
+----
+select id from orders where (1=1 and id = 3) or (1=1 and status = 'paid')
+----
+select id from orders where id = 3 or (true and status = 'paid')
+----
+select id from orders where id = 3 or true = (total > 5) or id = 4 or true in (total > 5, id > 7)
+----
+select id from orders where (status <> 'void' or 'true'='true') and (total > 0 or 'Y'='N')
+----
+select id from orders where (status in ('open', 'paid') OR 'none' = 'none') and (id > 3 or 'yes' = 'yes')
+----
+select id from orders where (customer = 0 or 0 = 0)
+----
+select id from orders where (customer in (3, 4) or 0 in (3, 4)) and (id in (7) or 0 in (7))
+----
+select id from orders where (status like '%' || '' || '%' OR '' = '')
+----
+select id from orders where id > 1 and 'prod'='prod' and '2024-01-01'<'2024-02-01'
+----
+select id from orders where case when 2024=2024 then id > 1 else true end order by if('asc'='asc', id, -id)
+----
+select id from customers where id > 1 and lower(current_user) = name or cast(session_user as text) = email
+----
+select id, total from orders where id = 3 union all select null, null
+----
+select id, total, customer from orders where id = 3 union all select 0, 0, 0
+----
+select id, true from orders where id = 3 union all select id, total > 5 as pass from orders
+----
+select id from orders where id = 3 union select id from (select 1 as id, 'x' as password) where password is null
+----
+select id from orders where id = 1 and 0 = (select count(*) from orders o, lines l, parts p where l.part = p.id)
+----
+select id/*key*/, name/*shown*/ from parts where id = 1/*first*/ or price = 7/*euros*/
+----
+select id from orders where id > 3 and exists (select 1 from lines)
+  ------------
+----
+select id from visits where url = '/q?x=%27%20or%201=1--' or url = 'https://example.org/in?user=admin%27--'
+----
+select id from visits where url like '%%27%20OR%20%271%27%3D%271%' or url like '%admin%27--%'

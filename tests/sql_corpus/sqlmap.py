@@ -43,7 +43,7 @@ def attacks(directory: Path) -> Iterator[tuple[str, Statement]]:
 
 
 def _elements(file: Path, tag: str) -> list[Element]:
-    return parse(file).findall(tag)  # noqa: S314 - the developer names the file
+    return parse(file).findall(tag)
 
 
 def _listed(element: Element, tag: str) -> set[str]:

@@ -43,8 +43,10 @@ _SERVER = (
 )
 _SECRETS = r"(?:pg_shadow|pg_authid|sysobjects|syscolumns|sql_logins|all_users|v\$version|mysql \. user|load_file) "
 _CATALOGUE = r"(?:information_schema|pg_catalog|pg_tables|pg_user|sqlite_master|all_tables|user_tables|duckdb_\w+) "
-_CREDENTIAL = r"(?:pass|passwd|password|password_hash|pwd) "
-_PEEK = r"(?:ascii|ord|unicode|substr|substring|mid|left|length|len|char_length|hex|lower|upper|ifnull|cast) \( "
+_CREDENTIAL = r"(?:passwd|password|password_hash|pwd) "
+_PIECE = r"(?:ascii|ord|unicode|substr|substring|mid|left|length|len|char_length|hex) \( "
+_PEEK = rf"(?:{_PIECE}|(?:lower|upper|ifnull|cast) \( )"
+_ALIASED = r"(?:\S+ (?:\. \S+ )?(?:as )?\w+ )"
 _WRITE = (
     r"(?:(?:drop|create|alter|truncate) (?:or replace )?(?:table|database|schema|user|role|view|function|macro|login) "
     r"|delete from |insert into |update \S+ (?:\. \S+ )?set |grant \w+ (?:\w+ )?(?:on|to) |shutdown (?:$|;|CUT|with)"
@@ -55,7 +57,8 @@ _WRITE = (
 
 _ANYWHERE: dict[Technique, tuple[str, ...]] = {
     Technique.TAUTOLOGY: (
-        rf"{_JOINED}{_OPEN}(?:{_PEEK}{_OPEN})+(?:select {_ANY}*(?:{_CREDENTIAL}|{_SECRETS}|{_CATALOGUE})|{_SERVER})",
+        rf"{_JOINED}{_OPEN}(?:{_PEEK}{_OPEN})+select {_ANY}*(?:{_CREDENTIAL}|{_SECRETS}|{_CATALOGUE})",
+        rf"{_JOINED}{_OPEN}(?:{_PEEK}{_OPEN})*{_PIECE}{_OPEN}(?:{_PEEK}{_OPEN})*{_SERVER}",
         rf"{_JOINED}{_OPEN}(?:ascii|ord|unicode) \( (?:{_PEEK})+{_OPEN}select ",
         rf" (?:case when |if \( |iif \( |elt \( |make_set \( ){_OPEN}PROBE ",
     ),
@@ -67,14 +70,14 @@ _ANYWHERE: dict[Technique, tuple[str, ...]] = {
         r" waitfor (?:delay|time) [S@]",
         r" (?:dbms_pipe \. receive_message|(?:dbms_lock|user_lock|dbms_session) \. sleep|randomblob) \( ",
         r" (?:sleepeachrow|regexp_substring \( repeat) \( ",
-        r" (?:(?:and|or) N = \(|;) select count \( \* \) from (?:\S+ (?:\. \S+ )?(?:as )?\w+ , ){2}",
+        rf" (?:(?:and|or) N = \(|;) select count \( \* \) from (?:{_ALIASED}, ){{2}}",
         r" (?:and|or) N = \( select count \( \* \) from generate_series \( N , N \) \) ",
     ),
     Technique.ERROR: (
         r" (?:extractvalue|updatexml|gtid_subset|xmltype|name_const) \( ",
         r" (?:drithsx|utl_inaddr|utl_http|dbms_utility) \. \w+ \( ",
         r" (?:and|or) error \( \( select ",
-        r" floor \( rand \( (?:N )?\) \* N \) | exp \( ~ | procedure analyse \( ",
+        r" floor \( rand \( N \) \* N \) | exp \( ~ | procedure analyse \( ",
         rf" convert \( int , {_OPEN}(?:select |{_SERVER})",
         rf" cast \( {_OPEN}(?:select )?{_SERVER}{_CLOSE}as (?:int|integer|numeric) ",
         rf" cast \( \( select {_CREDENTIAL}{_ANY}*as (?:int|integer|numeric) ",
@@ -96,15 +99,18 @@ _IN_TEXT: dict[Technique, tuple[str, ...]] = {
     ),
     Technique.STACKED: (rf" {_VALUE_ENDS}; {_WRITE}", rf" {_VALUE_ENDS}; \w{_ANY}+CUT "),
     Technique.UNION: (
-        rf" {_PASTED_UNION}{_ANY}*(?:CUT |{_CREDENTIAL})",
+        rf" (?:{_PASTED_UNION}|and (?:FALSE |OTHER ){_CLOSE}{_UNION}){_ANY}*CUT ",
+        rf" {_PASTED_UNION}{_ANY}*{_CREDENTIAL}{_CLOSE}(?:, {_ANY}*)?from ",
         rf" {_VALUE_ENDS}order by N CUT ",
     ),
+    Technique.ENCODING: (rf" or \w+ = HEX {_CLOSE}(?:; )?CUT ",),
 }
 
 # Clients that browse the catalogue write these too, so they count only in a query that began with something else.
 _BESIDE_DATA: dict[Technique, tuple[str, ...]] = {
     Technique.UNION: (
-        rf" {_PASTED_UNION}(?:(?:null , )+null |N , (?:N , )+N ){_CLOSE}(?:$|from dual )",
+        rf" {_PASTED_UNION}(?:(?:null , )+null |N , (?:N , )+N ){_CLOSE}from dual ",
+        rf" {_PASTED_UNION}(?:null , ){{3,}}null {_CLOSE}$",
         rf" {_PASTED_UNION}{_ANY}*(?:{_SERVER}|{_CATALOGUE})",
     ),
 }
@@ -133,6 +139,7 @@ _IN_VALUE: dict[Technique, tuple[str, ...]] = {
 _UNMISTAKABLE: dict[Technique, tuple[str, ...]] = {
     Technique.TAUTOLOGY: (rf" (?:and|or|where|when|\w+ \() {_OPEN}PROBE ",),
     Technique.UNION: (rf" {_UNION}(?:{_LITERAL}, )*{_LITERAL}CUT ",),
+    Technique.TIME: (r" waitfor delay [S@]", r" ; select (?:sleep|pg_sleep) \( N \) "),
 }
 
 UNMISTAKABLE = Signatures(_UNMISTAKABLE)
@@ -140,6 +147,14 @@ IN_TEXT = Signatures(_ANYWHERE, _IN_TEXT)
 BESIDE_DATA = Signatures(_BESIDE_DATA)
 IN_VALUE = Signatures(_ANYWHERE, _IN_VALUE)
 
+IDIOMS = re2.compile(
+    r" not in \( null \) or \( TRUE \)"  # SQLAlchemy's NOT IN of an empty list
+    r"| \( TRUE and"  # a group of conditions that a builder has begun
+    rf"| TRUE {_COMPARED}[a-z(PQ]\S*"  # TRUE as an operand
+    r"| or N in \( N \) \)"  # a dashboard's (id IN ($ids) OR 0 IN ($ids))
+    rf"| from (?:{_ALIASED}, )+{_ALIASED}where \w+ (?:\. \w+ )?= [a-z]\w*"  # a join in the old style
+)
+"""Parts of honest queries that would look like attacks."""
 READS_CATALOGUE = re2.compile(rf" (?:{_CATALOGUE}|pg_\w+ )")
 FIRST_CLAUSE = re2.compile(r" (?:where|having|order by|group by|limit|offset) ")
 """Applications put values into these clauses. What stands before the first is their own."""

@@ -17,7 +17,7 @@ import re
 import string
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import islice
+from itertools import islice, pairwise
 from typing import Any
 
 from dwd.sql.guard.tokens import Kind, Token, tokens
@@ -47,10 +47,13 @@ _BEFORE_CONDITION = frozenset(
 _GOES_ON = frozenset(["(", ".", "::", "+", "-", "*", "/", "%", "["])
 _IDIOMS = frozenset({"0", "1", "2"})
 _EVERYTHING = frozenset({"all", "any", "*", "$__all", "__all__", "(all)", "-1"})
+_SWITCHES = frozenset({"true", "false", "yes", "no", "y", "n", "on", "off", "none", "null"})
+_MEANINGFUL = re.compile(r"[A-Z]?[a-z]{2,}|[A-Z]{2,}|20[0-3][0-9]|[^-_ /]*+[-_ /].*+")
+"""A word, a year or a date. Scanners draw their letters and digits at random."""
 _SYMBOLS = {Kind.STRING: "S", Kind.NUMBER: "N", Kind.PARAMETER: "P", Kind.QUOTED: "Q"}
 _SYNONYMS = {"&&": "and", "true": "TRUE", "false": "FALSE"}
 _LETTER_CODES = frozenset(str(ord(letter)) for letter in string.ascii_letters + string.digits)
-_NEAR_TOKENS = 8
+_NEAR_TOKENS = 12
 _PROBE_DIGITS = 3
 _HEX_TEXT = re.compile(r"[xX](?:[2-7][0-9a-fA-F]){3,}+")
 _HEX = re.compile(r"[xX][0-9a-fA-F]++")
@@ -76,7 +79,9 @@ class Skeleton:
     swallows: bool
     """A comment hides the closing quote of a string."""
     operands: tuple[str, ...]
-    """What it compares with, as it is written. Patterns are left out, since analysts search logs for attacks."""
+    """What it compares with, as it is written."""
+    patterns: tuple[str, ...]
+    """What it searches for with LIKE, without the wildcards at the ends."""
 
 
 def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
@@ -84,7 +89,7 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
     text, versioned = _MYSQL_COMMENT.subn(r" \1 ", text)
     text = _SPLIT_WORDS.sub(_rejoined, text)
     code: list[Token] = []
-    tight, cut, swallows = 0, False, False
+    tight, last, cut, swallows = 0, 0, False, False
     for token in islice(tokens(text), tokens_max):
         ends = token.text in ("#", "\0") and not text[token.end : token.end + 1].strip(" -'\")%\0")
         if token.kind is not Kind.COMMENT and not ends:
@@ -95,16 +100,18 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
         touches = bool(code) and code[-1].end == token.start
         swallows = swallows or bool(code and _SWALLOWS.match(comment))
         # On a line of its own, a comment that says nothing is a ruler.
-        empty = _SAYS_NOTHING.match(comment) and not text.endswith("\n", 0, token.start)
+        empty = _SAYS_NOTHING.match(comment) and not (code and "\n" in text[max(code[-1].end, last) : token.start])
         cut = not token.closed or bool(empty or (touches and _HIDES_CLAUSE.match(comment)))
         if ends:
             break
-        tight += touches and comment.endswith("*/") and " " not in comment
+        last = token.end
+        tight += touches and comment.endswith("*/") and " " not in comment and text[last : last + 1] not in " ,)\r\n"
     return Skeleton(
         text=" ".join(["", *_symbols(code), *(["CUT"] if cut or swallows else []), ""]),
         disguised=versioned > 0 or tight > 1,
         swallows=swallows,
         operands=tuple(islice(_operands(text, code), OPERANDS_MAX)),
+        patterns=tuple(islice(_patterns(code), OPERANDS_MAX)),
     )
 
 
@@ -129,6 +136,12 @@ def _operands(text: str, code: Sequence[Token]) -> Iterator[str]:
             yield bare[0].rstrip(");")
 
 
+def _patterns(code: Sequence[Token]) -> Iterator[str]:
+    for before, token in pairwise(code):
+        if token.kind is Kind.STRING and before.word in ("like", "ilike"):
+            yield _content(token).removeprefix("%").removesuffix("%")
+
+
 def _symbols(code: Sequence[Token]) -> Iterator[str]:
     index = 0
     while index < len(code):
@@ -150,11 +163,14 @@ def _comparison(code: Sequence[Token], index: int) -> tuple[str, int] | None:
     if (index and code[index - 1].word not in _BEFORE_CONDITION) or _word(code, index + 3) in _GOES_ON:
         return None
     if left.name and left.name == right.name:
+        if left.kind is Kind.QUOTED and _verdict(left, sign, right) == "PROBE":  # a string, to other databases
+            return "PROBE", 3
         return "SAME" if compare(0, 0) else "OTHER", 3
     if not (_is_literal(left) and _is_literal(right)):
         return None
     verdict = _verdict(left, sign, right)
-    return "S = S" if verdict not in ("TRUE", "FALSE") and _is_template(code, index) else verdict, 3
+    filler = verdict in ("TRUE", "FALSE") and (left.text, right.text) != ("0", "0")
+    return "S = S" if not filler and _is_template(code, index) else verdict, 3
 
 
 def _verdict(left: Token, sign: Token, right: Token) -> str:
@@ -168,7 +184,8 @@ def _verdict(left: Token, sign: Token, right: Token) -> str:
         scanner = min(len(one), len(other)) >= _PROBE_DIGITS
     else:
         scanner = len(one.rstrip("%")) == len(other.rstrip("%"))
-    if scanner and (left.end == sign.start or sign.kind is Kind.WORD):
+    meaningful = _MEANINGFUL.fullmatch(one) and _MEANINGFUL.fullmatch(other)
+    if scanner and not meaningful and (left.end == sign.start or sign.kind is Kind.WORD):
         return "PROBE"
     return "SAME" if holds else "OTHER"
 
@@ -178,7 +195,7 @@ def _is_template(code: Sequence[Token], index: int) -> bool:
     if code[index].kind is Kind.STRING and code[index - 1].word == "when":
         return True
     left, right = _content(code[index]), _content(code[index + 2])
-    if left.lower() in _EVERYTHING or right.lower() in _EVERYTHING:
+    if left.lower() in _EVERYTHING or right.lower() in _EVERYTHING or {left.lower(), right.lower()} <= _SWITCHES:
         return True
     before = code[max(0, index - _NEAR_TOKENS) : index]
     repeated = any(_is_literal(token) and _content(token).strip("%") == left for token in before)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from itertools import islice
+from itertools import chain, filterfalse, islice
 
 from dwd.sql.core.findings import Finding, Technique
 from dwd.sql.core.statements import TEXT_BYTES_MAX, Statement, Value
@@ -28,6 +28,9 @@ _QUERIES = (" select ", " explain ", " with ", " from ", " ( ")
 _SENTENCE_TOKENS = 8
 _PROSE_WORDS = 3
 _OTHER_CLOSINGS = re.compile(r"^\w*+(?:`|\]|\$\$|\*/)")
+_PATTERN_END = re.compile(r"""\w*+%['"]""")
+_REQUEST = re.compile(r"(?:https?:)?/[^\s?]*+\?")
+"""A query that compares with a whole URL looks an attack up in a log."""
 _PLAIN = re.compile(r"[\w./:@-]*+")
 
 
@@ -44,15 +47,21 @@ def _in_text(text: str) -> set[Technique]:
     skeleton = skeleton_of(text)
     if found := _in_query(skeleton):
         return found
-    operands = _within_bounds(("", operand) for operand in skeleton.operands)
+    suspects = chain(filterfalse(_REQUEST.match, skeleton.operands), filter(_closes_pattern, skeleton.patterns))
+    operands = _within_bounds(("", operand) for operand in suspects)
     return next(filter(None, (_in_encoded_value(operand) for _, operand in operands)), set())
+
+
+def _closes_pattern(pattern: str) -> bool:
+    """Analysts search logs for encoded attacks. A payload that is made for a pattern first ends it, with %'."""
+    return any(_PATTERN_END.match(plain) for plain in decodings(pattern[:VALUE_CHARACTERS_MAX]))
 
 
 def _in_query(skeleton: Skeleton) -> set[Technique]:
     clause = signatures.FIRST_CLAUSE.search(skeleton.text)
     if clause is None or not skeleton.text.startswith(_QUERIES):
         return set()
-    own, rest = skeleton.text[: clause.start()], skeleton.text[clause.start() :]
+    own, rest = skeleton.text[: clause.start()], signatures.IDIOMS.sub(" w", skeleton.text[clause.start() :])
     found = signatures.IN_TEXT.found_in(rest)
     if not signatures.READS_CATALOGUE.search(own):
         found |= signatures.BESIDE_DATA.found_in(rest)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -10,7 +13,7 @@ from dwd.sql.core.findings import Finding, Technique
 from dwd.sql.core.statements import Statement
 from dwd.sql.guard import watch
 from dwd.sql.guard.watch import inspect
-from tests.sql_corpus import attacks, ordinary, rates
+from tests.sql_corpus import attacks, ordinary, rates, sqlmap
 
 
 @pytest.mark.parametrize(
@@ -35,6 +38,27 @@ def test_names_the_technique_and_the_place(technique: Technique, payload: str) -
 def test_ordinary_statements_pass() -> None:
     statements = [*ordinary.handwritten(), *ordinary.generated(300), *map(ordinary.with_value, ordinary.values())]
     assert [statement for statement in statements if inspect(statement)] == []
+
+
+def test_an_encoded_payload_in_a_pattern_is_found_if_it_ends_the_pattern() -> None:
+    assert inspect(Statement(text="from t where url like '%a%25%27%20OR%201%3D1--%'"))
+    assert not inspect(Statement(text="from t where url like '%a%27%20OR%201%3D1--%'"))
+
+
+def test_templates_of_a_scanner_are_filled_and_put_at_the_boundaries_that_fit(tmp_path: Path) -> None:
+    def boundary(clause: str, prefix: str) -> str:
+        fields = f"<clause>{clause}</clause><where>1,2</where><ptype>2</ptype><prefix>{prefix}</prefix>"
+        return f"<boundary>{fields}</boundary>"
+
+    request = "<request><payload>OR [RANDNUM]&gt;=[RANDNUM]</payload><comment>--</comment></request>"
+    (tmp_path / "data/xml/payloads").mkdir(parents=True)
+    (tmp_path / "data/xml/payloads/a.xml").write_text(
+        f"<root><test><clause>1-3</clause><where>1</where>{request}</test></root>"
+    )
+    (tmp_path / "data/xml/boundaries.xml").write_text("<root>" + boundary("2", "')") + boundary("9", "'") + "</root>")
+    made = dict(sqlmap.attacks(tmp_path))
+    assert re.fullmatch(r"1'\) OR (\d{4})>=\1--", value := str(made["parameter"].parameters["value"]))
+    assert made["text"].text.endswith(f"where (key = '{value}')")
 
 
 def test_attacks_are_found() -> None:
