@@ -93,7 +93,7 @@ def _value(name: str, given: object) -> Value:
             return given
         case list():
             return tuple(_value(name, one) for one in given)
-        case {"type": str(kind), "value": str(text)} if len(given) == 2:
+        case {"type": str(kind), "value": str(text)} if isinstance(given, dict) and len(given) == 2:
             return typed_value(name, kind, text)
         case _:
             hint = 'write a typed value like {"type": "date", "value": "2026-03-01"}, with the value as a string'
