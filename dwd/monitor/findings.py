@@ -9,7 +9,7 @@ from dwd.audit.ports import Trail, TrailReader
 from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.base.audit.records import Record
 from dwd.base.units import format_time
-from dwd.monitor.core.detectors import Answer, Detector
+from dwd.monitor.core.detectors import TABLE, Answer, Detector
 from dwd.monitor.core.verdicts import Finding
 from dwd.observability.metrics import Audience, counter
 
@@ -32,7 +32,7 @@ class Findings:
 
     def __init__(self, trail: Trail, reader: TrailReader) -> None:
         self._trail, self._reader = trail, reader
-        for detector in Detector:  # Prometheus sees no increase in a series that begins with its first finding
+        for detector in TABLE:  # Prometheus sees no increase in a series that begins with its first finding
             _FOUND.add(0, detector=detector.value)
 
     def count(self, finding: Finding) -> None:

@@ -52,7 +52,8 @@ async def serving_sql(background: Background, context: AdminContext, s3: S3Serve
             tables=tables,
         )
 
-    usage, suspicions = Usage(meta, meta.view, clock), Suspicions(background.metadata.trail, meta, clock)
+    usage = Usage(meta, meta.view, clock)
+    suspicions = Suspicions(background.metadata.trail, meta, context.monitor.store.allowances, clock)
     engine = WorkerPool(essentials.paths.sql, clock)
     async with AsyncExitStack() as stack:
         stack.callback(suspicions.close_period)

@@ -234,4 +234,16 @@ def test_pages_of_reviews_incidents_and_audits(machines: Machines) -> None:
 def test_pages_about_queries_work_as_they_are_written(three: Machines) -> None:
     how_to(three, "run-a-query").through()
     three.run("grep 2019/a/1.jpg objects.csv")
-    how_to(three, "limit-and-watch-queries").through()
+    Reader(three, "sql-secure-patterns.md").through()
+    page = how_to(three, "limit-and-watch-queries")
+    page.values["user/ann"] = ask(three, "sql history")["queries"][0]["user"]
+    page.through("security allow add")
+    until("the caller is left alone", lambda: "1 row" in three.run("dwctl sql 'select 1 where 2 > 3 or 1=1' || true"))
+    page.through()
+
+
+def test_page_about_postgresql_clients_works_as_it_is_written(machines: Machines) -> None:
+    try:
+        assert "dwt_" in how_to(machines, "connect-postgresql-clients").through()
+    finally:
+        machines.run("dwctl dev down --dir data")

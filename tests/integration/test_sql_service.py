@@ -77,7 +77,7 @@ def test_query_is_seen_cancelled_and_audited_from_other_nodes(cluster: Cluster, 
 def test_injection_alerts_and_charges_survive_a_restart(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster(1)
     assert cluster.dwctl("sql", "select 1 where 'a' = '' or 1=1 --'").code == 7
-    assert cluster.dwctl("security", "events").good().json["events"][0]["detector"] == "sql_injection"
+    assert len(cluster.dwctl("security", "events", "--detector", "sql_injection").good().json["events"]) == 1
     until("the event", lambda: "sql.suspicious" in cluster.dwctl("events").out)
     until("the alert", lambda: "SqlInjectionSeen" in cluster.dwctl("alert", "list").out)
     cluster.dwctl("sql", "select 1").good()

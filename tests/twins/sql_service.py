@@ -18,6 +18,7 @@ from dwd.doors.seam import Seam
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import RecordRow, RecordsAnswer
 from dwd.meta.core.receipt import Receipt
+from dwd.monitor.core.lockouts import Allowance
 from dwd.objects.values import Caller
 from dwd.runtime.tasks import Tasks
 from dwd.sql.core.answers import Batch, Column, Head, Part, Summary
@@ -131,7 +132,8 @@ class Node:
         self.control, self.engine, self.trail, self.seam = control or Control(), ScriptedEngine(), MemoryTrail(), Seam()
         self.seam.observers.append(TrailWitness(self.trail, clock).observe)
         self.usage = Usage(self.control, self.control, clock)
-        self.suspicions = Suspicions(self.trail, self.control, clock)
+        self.allowances: list[Allowance] = []
+        self.suspicions = Suspicions(self.trail, self.control, lambda: self.allowances, clock)
         self.revoked: set[str] = set()
         self.askers: list[Asker] = []
         """Those for whom sources were made."""

@@ -23,6 +23,8 @@ class Detector(StrEnum):
     MASS_DELETE = "mass_delete"
     RANSOMWARE = "ransomware"
     LISTING_SWEEP = "listing_sweep"
+    SQL_INJECTION = "sql_injection"
+    """It has no row. The node that runs a query judges it, by the setting sql.watch.answer (`dwd.sql.service`)."""
 
 
 class Answer(StrEnum):

@@ -210,9 +210,9 @@ class QueryService:
             raise Failure.ALLOWANCE.error(f"your queries have read the {format_bytes(allowance)} that a day allows")
 
     def _judge(self, run: OpenQuery, findings: tuple[Finding, ...]) -> None:
-        if not findings:
-            return
         techniques = run.entry.techniques = tuple(dict.fromkeys(one.technique for one in findings))
+        if not findings or self._suspicions.leaves_alone(run.asker.request):
+            return
         answer, in_text = settings.ANSWER.of(self._stored()), any(not one.parameter for one in findings)
         refused = answer is WatchAnswer.REFUSE_ALL or (answer is WatchAnswer.REFUSE and in_text)
         self._suspicions.report(run.asker.request, findings, refused=refused)

@@ -113,7 +113,7 @@ ANSWER = Setting(
     name="sql.watch.answer",
     kind=OneOf({answer.value: answer for answer in WatchAnswer}),
     default=WatchAnswer.REFUSE,
-    affects="A query that looks like an injection always raises an alert. With refuse it is also refused if its text "
+    affects="A query that looks like an injection raises an alert. With refuse it is also refused if its text "
     "looks so. With refuse-all a parameter is enough, although parameters cannot change a query.",
 )
 FAILURES = Setting(

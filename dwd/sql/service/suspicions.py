@@ -8,6 +8,7 @@ control one event in EVENT_SECONDS at most, and control keeps one for each user 
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
 import structlog
@@ -19,12 +20,14 @@ from dwd.doors.request import Request
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.events import Proposing, record
 from dwd.meta.records import CALL_SECONDS
+from dwd.monitor.core.detectors import Detector
+from dwd.monitor.core.lockouts import Allowance, Subject, is_allowed
+from dwd.monitor.core.places import places_of
 from dwd.monitor.findings import ACTION
 from dwd.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
 from dwd.sql.core.findings import Finding, Technique
 
-DETECTOR = "sql_injection"
 PERIOD_SECONDS = 60.0
 EVENT_SECONDS = 5.0
 EVENT_KEPT_MS = 15 * 60 * 1000
@@ -55,14 +58,21 @@ class Suspicions:
     name = "sql.watch"
     idle_seconds = EVENT_SECONDS
 
-    def __init__(self, trail: Trail, meta: Proposing, clock: Clock) -> None:
-        self._trail, self._meta, self._clock = trail, meta, clock
+    def __init__(
+        self, trail: Trail, meta: Proposing, allowances: Callable[[], Iterable[Allowance]], clock: Clock
+    ) -> None:
+        self._trail, self._meta, self._allowances, self._clock = trail, meta, allowances, clock
         self._told: dict[str, _Told] = {}
         self._period_began = clock.monotonic()
         self._events: dict[str, RecordEvent] = {}
         """By user, what control does not have yet."""
         for technique in Technique:  # Prometheus sees no increase in a series that begins with its first finding
             _SEEN.add(0, technique=technique.value)
+
+    def leaves_alone(self, request: Request) -> bool:
+        """Returns whether the monitor's allow-list names the caller for this detector."""
+        caller = Subject(who=request.who, credential=request.credential, place=places_of(request.address)[0])
+        return is_allowed(self._allowances(), Detector.SQL_INJECTION, caller, self._clock.unix_ms())
 
     def report(self, request: Request, findings: tuple[Finding, ...], *, refused: bool) -> None:
         """Tells of one query. Neither the names nor the values of its parameters are told."""
@@ -76,7 +86,7 @@ class Suspicions:
             act = _finding(request, f"a query looks like SQL injection: {seen}", self._clock.unix_ms(), refused=refused)
             self._told[user] = _Told(act=act)
             self._trail.note(act)
-            _log.warning("an attack was seen", detector=DETECTOR, subject=user, seen=act.detail, answer=act.after)
+            _log.warning("an attack was seen", detector=act.code, subject=user, seen=act.detail, answer=act.after)
             if len(self._events) < USERS_MAX:
                 self._events.setdefault(user, _event(act, seen))
 
@@ -109,7 +119,7 @@ def _finding(request: Request, detail: str, now_ms: int, *, refused: bool) -> Ac
         address=request.address,
         target=request.who,
         request_id=request.id,
-        code=DETECTOR,
+        code=Detector.SQL_INJECTION.value,
         after="refuse" if refused else "alert",
         detail=detail,
     )

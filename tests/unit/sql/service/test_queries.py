@@ -14,6 +14,8 @@ from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
 from dwd.base.units import DAY_SECONDS, MIB
 from dwd.doors.request import Request
+from dwd.monitor.core.detectors import Detector
+from dwd.monitor.core.lockouts import Allowance
 from dwd.sql.core.findings import Finding, Technique
 from dwd.sql.core.statements import Mode, Statement
 from dwd.sql.service.suspicions import PERIOD_SECONDS, USERS_MAX
@@ -256,6 +258,22 @@ def test_suspicious_query_is_always_told_of_and_refused_as_the_setting_says(answ
         ]
 
     play()
+
+
+@on_a_node
+async def test_suspicious_query_is_only_marked_when_the_allow_list_names_its_caller(node: Node) -> None:
+    node.allowances += [
+        Allowance(target="user/ann", detectors=(Detector.SQL_INJECTION,)),
+        Allowance(target="10.1.0.0/16"),
+        Allowance(target="user/cat", detectors=(Detector.RATE,)),
+        Allowance(target="user/dan", until_ms=1),
+    ]
+    await asyncio.sleep(1)
+    text = node.script("a", findings=IN_TEXT)
+    assert [await node.ask(text, "ann"), await node.ask(text, "bob", "10.1.2.3")] == ["done"] * 2
+    assert [await node.ask(text, user) for user in ("cat", "dan")] == ["sql.injection"] * 2
+    assert [act.user for act in acts(node, "security:Finding")] == ["user/cat", "user/dan"]
+    assert [act.detail.partition("suspicious=")[2] for act in acts(node)] == ["tautology"] * 4
 
 
 @on_a_node
