@@ -87,4 +87,6 @@ def _unknown(load: Load, found: tree.Found) -> InvalidArgument:
     commands = [words for words, _ in tree.commands(tree.built(load(found.path[0] if found.path else "")))]
     meant = " or ".join(f"`dwctl {one}`" for one in suggestions(found.path, found.rest, commands))
     hint = f"did you mean {meant}?" if meant else f"`{name} --help` shows what there is"
+    if not meant and found.rest[1:] and " ".join(found.path) in tree.IMPLIED:
+        hint = f'put the text into quotes, as in {name} "{found.rest[0][:40]} ..."'
     return InvalidArgument("dwctl.usage", f"{name} has no command {found.rest[0][:40]!r}", hint=hint)

@@ -68,6 +68,9 @@ def query(
         purpose=purpose,
     )
     prompts = not text and file is None and can_ask()
+    if param and text and not re.search(r"[$?]", text):
+        hint = "put the query into single quotes, because the shell replaces $name between double ones"
+        raise _usage("there is a --param, but the query has no parameter", hint)
     if not prompts:
         text = text or _read(file)
     with admin(context) as client:

@@ -44,7 +44,7 @@ class Failure(Enum):
     TOO_COMPLEX = ("54001", InvalidArgument, "nest less deeply; WITH gives the parts names")
     INVALID_TEXT = ("22021", InvalidArgument, "send UTF-8 without zero bytes")
     INVALID_NAME = ("42602", InvalidArgument, "a name has 1 to 255 characters, and no control characters")
-    NO_SUCH_TABLE = ("42P01", NotFound, "SHOW TABLES lists the tables and views")
+    NO_SUCH_TABLE = ("42P01", NotFound, "SHOW TABLES lists the tables and views; read('bucket/*.csv') reads files")
     NO_SUCH_COLUMN = ("42703", InvalidArgument, "DESCRIBE lists the columns of a table")
     NO_SUCH_FUNCTION = ("42883", InvalidArgument, "check the name and the types of the arguments")
     INVALID_QUERY = ("42000", InvalidArgument, "DESCRIBE lists the columns of a table, with their types")

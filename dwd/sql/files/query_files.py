@@ -37,6 +37,7 @@ JUDGED_SECONDS = 1.0
 MATCH_STEPS_A_PIECE = 2_000
 _KEY_STEPS = 10
 """What a key costs beside the work of its pattern, in the steps of `Pattern`."""
+_FOLDER_HINT = "for the files of a folder, write read('bucket/folder/**')"
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -114,7 +115,10 @@ class QueryFiles:
         """A key that is named in full needs no right to list."""
         if (pinned := self._pinned.get(f"{bucket}/{key}")) is None:
             judged_at = self._clock.monotonic()
-            reader = await self._access.open(self._asker, bucket, key)
+            try:
+                reader = await self._access.open(self._asker, bucket, key)
+            except NotFound as error:
+                raise NotFound(error.code, error.message, hint=error.hint or _FOLDER_HINT) from None
             pinned = self._pin(reader.info)
             self._keep(pinned, reader, judged_at)
         return pinned.file

@@ -28,6 +28,7 @@ _WRITES = frozenset(
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
 _FILES = "read('bucket/prefix/*.parquet') reads objects, and dwctl sql writes results as CSV, JSON or Arrow"
+_VIEWS = "`dwctl sql table` makes and drops views of files, and WITH names a query"
 _EXTENSIONS = "Parquet, CSV, JSON and time zones are built in, and nothing else can be loaded"
 _SETTINGS = "the limits of queries are the cluster's settings sql.*"
 _PARAMETERS = "send the query itself, with its parameters"
@@ -134,7 +135,8 @@ def _explain(words: list[str]) -> tuple[Mode | None, int]:
 def _refusal(first: Token) -> DwError:
     word, at = first.word, first.start + 1
     if word in _WRITES:
-        return Failure.READ_ONLY.error(f"{word.upper()} is refused, because it writes", position=at)
+        hint = _VIEWS if word in {"create", "drop"} else ""
+        return Failure.READ_ONLY.error(f"{word.upper()} is refused, because it writes", hint=hint, position=at)
     if word in _UNSUPPORTED:
         return Failure.NOT_SUPPORTED.error(f"{word.upper()} is not supported", hint=_UNSUPPORTED[word], position=at)
     if word == "pragma":

@@ -19,7 +19,7 @@ from dwd.sql.core.errors import Failure
 from dwd.sql.core.frames import FRACTION_WHOLE, Kind
 from dwd.sql.core.statements import Mode, Value
 from dwd.sql.worker.encoders.choice import encoder_for
-from dwd.sql.worker.failures import explained
+from dwd.sql.worker.failures import advised_of_columns, explained
 from dwd.sql.worker.query import Query
 
 BATCH_ROWS = 2048
@@ -42,6 +42,8 @@ class Compiled:
     """Turns a byte offset into `text` into a position in the caller's text."""
     scans: tuple[str, ...] = ()
     """Lines that tell what is read of each system table. They stand before DuckDB's plan."""
+    table_columns: tuple[str, ...] = ()
+    """All columns of those tables, for the hint of an error."""
 
 
 def answer(query: Query, compiled: Compiled) -> None:
@@ -83,6 +85,8 @@ def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
     except duckdb.Error as error:
         if offset := _OFFSET.search(str(error)):
             failure.fields["position"] = compiled.position(int(offset[1]) - len("EXPLAIN "))
+    if failure.code == Failure.NO_SUCH_COLUMN.code:
+        raise advised_of_columns(failure, query.statement.text, compiled.table_columns)
     raise failure
 
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import difflib
 import json
 import re
 import traceback
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -13,7 +15,7 @@ import pyarrow as pa
 
 from dwd.base.errors import DwError
 from dwd.base.units import format_bytes
-from dwd.sql.core.errors import CODES, Failure
+from dwd.sql.core.errors import CODES, Failure, position
 from dwd.sql.core.statements import Limits
 from dwd.sql.worker.files.system import SCHEME
 
@@ -50,6 +52,8 @@ _BY_WORDS = (
 )
 _OF_A_FILE = re.compile(rf"{SCHEME}://|Parquet|TProtocolException|^CSV Error")
 """The readers of files call their errors invalid input, as functions do."""
+_LAST_NAME = re.compile(r'"(?:[^"]*\.)?([^"]+)"')
+"""A name in double quotes, without its table."""
 _LOCKED = frozenset({"permission", "extension autoloading", "missing extension", "invalid configuration"})
 _OWN_MISTAKES = (ImportError, AttributeError, NameError)
 """Their messages speak of code. Those of other exceptions may quote data."""
@@ -70,6 +74,17 @@ def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
     if known := _of_duckdb(kind, text, limits):
         return known, ""
     return Failure.INTERNAL.error("the query met a bug"), _origin(error, kind)
+
+
+def advised_of_columns(error: DwError, text: str, columns: Iterable[str]) -> DwError:
+    """Improves sql.no_such_column. DuckDB's candidates lack the `columns` of system tables that are not scanned."""
+    message, _, candidates = error.message.partition("\n")
+    name, at = "".join(_LAST_NAME.findall(message)[-1:]), position(error)
+    if close := difflib.get_close_matches(name.lower(), [*columns, *_LAST_NAME.findall(candidates)], n=1):
+        hint = f"did you mean {close[0]}?"
+    else:
+        hint = "double quotes make a name; a string stands in single quotes" if text[at - 1 : at] == '"' else ""
+    return Failure.NO_SUCH_COLUMN.error(message, hint=hint, position=at)
 
 
 def _report(error: str) -> tuple[str, str]:

@@ -62,4 +62,5 @@ def compiled(query: Query) -> Compiled:
         explain=checked.explain,
         position=position,
         scans=scans,
+        table_columns=tuple(column.name for table in checked.tables for column in table.columns),
     )

@@ -200,6 +200,11 @@ def test_nothing_is_suggested_when_nothing_is_alike(dwctl: Dwctl) -> None:
     assert "`dwctl bucket --help` shows" in dwctl("bucket", "xyzzy").err
 
 
+def test_mistake_with_the_quotes_of_a_query_is_named(dwctl: Dwctl) -> None:
+    assert "into quotes" in dwctl("sql", "select", "1").err
+    assert "single quotes" in dwctl("sql", "select 1 limit ", "-p", "n:int=3").err
+
+
 def test_help_is_shown_unless_the_word_is_a_value(dwctl: Dwctl, node: Node) -> None:
     node.answers["ListObjects"] = pb.ListObjectsReply()
     assert dwctl("help", "object", "list").out == dwctl("object", "list", "b", "-h").out != ""

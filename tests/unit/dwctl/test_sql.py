@@ -43,7 +43,7 @@ def _stage(tmp_path: Path) -> Iterator[None]:
 
 
 def ask(*words: str, replies: list[Any] = WHOLE, columns: int = 0) -> Played:
-    return play(["sql", "query", "x", *words], SampleNode(given={"RunQuery": replies}), columns=columns)
+    return play(["sql", "query", "select $a", *words], SampleNode(given={"RunQuery": replies}), columns=columns)
 
 
 @pytest.mark.parametrize(

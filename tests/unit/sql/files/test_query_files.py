@@ -175,6 +175,9 @@ async def test_query_is_bounded_in_files_keys_and_open_readers(lake: Lake, monke
         await lake.files().find("bkt/**/none")
     with pytest.raises(NotFound, match="no_files"):
         await lake.files().find("bkt/none*")
+    with pytest.raises(NotFound) as folder:
+        await lake.files().find("bkt/deep/")
+    assert "**" in folder.value.hint
 
 
 async def test_recent_range_is_given_only_of_the_same_version_to_who_may_read_it(lake: Lake) -> None:

@@ -151,6 +151,7 @@ def test_refuses_a_text_of_too_many_bytes() -> None:
 
 def test_suggests_a_table_or_read() -> None:
     assert refusal("from objcts").hint == "did you mean objects?"
+    assert "dwctl sql table" in refusal("create view v as select 1").hint
     assert "read(" in refusal("from 'b/a.parquet'").hint
 
 

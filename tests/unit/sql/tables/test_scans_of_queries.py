@@ -125,6 +125,24 @@ def test_table_is_whole_each_time_that_it_is_read(sql: Sql) -> None:
     assert sql.run(text, tables=tables, catalogue=CATALOGUE).rows == [[100, 4950]]
 
 
+@pytest.mark.parametrize(
+    ("text", "hint"),
+    [
+        ("SELECT siz FROM objects", "did you mean size?"),
+        ("SELECT o.Modifed FROM objects o", "did you mean modified?"),
+        ("SELECT totl FROM (SELECT 1 AS total)", "did you mean total?"),
+        ('SELECT key FROM objects WHERE bucket = "photos"', "a string stands in single quotes"),
+        ("SELECT colour FROM objects", "DESCRIBE"),
+    ],
+)
+def test_mistyped_column_is_compared_with_those_that_are_not_scanned_too(sql: Sql, text: str, hint: str) -> None:
+    with pytest.raises(DwError, match="no_such_column") as caught:
+        sql.run(text, tables=MemoryTables({}), catalogue=CATALOGUE)
+
+    assert hint in caught.value.hint
+    assert "bucket" not in caught.value.message
+
+
 def test_explain_shows_the_scan_and_reads_nothing(sql: Sql) -> None:
     tables = MemoryTables({})
 
