@@ -14,6 +14,8 @@ from dwd.base.units import format_time
 
 REFUSAL = "compliance.refused."
 """The code of an enforcer's refusal is this, followed by the id of its check."""
+PURPOSE_HEADER = "x-dwd-purpose"
+"""In this header a request says why it reads protected data."""
 
 
 class Framework(StrEnum):

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 
 from dwd.base.clock import Clock
-from dwd.base.compliance import REFUSAL, CheckId
+from dwd.base.compliance import PURPOSE_HEADER, REFUSAL, CheckId
 from dwd.base.errors import PermissionDenied
 from dwd.compliance.core.grants import Grant, Holder, Need, Purpose
 from dwd.compliance.core.switches import Guard, Switches, refusal
@@ -23,7 +23,6 @@ from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.records import CALL_SECONDS
 from dwd.observability.metrics import Audience, counter
 
-PURPOSE_HEADER = "x-dwd-purpose"
 TLS_VERSIONS = frozenset({"1.2", "1.3"})
 _WITH_SESSIONS = frozenset({Door.GRPC, Door.REST})
 """The console and PostgreSQL end their own sessions, a runbook goes on without its starter, and S3 has none."""

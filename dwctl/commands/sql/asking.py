@@ -12,6 +12,7 @@ from dwctl.commands.sql.results import Printer, printer_for
 from dwctl.output import DOCUMENTS, Output
 from dwctl.tables import escaped
 from dwctl.terminal import columns_of, width_of
+from dwd.base.compliance import PURPOSE_HEADER
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.units import counted, format_bytes, format_duration
 
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
     from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import sql_pb2
 
-PURPOSE_HEADER = "x-dwd-purpose"
 CALL_SECONDS = 2 * 3_600.0
 """The node ends a query long before."""
 

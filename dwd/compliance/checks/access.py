@@ -7,11 +7,10 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 
 from dwd.base.clock import Clock
-from dwd.base.compliance import CheckId, Finding, Scope, State
+from dwd.base.compliance import PURPOSE_HEADER, CheckId, Finding, Scope, State
 from dwd.compliance.canary import NAME, PREFIX, Canary, Persona, canary_key
 from dwd.compliance.checks.buckets import sample_of
 from dwd.compliance.core.grants import EMERGENCY_SECONDS_MAX, REVIEW_MS, Purpose
-from dwd.compliance.enforcer import PURPOSE_HEADER
 from dwd.compliance.register import Register
 from dwd.compliance.sessions import Sessions
 from dwd.meta.view import ControlView

@@ -60,7 +60,7 @@ class SqlSummary(Document):
     id: str
     """Finds the query in the history and in the audit trail."""
     rows: int
-    """Of the whole result."""
+    """It counts the rows of all pages."""
     scanned_bytes: int
     seconds: float
     plan: str

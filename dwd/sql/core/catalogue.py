@@ -26,7 +26,7 @@ class View:
     format: str
     """"parquet", "csv" or "json"."""
     columns: tuple[Column, ...] = ()
-    """As they were when the view was made. Clients that browse the catalogue show them."""
+    """The columns that its files had when it was made. Clients that browse the catalogue show them."""
     comment: str = ""
 
 
@@ -38,6 +38,11 @@ class Catalogue:
     views: tuple[View, ...] = ()
     user: str = ""
     """What `current_user` answers."""
+
+    @property
+    def sources(self) -> tuple[Table | View, ...]:
+        """The tables come last, so they win where a view has the same name."""
+        return (*self.views, *self.tables)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

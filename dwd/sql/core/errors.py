@@ -1,7 +1,7 @@
 """The errors of SQL, and the SQLSTATE of every error that can end a query.
 
-Invariants: a message tells of the caller's own text and data. It never holds a local path, a stack trace, rewritten
-SQL or the value of a parameter.
+Invariants: a message tells of the caller's own text and data. It never holds a local path, a stack trace or rewritten
+SQL. It may quote a value, so only the caller gets it: it is neither logged nor recorded.
 Source: PostgreSQL manual, appendix "PostgreSQL Error Codes".
 """
 
@@ -27,6 +27,7 @@ from dwd.base.errors import (
     Unavailable,
     VersionRefused,
 )
+from dwd.base.units import format_bytes
 
 INTERNAL_STATE = "XX000"
 
@@ -131,6 +132,14 @@ _STATE_OF_KIND: dict[type, str] = {
     NoSpace: "53100",
     VersionRefused: "55000",
 }
+
+
+def stopping() -> DwError:
+    return Failure.STOPPING.error("this node is shutting down")
+
+
+def out_of_memory(memory_bytes: int) -> DwError:
+    return Failure.OUT_OF_MEMORY.error(f"the query needs more than {format_bytes(memory_bytes)}")
 
 
 def sqlstate(error: DwError) -> str:

@@ -20,7 +20,7 @@ class Technique(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """It says where, and never what: a parameter may be a secret."""
+    """Names a technique and where it was seen. It holds no value, because a parameter may be a secret."""
 
     technique: Technique
     parameter: str = ""

@@ -20,6 +20,11 @@ _SUFFIXES = {
 }
 
 
+def format_named(name: str) -> Format | None:
+    """Returns the format of this name, in any case."""
+    return next((one for one in Format if one == name.lower()), None)
+
+
 def format_of(key: str) -> Format | None:
     """Returns what the suffix of a key or a pattern says. A suffix of compression may follow that of CSV and JSON."""
     compressed = key.endswith(_COMPRESSED)

@@ -19,7 +19,7 @@ from dwd.sql.core.tables import NARROWING
 
 CASES_MAX = 16
 RANGES_MAX = 512
-"""Of all cases and columns together."""
+"""A filter has at most this many ranges, in all its cases and columns together."""
 NAMED_MAX = 256
 BUCKET_CHARACTERS_MAX = 63
 VALUE_BYTES_MAX = KEY_BYTES_MAX + 1

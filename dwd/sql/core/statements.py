@@ -57,7 +57,7 @@ class Statement:
 
     text: str
     parameters: Mapping[str, Value] = field(default_factory=dict, repr=False)
-    """By name, without the dollar sign. The nth question mark, and `$n`, have the name "n", counted from 1."""
+    """The names have no dollar sign. The nth question mark, and `$n`, have the name "n", counted from 1."""
     dialect: Dialect = Dialect.DUCKDB
     mode: Mode = Mode.RUN
     encoding: Encoding = Encoding.JSON
@@ -83,3 +83,6 @@ class Limits:
     scanned_bytes: int = 64 << 30
     sandbox_required: bool = True
     """It is given to no worker that could open the daemon's files."""
+
+    def seconds_for(self, statement: Statement) -> float:
+        return min(self.seconds, statement.timeout_seconds or self.seconds)

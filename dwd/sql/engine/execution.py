@@ -17,11 +17,10 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import KINDS, DwError
-from dwd.base.units import format_bytes
 from dwd.runtime.processes import anonymous_bytes
 from dwd.runtime.tasks import Tasks
 from dwd.sql.core.answers import Batch, Head, Part, Progress, Summary
-from dwd.sql.core.errors import CODES, Failure
+from dwd.sql.core.errors import CODES, Failure, out_of_memory
 from dwd.sql.core.findings import Finding
 from dwd.sql.core.frames import FRACTION_WHOLE, LINE_BYTES_MAX, Failed, Findings, Kind, Order, Protection, Ready
 from dwd.sql.engine.channel import Frame, HungUp, broke_protocol, message, text
@@ -130,7 +129,7 @@ class Execution:
             if now - self._began >= limits.seconds:
                 raise Failure.TIMEOUT.error(f"the query took longer than {limits.seconds:g} s")
             if self.ready and anonymous_bytes(self.ready.process) - self._idle_bytes > limits.memory_bytes:
-                raise Failure.OUT_OF_MEMORY.error(f"the query needs more than {format_bytes(limits.memory_bytes)}")
+                raise out_of_memory(limits.memory_bytes)
             if now - told >= PROGRESS_SECONDS and self._parts.empty():
                 told = now
                 self._parts.put_nowait(Progress(fraction=self._fraction, scanned_bytes=self._supply.scanned_bytes))

@@ -17,7 +17,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.runtime.tasks import Tasks
 from dwd.sql.core.answers import Part
-from dwd.sql.core.errors import Failure
+from dwd.sql.core.errors import stopping
 from dwd.sql.core.frames import Order, Protection
 from dwd.sql.core.statements import Limits, Statement
 from dwd.sql.engine.execution import Execution, Judge, not_started
@@ -31,7 +31,7 @@ _log = structlog.get_logger("dwd.sql")
 
 
 class WorkerPool:
-    """It runs as many queries at once as it is given: the slots are its caller's affair.
+    """Runs as many queries at once as it is given. Its caller limits their number.
 
     `directory` is its own, for what queries spill. With `low_priority`, workers give way to every other process.
     """
@@ -40,7 +40,7 @@ class WorkerPool:
         self, directory: Path, clock: Clock, *, low_priority: bool = True, idle_seconds: float = IDLE_SECONDS
     ) -> None:
         self.protections: frozenset[Protection] = frozenset()
-        """Those that took hold in the last worker."""
+        """The protections that took hold in the last worker."""
         self._directory = directory
         self._clock = clock
         self._low_priority = low_priority
@@ -61,7 +61,7 @@ class WorkerPool:
         order = Order(
             statement=replace(statement, parameters=dict(statement.parameters)),
             catalogue=sources.catalogue,
-            limits=replace(limits, seconds=min(limits.seconds, statement.timeout_seconds or limits.seconds)),
+            limits=replace(limits, seconds=limits.seconds_for(statement)),
         )
         async with AsyncExitStack() as stack:
             stack.callback(self._rest)
@@ -80,7 +80,7 @@ class WorkerPool:
         """Ends all queries and all processes."""
         self._closed = True
         for run in self._runs:
-            run.end(Failure.WORKER_LOST.error("the node is shutting down", hint="try another node"))
+            run.end(stopping())
         self._retire()
         if self._retiring:
             await asyncio.wait(self._retiring)
@@ -88,7 +88,7 @@ class WorkerPool:
 
     def _take(self) -> tuple[Template, Worker]:
         if self._closed:
-            raise Failure.WORKER_LOST.error("the node is shutting down", hint="try another node")
+            raise stopping()
         if self._idle is not None:
             self._idle.cancel()
         if self._template is not None and not self._template.alive:

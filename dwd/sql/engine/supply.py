@@ -17,7 +17,7 @@ OPEN_SCANS_MAX = 64
 
 
 class Supply:
-    """A lane carries one question at a time, so the lanes bound how much a worker can ask for at once."""
+    """Serves one worker. A lane carries one question at a time, so the lanes bound how much it can ask for."""
 
     def __init__(self, sources: Sources, scanned_bytes_max: int) -> None:
         self.scanned_bytes = 0

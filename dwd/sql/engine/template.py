@@ -36,7 +36,10 @@ class Worker:
 
 
 class Template:
-    """No command has a reply, so none can be cancelled half-way, and none waits for the template to be ready."""
+    """Commands the template.
+
+    No command has a reply, so none can be cancelled half-way, and none waits for the template to be ready.
+    """
 
     def __init__(self, directory: Path, *, low_priority: bool) -> None:
         """Raises OSError if no process can be started."""

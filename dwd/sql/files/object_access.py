@@ -23,7 +23,7 @@ LIST_FILES, READ_FILE = "sql:ListFiles", "sql:ReadFile"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ObjectAccess:
-    """One for each node. Its methods raise what the seam, `Asker.require` and the object API raise."""
+    """Serves all queries of a node. Its methods raise what the seam, `Asker.require` and the object API raise."""
 
     objects: Objects
     seam: Seam

@@ -27,7 +27,8 @@ from dwd.meta.events import record
 from dwd.meta.records import CALL_SECONDS, Records
 from dwd.objects.ports import Objects
 from dwd.sql.core.catalogue import View
-from dwd.sql.core.formats import Format, format_of
+from dwd.sql.core.errors import Failure
+from dwd.sql.core.formats import format_named, format_of
 from dwd.sql.core.globs import Glob, parse_glob
 from dwd.sql.files.object_access import caller_of, listing_parameters
 from dwd.sql.ports import Asker
@@ -72,12 +73,12 @@ def new_view(name: str, pattern: str, said_format: str, comment: str, *, taken: 
     VIEW_NAME.check(name)
     VIEW_COMMENT.check(comment)
     if name in taken or name.startswith("pg_"):
-        raise InvalidArgument("sql.invalid_name", f"{name} is kept for a system table", hint="choose another name")
+        raise Failure.INVALID_NAME.error(f"{name} is kept for a system table", hint="choose another name")
     parse_glob(pattern)
-    found = next((one for one in Format if one == said_format), None) if said_format else format_of(pattern)
+    found = format_named(said_format) if said_format else format_of(pattern)
     if found is None:
         message = f"there is no format {said_format[:20]!r}" if said_format else "the pattern does not tell the format"
-        raise InvalidArgument("sql.invalid_read", message, hint="say --format parquet, csv or json")
+        raise Failure.INVALID_READ.error(message, hint="say --format parquet, csv or json")
     return View(name=name, pattern=pattern, format=found.value, comment=comment)
 
 

@@ -26,18 +26,19 @@ ROOM_BYTES = READING_BYTES_MAX // 2
 """All queries of a node together fetch so much at a time. The other half of the node's room is left to clients."""
 SMALL_PIECE_BYTES = 256 * KIB
 SECONDS_A_REQUEST = 0.02
-"""So queries yield all the time from 50 requests a second on."""
+"""Each request makes queries yield for this long. From 50 requests a second on, they always yield."""
 AHEAD_SECONDS_MAX = 1.0
 """Gateway workers tell of their requests once a second."""
 PASSING_ON_SECONDS = 0.000_5
 """A piece is taken to cost so much more on its way to the worker."""
 WORK_SECONDS_MAX = 0.05
 """A piece that takes longer has waited for a disk or a depot, which is no reason to rest longer."""
-OF_QUERIES = "sql:"
+QUERY_ACTIONS = "sql:"
+"""The actions of queries begin with this. Queries do not yield to each other."""
 
 
 class Yielding:
-    """One for each node."""
+    """Paces the reads of all queries of a node."""
 
     def __init__(self, seam: Seam, clock: Clock) -> None:
         self._seam, self._clock = seam, clock
@@ -64,5 +65,5 @@ class Yielding:
         now = self._clock.monotonic()
         if now - self._read_at > AHEAD_SECONDS_MAX:  # a new list, because the seam is walking the old one
             self._seam.observers = [one for one in self._seam.observers if one != self._observe]
-        elif request.effect in OF_OBJECTS and not request.action.startswith(OF_QUERIES):
+        elif request.effect in OF_OBJECTS and not request.action.startswith(QUERY_ACTIONS):
             self._yields_until = min(max(self._yields_until, now) + SECONDS_A_REQUEST, now + AHEAD_SECONDS_MAX)

@@ -39,8 +39,7 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
     parameters = () if query.lists_tables else _spell_alike(names.parameters)
     values = values_of(parameters, statement)
     if query.lists_tables:
-        known: list[Table | View] = [*catalogue.tables, *catalogue.views]
-        values[TABLE_NAMES] = tuple(sorted(source.name for source in known))
+        values[TABLE_NAMES] = tuple(sorted(source.name for source in catalogue.sources))
     if len(names.reads) > READS_MAX:
         hint = "one call takes a list of patterns"
         raise Failure.TOO_COMPLEX.error(f"the query calls read() more than {READS_MAX} times", hint=hint)

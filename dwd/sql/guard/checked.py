@@ -35,7 +35,7 @@ class Read:
     """The checked text reads a view of this name in its place."""
     patterns: tuple[str, ...]
     options: Mapping[str, Value]
-    """By name in lower case. Whoever binds the files judges names and values."""
+    """The names are in lower case. Whoever binds the files judges names and values."""
     position: int
     """Where the call stands in the caller's text, for errors."""
 
@@ -58,9 +58,9 @@ class Checked:
     views: tuple[View, ...]
     reads: tuple[Read, ...]
     relations: frozenset[tuple[str, ...]]
-    """Those of the vocabulary that it names."""
+    """The tables of the vocabulary that the query names."""
     edits: tuple[Edit, ...]
-    """In the order of the text. They do not overlap."""
+    """The edits are in the order of the text, and do not overlap."""
 
     def position(self, offset: int) -> int:
         """Turns a byte offset into `text`, as DuckDB's errors give it, into a position in the caller's text."""

@@ -57,7 +57,7 @@ class BareQuery:
     """A statement of a kind that may run."""
 
     tokens: Sequence[Token]
-    """Those of the caller that stay, without comments."""
+    """The caller's tokens that stay. Comments do not."""
     edits: tuple[Edit, ...]
     """They leave one SELECT, with nothing before or after it."""
     explain: Mode | None = None

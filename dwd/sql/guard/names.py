@@ -31,8 +31,7 @@ class Names:
     """What one query names. Making it raises a DwError for the first name or node that is not allowed."""
 
     def __init__(self, tree: Node, catalogue: Catalogue, vocabulary: Vocabulary, at: Callable[[int], int]) -> None:
-        known: list[Table | View] = [*catalogue.views, *catalogue.tables]
-        self._known = {fold(source.name): source for source in known}
+        self._known = {fold(source.name): source for source in catalogue.sources}
         self._vocabulary = vocabulary
         self._at = at
         self._with_queries = 0

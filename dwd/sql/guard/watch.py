@@ -22,7 +22,7 @@ VALUE_CHARACTERS_MAX = 16 << 10
 VALUE_TOKENS_MAX = 200
 VALUES_MAX = 2000
 VALUES_CHARACTERS_MAX = 128 << 10
-"""Of all values of one statement. The watch does not look beyond these bounds."""
+"""This bounds all values of one statement together. The watch does not look beyond these bounds."""
 
 _QUERIES = (" select ", " explain ", " with ", " from ", " ( ")
 _SENTENCE_TOKENS = 8

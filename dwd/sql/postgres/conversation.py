@@ -12,8 +12,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from dwd.base.clock import Clock
+from dwd.base.compliance import PURPOSE_HEADER
 from dwd.base.errors import DwError, Unavailable
-from dwd.compliance.enforcer import PURPOSE_HEADER
 from dwd.sql.core.answers import Part
 from dwd.sql.core.errors import Failure
 from dwd.sql.ports import Asker, Queries

@@ -12,7 +12,7 @@ from dwd.sql.ports import Answer
 
 
 class Running:
-    """It starts at the first call of `part`. Call `stop` in any case."""
+    """A query that starts at the first call of `part`. Call `stop` in any case."""
 
     def __init__(self, answer: Answer) -> None:
         self._parts = _parts_of(answer)

@@ -11,7 +11,7 @@ from dwd.connections.gate import Gate, GateLimits
 from dwd.connections.listener import Listener
 from dwd.doors.seam import Seam
 from dwd.runtime.tasks import Tasks
-from dwd.sql.core.errors import Failure
+from dwd.sql.core.errors import Failure, stopping
 from dwd.sql.postgres.conversation import Conversation, Means
 from dwd.sql.postgres.core import backend
 from dwd.sql.postgres.core.frontend import CancelRequest
@@ -69,7 +69,7 @@ class PostgresServer:
             conversation.doubt()
 
     async def _serve(self, link: Link) -> None:
-        farewell: DwError | None = Failure.STOPPING.error("this node is shutting down")
+        farewell: DwError | None = stopping()
         try:
             await self._talk(link)
             farewell = None

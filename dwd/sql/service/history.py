@@ -21,7 +21,7 @@ class State(StrEnum):
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Entry:
-    """It changes until the query ends. It holds neither literals nor the values of parameters."""
+    """Describes one query, and changes until that ends. It holds neither literals nor the values of parameters."""
 
     id: str
     user: str

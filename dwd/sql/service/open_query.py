@@ -21,7 +21,7 @@ from dwd.sql.service.history import Entry
 
 
 class OpenQuery:
-    """Times are monotonic seconds. The request of `asker` is the query's own."""
+    """A query that waits or runs. Times are monotonic seconds. The request of `asker` is the query's own."""
 
     def __init__(self, asker: Asker, statement: Statement, entry: Entry, now: float) -> None:
         self.asker, self.statement, self.entry = asker, statement, entry

@@ -28,7 +28,7 @@ from dwd.observability import sampling, tracing
 from dwd.runtime.tasks import Tasks
 from dwd.settings.declaration import Stored
 from dwd.sql.core.answers import Batch, Head, Part, Summary
-from dwd.sql.core.errors import Failure, sqlstate
+from dwd.sql.core.errors import Failure, sqlstate, stopping
 from dwd.sql.core.findings import Finding
 from dwd.sql.core.penalties import PAUSE_SECONDS_MAX, Penalties
 from dwd.sql.core.statements import Mode, Statement
@@ -45,7 +45,7 @@ from dwd.sql.service.usage import Usage
 
 ACTION = "sql:Query"
 LOOK_SECONDS = 1.0
-"""So often a query's asker is confirmed, and its time and the settings are looked at."""
+"""How often the asker, the time and the settings of a query are checked."""
 HISTORY_MAX = 1_000
 INJECTION_WEIGHT = 4
 """A query that the watch refuses counts as so many failed ones."""
@@ -123,7 +123,7 @@ class QueryService:
 
     async def _carry_out(self, run: OpenQuery) -> None:
         trace = sampling.begin_request(self._clock)
-        outcome: Summary | DwError = Failure.STOPPING.error("this node is shutting down")
+        outcome: Summary | DwError = stopping()
         try:
             async with run.stoppable():
                 outcome = await self._answer(run)
@@ -155,8 +155,7 @@ class QueryService:
         entry, statement, limits = run.entry, run.statement, settings.limits_of(self._stored(), self._node)
         entry.state = State.RUNNING
         # The engine ends a query on time unless its client has stopped reading.
-        seconds = min(limits.seconds, statement.timeout_seconds or math.inf)
-        run.deadline = self._clock.monotonic() + seconds + LOOK_SECONDS
+        run.deadline = self._clock.monotonic() + limits.seconds_for(statement) + LOOK_SECONDS
         self.usage.charge(entry.user, queries=statement.mode is not Mode.DESCRIBE)
         sources = metered(await self._sources(run.asker), partial(self._count, run))
         async with self._engine.run(statement, sources, limits, judge=partial(self._judge, run)) as parts:

@@ -32,7 +32,7 @@ PERIOD_SECONDS = 60.0
 EVENT_SECONDS = 5.0
 EVENT_KEPT_MS = 15 * 60 * 1000
 USERS_MAX = 64
-"""So many users are told of in a period. The queries of further ones still have their own records in the trail."""
+"""At most this many users get findings in a period. The queries of others still have their records in the trail."""
 
 _SEEN = counter(
     "dwd.sql.suspicious",
@@ -53,7 +53,7 @@ class _Told:
 
 
 class Suspicions:
-    """One a node. As a worker it sends the events and ends the periods."""
+    """Reports the findings of one node. As a worker it sends the events and ends the periods."""
 
     name = "sql.watch"
     idle_seconds = EVENT_SECONDS
@@ -65,7 +65,7 @@ class Suspicions:
         self._told: dict[str, _Told] = {}
         self._period_began = clock.monotonic()
         self._events: dict[str, RecordEvent] = {}
-        """By user, what control does not have yet."""
+        """The event of each user that control does not have yet."""
         for technique in Technique:  # Prometheus sees no increase in a series that begins with its first finding
             _SEEN.add(0, technique=technique.value)
 

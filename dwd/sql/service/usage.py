@@ -44,7 +44,7 @@ class Charges:
 
 
 class Usage:
-    """One a node. As a worker it saves what has changed, so an idle node writes nothing."""
+    """Keeps the charges of one node. As a worker it saves what has changed, so an idle node writes nothing."""
 
     name = "sql.usage"
     idle_seconds = SAVE_SECONDS
@@ -54,7 +54,7 @@ class Usage:
         self._copy, self._clock = copy, clock
         self._run = secrets.token_hex(8)
         self._own: dict[str, Charges] = {}
-        """By day."""
+        """What this run has charged on each day."""
         self._unsaved: set[str] = set()
         self._trimmed_on = ""
         self._summed: object = None

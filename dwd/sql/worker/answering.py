@@ -67,7 +67,7 @@ def answer(query: Query, compiled: Compiled) -> None:
 def require_query(connection: duckdb.DuckDBPyConnection, text: str) -> None:
     """This backs up the guard: DuckDB only binds a query, but runs any other statement at once."""
     kinds = [statement.type for statement in connection.extract_statements(text)]
-    if kinds not in ([StatementType.SELECT], [StatementType.MULTI]):  # a PIVOT that finds its own columns is MULTI
+    if kinds != [StatementType.SELECT]:
         raise Failure.READ_ONLY.error("the statement is not a query")
 
 

@@ -32,7 +32,7 @@ from dwd.sql.core.frames import (
 )
 
 TEXT_CHARACTERS_MAX = 1500
-"""Of a message, a hint or an origin. DuckDB quotes whole values in its messages."""
+"""A message, a hint and an origin are cut to this length, because DuckDB quotes whole values in its messages."""
 _WHAT = {
     Kind.BATCH: "a row of the result",
     Kind.HEAD: "the list of the result's columns",

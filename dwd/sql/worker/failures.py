@@ -15,7 +15,7 @@ import pyarrow as pa
 
 from dwd.base.errors import DwError
 from dwd.base.units import format_bytes
-from dwd.sql.core.errors import CODES, Failure, position
+from dwd.sql.core.errors import CODES, Failure, out_of_memory, position
 from dwd.sql.core.statements import Limits
 from dwd.sql.worker.files.system import SCHEME
 
@@ -64,7 +64,7 @@ def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
     if isinstance(error, DwError) and error.code in CODES:
         return error, ""
     if isinstance(error, MemoryError):
-        return _out_of_memory(limits), ""
+        return out_of_memory(limits.memory_bytes), ""
     if isinstance(error, RecursionError):
         return Failure.TOO_COMPLEX.error("the query or its data is nested too deeply"), ""
     # An error in mid-result comes through Arrow, which keeps only its text.
@@ -102,7 +102,7 @@ def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
         space = format_bytes(limits.temporary_bytes)
         return Failure.TEMPORARY_SPACE.error(f"the query needs more than {space} of temporary space")
     if kind == "out of memory" or (kind == "invalid" and "bad_alloc" in text):
-        return _out_of_memory(limits)
+        return out_of_memory(limits.memory_bytes)
     if kind == "io" and "duckdb_temp_" in text:
         return Failure.TEMPORARY_SPACE.error("the node has no room for the query's temporary data")
     if kind in _LOCKED or "configuration has been locked" in text:
@@ -113,10 +113,6 @@ def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
     if failure is Failure.INVALID_QUERY:
         failure = next((finer for words, finer in _BY_WORDS if words.search(text)), failure)
     return None if failure is None else failure.error(_INTERNALS.sub("", text).replace(f"{SCHEME}://", "").strip())
-
-
-def _out_of_memory(limits: Limits) -> DwError:
-    return Failure.OUT_OF_MEMORY.error(f"the query needs more than {format_bytes(limits.memory_bytes)}")
 
 
 def _origin(error: Exception, kind: str) -> str:

@@ -23,7 +23,7 @@ from dwd.sql.worker.pipeline import serve_one_query
 
 
 class Template:
-    """`isolated` says that this process has left the network."""
+    """The template's own process. `isolated` says that this process has left the network."""
 
     def __init__(self, control: socket.socket, directory: Path, *, isolated: bool, low_priority: bool) -> None:
         self._control = control

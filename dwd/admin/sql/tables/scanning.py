@@ -10,6 +10,7 @@ from dwd.admin.context import AdminContext
 from dwd.admin.rpc.sql.ledger import ledger_rows
 from dwd.admin.sql.tables.events import event_rows
 from dwd.admin.sql.tables.rights import OF_TABLES, AskerGate, tables_of
+from dwd.base.errors import InvariantViolation
 from dwd.doors.seam import Seam
 from dwd.runtime.turns import in_turns
 from dwd.slo.ledger import Ledger
@@ -70,5 +71,7 @@ class SystemTables:
                 return metric_rows(context.history, context.clock, scan)
             case tables.SLO.name:
                 return slo_rows(Ledger(context.meta, context.clock))
-            case _:
+            case tables.LEDGER.name:
                 return ledger_rows(context, scan)
+            case _:
+                raise InvariantViolation(f"nothing makes the rows of the table {scan.table}")

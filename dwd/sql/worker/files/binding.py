@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dwd.base.sql_text import identifier
 from dwd.sql.core.catalogue import File
 from dwd.sql.core.errors import Failure
-from dwd.sql.core.formats import Format, format_of
+from dwd.sql.core.formats import Format, format_named, format_of
 from dwd.sql.guard.checked import Checked, Read
 from dwd.sql.worker.files.options import checked_options
 from dwd.sql.worker.query import Query
@@ -46,7 +46,7 @@ def _format(read: Read, files: Sequence[File]) -> Format:
     if not files:
         raise Failure.INVALID_READ.error("read() needs at least one pattern", position=read.position)
     if "format" in read.options:
-        said = next((one for one in Format if one == str(read.options["format"]).lower()), None)
+        said = format_named(str(read.options["format"]))
         if said is None:
             raise Failure.INVALID_READ.error("there is no such format", hint=_FORMAT_HINT, position=read.position)
         return said

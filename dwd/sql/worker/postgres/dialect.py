@@ -19,7 +19,7 @@ from dwd.sql.worker.postgres.rewriting import INFORMATION_SCHEMA, Rewriting
 from dwd.sql.worker.query import Query
 
 _RELATIONS = {tuple(name.replace(INFORMATION, f"{INFORMATION_SCHEMA}.").split(".")): name for name in COLUMNS}
-"""By the path that the edited text has for them."""
+"""The tables of the catalogue, by the path that the edited text has for them."""
 
 
 def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:

@@ -36,8 +36,9 @@ def test_duckdb_refuses_files_extensions_and_settings_when_the_grammar_is_bypass
 
 def test_only_one_query_is_given_to_duckdb_when_the_grammar_is_bypassed() -> None:
     with duckdb.connect() as connection:
-        require_query(connection, "pivot (select 1 a, 2 b) on a using sum(b)")
+        require_query(connection, "pivot (select 1 a, 2 b) on a in (1) using sum(b)")
         for text in (
+            "pivot (select 1 a, 2 b) on a using sum(b)",
             "attach ':memory:'",
             "copy (select 1) to 'spills/a'",
             "create secret (type http)",
