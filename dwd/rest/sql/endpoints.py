@@ -15,7 +15,7 @@ from dwd.rest.core.routing import Template
 from dwd.rest.exchange import Endpoint, Exchange
 from dwd.rest.sql.askers import token_asker
 from dwd.rest.sql.documents import SqlPage, SqlQuery
-from dwd.rest.sql.pages import KEPT_SECONDS, RESULT_BYTES_MAX, Pages
+from dwd.rest.sql.pages import AGE_SECONDS_MAX, KEPT_SECONDS, RESULT_BYTES_MAX, Pages
 from dwd.rest.sql.streams import streamed
 from dwd.sql.core.statements import Encoding
 from dwd.sql.ports import Queries
@@ -56,7 +56,8 @@ FETCH = Operation(
     path=Template("/api/v1/sql/pages/{cursor}"),
     tag="sql",
     summary="Fetch the next page of a result",
-    description=f"The node that ran the query keeps its result for {format_duration(KEPT_SECONDS)} after each fetch.",
+    description=f"The node that ran the query keeps its result for {format_duration(KEPT_SECONDS)} after each fetch, "
+    f"and for {format_duration(AGE_SECONDS_MAX)} at most.",
     parameters=(path_parameter("cursor", "From the page before.", "5f0c9a7d3e1b2c4d6e8f0a1b-18000"),),
     answers={200: Answer("The page.", json_content(SqlPage))},
     roles=roles_for(Need.LOOK),

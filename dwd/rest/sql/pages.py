@@ -30,6 +30,8 @@ USER_KEPT_MAX = 4
 """A user's further result takes the place of the one that they used longest ago."""
 KEPT_SECONDS = 300.0
 """A result stays this long after each fetch."""
+AGE_SECONDS_MAX = 900.0
+"""Its pages are not judged again, so fetching must not keep it without end. HIPAA's logoff comes as late."""
 _STREAM = "add LIMIT, or ask for a stream with `Accept: application/x-ndjson`"
 
 
@@ -41,6 +43,8 @@ class _Result:
     summary: SqlSummary
     lines: bytearray
     page_rows: int
+    made_at: float
+    """By the clock of the event loop."""
     timer: asyncio.TimerHandle | None = None
     fetched: bool = False
     """Its last page has left, so it stays only while there is room."""
@@ -72,6 +76,7 @@ class Pages:
             summary=summary_of(part, request.id),
             lines=lines,
             page_rows=page_rows,
+            made_at=asyncio.get_running_loop().time(),
         )
         name = secrets.token_hex(12)
         page = _page(name, result, 0)
@@ -110,7 +115,9 @@ class Pages:
 
     def _keep(self, name: str, result: _Result) -> None:
         self._kept[name] = result
-        result.timer = asyncio.get_running_loop().call_later(self._kept_seconds, self._drop, name)
+        loop = asyncio.get_running_loop()
+        until = min(loop.time() + self._kept_seconds, result.made_at + AGE_SECONDS_MAX)
+        result.timer = loop.call_at(until, self._drop, name)
 
     def _drop(self, name: str) -> None:
         if (timer := self._kept.pop(name).timer) is not None:

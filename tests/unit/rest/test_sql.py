@@ -97,6 +97,12 @@ async def test_cursor_expires() -> None:
         assert (await api.page(await api.cursor())).code == "sql.no_such_cursor"
 
 
+async def test_fetching_does_not_keep_a_result_for_ever(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+    cursor = await api.cursor()
+    monkeypatch.setattr(pages, "AGE_SECONDS_MAX", 0)
+    assert [(await api.page(cursor)).status for _ in range(2)] == [200, 404]
+
+
 async def test_results_are_bounded_and_nobody_loses_one_to_another_user(
     api: Api, monkeypatch: pytest.MonkeyPatch
 ) -> None:
