@@ -42,7 +42,10 @@ class Conditions:
             return either(parts) if (node["type"] == "CONJUNCTION_OR") != negated else reduce(both, parts)
         if node["class"] == "BETWEEN":
             ends = ((_AT_LEAST, node["lower"]), (_AT_MOST, node["upper"]))
-            parts = [_filter(self._compared(node["input"], how, end), negated=negated) for how, end in ends]
+            tests = [self._compared(node["input"], how, end) for how, end in ends]
+            if None in tests and self._text_column(node["input"]):  # the collation of one end holds for both
+                return EVERY_ROW
+            parts = [_filter(test, negated=negated) for test in tests]
             return either(parts) if negated else both(*parts)
         return _filter(self.test(node), negated=negated)
 
