@@ -156,6 +156,8 @@ def hold_to_the_whole_table(database: duckdb.DuckDBPyConnection, text: str) -> N
 @example(text="SELECT sequence FROM audit WHERE bucket = 'a' OR detail = '1'")
 @example(text="SELECT sequence FROM audit, (SELECT DATE '2000-01-01' AS current_date) WHERE time > current_date")
 @example(text="SELECT sequence FROM audit WHERE bucket BETWEEN 'a' AND 'b' COLLATE nocase")
+@example(text="SELECT sequence FROM audit ORDER BY COLUMNS(* EXCLUDE (sequence)) DESC LIMIT 1")
+@example(text="SELECT list(who ORDER BY COLUMNS(*)), list(who ORDER BY ALL) FROM audit")
 def test_pushdown_changes_no_result(database: duckdb.DuckDBPyConnection, text: str) -> None:
     hold_to_the_whole_table(database, text)
 

@@ -28,6 +28,7 @@ _PLAIN_JOINS = frozenset({"REGULAR", "CROSS"})
 _SHOWS_RIGHT = frozenset({"INNER", "LEFT", "RIGHT", "FULL", "OUTER"})
 _DROPS_RIGHT = frozenset({"INNER", "LEFT", "SEMI", "ANTI"})
 """A row of the right table for which ON is never true plays no part in these joins."""
+_ALL = {"class": "STAR", "type": "STAR", "columns": True}
 _BUCKET = Column(name="bucket", type=TEXT)
 
 
@@ -133,15 +134,15 @@ def _needs_every_column(use: _Use, tree: Node) -> bool:
         node = waiting.pop()
         if node.get("class") in {"STAR", "POSITIONAL_REFERENCE"} and "relation_name" not in node:
             return True
-        if not (node is not use.select and node.get("type") == _SELECT) and not _orders_by_all(node):
+        if not (node is not use.select and node.get("type") == _SELECT) and not _orders_by_all(use.select, node):
             waiting += (child for _, child in children(node))
     return False
 
 
-def _orders_by_all(node: Node) -> bool:
-    """ORDER BY ALL is parsed as a star, and means the columns of the result."""
-    expression = node.get("expression", {}) if "null_order" in node else {}
-    return expression.get("class") == "STAR" and "columns" in expression and "expr" not in expression
+def _orders_by_all(select: Node, node: Node) -> bool:
+    """The ORDER BY ALL of a SELECT is parsed as a star, and means the columns of the result."""
+    orders = (order for modifier in select.get("modifiers", ()) for order in modifier.get("orders", ()))
+    return node.get("expression") == _ALL and any(order is node for order in orders)
 
 
 def _named_buckets(tree: Node, constants: Constants) -> tuple[str, ...]:
