@@ -98,6 +98,7 @@ def test_a_bucket_under_hipaa_gives_to_sql_only_what_it_gives_to_s3(make_cluster
     dwctl("compliance", "grant", "add", "jane", "--bucket", "phi", "--role", "reader", "--purpose", "treatment").good()
     until("the grant holds", lambda: ask(secure, "from charts where illness = 'measles'") == [["measles"]])
     assert told(doors["grpc"], doors["rest"], plain) == {}
+    assert "sslmode" in str(ask(plain, "from charts"))
     assert state_of(ask(replace(secure, options="options=-cdwd.purpose=marketing"), "from charts")) == "42501"
 
     def trail() -> str:

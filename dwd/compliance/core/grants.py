@@ -134,7 +134,8 @@ def choose(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequen
     if covering:
         said = f"has no grant for the purpose {need.purpose[:32]!r} here" if need.purpose else "must state a purpose"
         purposes = first_few(sorted({one.purpose.value for one in covering}))
-        hint = f"send one of {purposes} in the header x-dwd-purpose, or use a key that was assigned for it"
+        where = "in the header x-dwd-purpose (psql: SET dwd.purpose; dwctl sql: --purpose)"
+        hint = f"send one of {purposes} {where}, or use a key that was assigned for it"
         raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} {said}", hint=hint)
     ask = f"an admin gives one: `dwctl compliance grant add {need.person} --bucket {need.bucket} ...`"
     if held:
