@@ -43,6 +43,20 @@ class Channel:
     def hung_up(self) -> bool:
         return has_hung_up(self._socket)
 
+    @property
+    def silent(self) -> bool:
+        """Nothing waits to be read, and the other end is open."""
+        return not _polled(self._socket, select.POLLIN)
+
+    async def readable(self) -> None:
+        """Waits until the channel is no longer silent. It takes nothing, so a cancelled wait loses nothing."""
+        loop, descriptor, stirred = asyncio.get_running_loop(), self._socket.fileno(), asyncio.Event()
+        loop.add_reader(descriptor, stirred.set)
+        try:
+            await stirred.wait()
+        finally:
+            loop.remove_reader(descriptor)
+
     async def receive(self, sizes: Mapping[Kind, int]) -> Frame:
         """Returns a frame of one of the kinds in `sizes`, and of at most its size. Raises HungUp."""
         await asyncio.sleep(0)  # a worker that never pauses must not keep the event loop
@@ -83,8 +97,12 @@ class Channel:
 
 def has_hung_up(end: socket.socket) -> bool:
     """Tells whether the other end is closed, without reading what it has sent."""
+    return _polled(end, select.POLLHUP)
+
+
+def _polled(end: socket.socket, event: int) -> bool:
     poll = select.poll()
-    poll.register(end, select.POLLHUP)
+    poll.register(end, event)
     return bool(poll.poll(0))
 
 

@@ -44,6 +44,8 @@ class Execution:
 
     def __init__(self, worker: Worker, order: Order, supply: Supply, clock: Clock, kill: Callable[[], None]) -> None:
         self.ready: Ready | None = None
+        self.engaged = False
+        """Until this is set, the worker is untouched. It is then not killed, and may serve another query."""
         self._worker = worker
         self._order = order
         self._supply = supply
@@ -75,7 +77,8 @@ class Execution:
     def end(self, outcome: Summary | BaseException) -> None:
         if not self._over:
             self._over = True
-            self._kill()
+            if self.engaged:
+                self._kill()
             self._parts.put_nowait(outcome)
 
     async def close(self) -> None:
@@ -84,6 +87,10 @@ class Execution:
         await self._supply.close()
 
     async def _converse(self, judge: Judge) -> None:
+        await self._worker.line.readable()
+        if self._over:
+            return
+        self.engaged = True
         self.ready = message(Ready, (await self._next(Kind.READY)).payload)
         if self._order.limits.sandbox_required and _HIDE_FILES.isdisjoint(self.ready.protections):
             raise Failure.NO_SANDBOX.error("this node runs no queries, because it cannot keep them from its own files")

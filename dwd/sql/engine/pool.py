@@ -1,11 +1,13 @@
 """The `Engine` of a node. Every query gets a fresh process, and one is kept ready for the next (ADR 0124).
 
-Invariant: a node that runs no queries has no process for them, and no timer.
+Invariants: a node that runs no queries has no process for them, and no timer. A worker is used up only once it is
+ready, so queries that are given up at once cannot order workers faster than the template makes them.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from dataclasses import replace
@@ -26,6 +28,8 @@ from dwd.sql.engine.template import Template, Worker
 from dwd.sql.ports import Sources
 
 IDLE_SECONDS = 300.0
+START_SECONDS = 30.0
+"""A template that has not made a worker in this time hangs, and is replaced."""
 
 _log = structlog.get_logger("dwd.sql")
 
@@ -46,7 +50,7 @@ class WorkerPool:
         self._low_priority = low_priority
         self._idle_seconds = idle_seconds
         self._template: Template | None = None
-        self._spare: Worker | None = None
+        self._spares: deque[Worker] = deque()
         self._runs: set[Execution] = set()
         self._idle: asyncio.TimerHandle | None = None
         self._retiring: set[asyncio.Task[None]] = set()
@@ -66,12 +70,12 @@ class WorkerPool:
         async with AsyncExitStack() as stack:
             stack.callback(self._rest)
             template, worker = self._take()
-            stack.callback(template.discard, worker)
             run = Execution(
                 worker, order, Supply(sources, limits.scanned_bytes), self._clock, partial(template.end, worker)
             )
             self._runs.add(run)
             stack.callback(self._forget, run)
+            stack.callback(self._give_back, template, worker, run)
             stack.push_async_callback(run.close)
             run.start(judge)
             yield await stack.enter_async_context(aclosing(run.parts()))
@@ -91,21 +95,30 @@ class WorkerPool:
             raise stopping()
         if self._idle is not None:
             self._idle.cancel()
-        if self._template is not None and not self._template.alive:
+        now = self._clock.monotonic()
+        hangs = any(spare.line.silent and now - spare.ordered_at >= START_SECONDS for spare in self._spares)
+        if hangs:
+            _log.warning("the process that starts those of queries hangs, and is replaced")
+        if self._template is not None and (hangs or not self._template.alive):
             self._retire()
         try:
             template = self._template = self._template or Template(self._directory, low_priority=self._low_priority)
-            worker, self._spare = self._spare, None
-            if worker is not None and worker.line.hung_up:
-                template.discard(worker)
-                worker = None
-            worker = worker or template.fork()
+            while self._spares and self._spares[0].line.hung_up:
+                template.discard(self._spares.popleft())
+            worker = self._spares.popleft() if self._spares else template.fork(now)
         except OSError as error:
             _log.error("no process for a query can be started", reason=error.strerror)
             raise not_started() from None
-        with suppress(OSError):  # the next query forks for itself, and reports it
-            self._spare = template.fork()
+        if not self._spares:
+            with suppress(OSError):  # the next query forks for itself, and reports it
+                self._spares.append(template.fork(now))
         return template, worker
+
+    def _give_back(self, template: Template, worker: Worker, run: Execution) -> None:
+        if run.engaged or template is not self._template:
+            template.discard(worker)
+        else:
+            self._spares.appendleft(worker)
 
     def _forget(self, run: Execution) -> None:
         self._runs.remove(run)
@@ -125,12 +138,11 @@ class WorkerPool:
     def _retire(self) -> None:
         if self._idle is not None:
             self._idle.cancel()
-        template, spare = self._template, self._spare
-        self._template = self._spare = None
+        template, self._template = self._template, None
         if template is None:
             return
-        if spare is not None:
-            template.discard(spare)
+        while self._spares:
+            template.discard(self._spares.pop())
         template.hang_up()
         closing = self._tasks.spawn(template.close(), name="retire")
         self._retiring.add(closing)

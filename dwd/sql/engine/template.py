@@ -33,6 +33,7 @@ class Worker:
     number: int
     line: Channel
     lanes: tuple[Channel, ...]
+    ordered_at: float
 
 
 class Template:
@@ -57,7 +58,7 @@ class Template:
     def alive(self) -> bool:
         return not has_hung_up(self._control)
 
-    def fork(self) -> Worker:
+    def fork(self, now: float) -> Worker:
         """Orders a worker. Its line says READY once it is there. Raises OSError."""
         number = next(self._numbers)
         with ExitStack() as theirs, ExitStack() as failing:
@@ -69,7 +70,7 @@ class Template:
                 channels.append(Channel(own))
             socket.send_fds(self._control, [COMMAND.pack(True, number)], descriptors)
             failing.pop_all()
-        return Worker(number=number, line=channels[0], lanes=tuple(channels[1:]))
+        return Worker(number=number, line=channels[0], lanes=tuple(channels[1:]), ordered_at=now)
 
     def end(self, worker: Worker) -> None:
         """Has the worker killed and its temporary files removed. It may be called again."""

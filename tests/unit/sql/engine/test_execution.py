@@ -44,7 +44,7 @@ class Played:
         order = Order(statement=Statement(text=""), catalogue=Catalogue(), limits=LIMITS)
         supply = Supply(sources_of(self.files, self), LIMITS.scanned_bytes)
         self.run = Execution(
-            Worker(number=1, line=line, lanes=tuple(lanes)), order, supply, self.clock, self.killed.set
+            Worker(number=1, line=line, lanes=tuple(lanes), ordered_at=0.0), order, supply, self.clock, self.killed.set
         )
         self.run.start(self.judge)
 

@@ -22,7 +22,8 @@ from dwd.sql.core.answers import Head, Part, Progress
 from dwd.sql.core.frames import Protection
 from dwd.sql.core.statements import Limits, Statement
 from dwd.sql.engine import template
-from dwd.sql.engine.pool import WorkerPool
+from dwd.sql.engine.pool import START_SECONDS, WorkerPool
+from tests.twins.manual_clock import ManualClock
 from tests.twins.sql_worker import PATIENT, Sql, collect, sources_of
 
 ENDLESS = "select sum(a.range + b.range) from range(1000000000) a, range(1000000) b"
@@ -123,6 +124,39 @@ def test_no_process_runs_two_queries(sql: Sql) -> None:
             return process
 
     assert sql.runner.run(process_of_a_query()) != sql.runner.run(process_of_a_query())
+
+
+def test_queries_that_are_given_up_at_once_do_not_overrun_the_template(sql: Sql) -> None:
+    async def story() -> None:
+        async with running(sql.pool):
+            assert (found := sql.pool._template) is not None
+            found._process.send_signal(signal.SIGSTOP)  # it is as slow as can be
+            try:
+                for _ in range(300):
+                    async with sql.pool.run(ONE, sources_of(), PATIENT, judge=lambda _: None):
+                        await asyncio.sleep(0)
+            finally:
+                found._process.send_signal(signal.SIGCONT)
+            assert (await collect(sql.pool, ONE)).rows == [[1]]
+            assert sql.pool._template is found, "the query of another user was killed with it"
+
+    sql.runner.run(story())
+
+
+@pytest.mark.campaign
+async def test_a_template_that_hangs_is_replaced(tmp_path: Path) -> None:
+    clock = ManualClock()
+    pool = WorkerPool(tmp_path, clock, low_priority=False)
+    try:
+        async with pool.run(ONE, sources_of(), PATIENT, judge=lambda _: None):
+            assert pool._template is not None
+            process = pool._template._process
+            process.send_signal(signal.SIGSTOP)
+        clock.advance(START_SECONDS)
+        assert (await asyncio.wait_for(collect(pool, ONE), 60)).rows == [[1]]
+        await until(lambda: process.poll() is not None)
+    finally:
+        await pool.close()
 
 
 async def test_an_idle_pool_ends_its_processes_and_removes_what_a_crash_left(tmp_path: Path) -> None:
