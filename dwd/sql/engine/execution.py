@@ -43,6 +43,7 @@ class Execution:
     """Talks to one worker until its query has ended. `kill` ends the worker's process."""
 
     def __init__(self, worker: Worker, order: Order, supply: Supply, clock: Clock, kill: Callable[[], None]) -> None:
+        self.limits = order.limits
         self.ready: Ready | None = None
         self.engaged = False
         """Until this is set, the worker is untouched. It is then not killed, and may serve another query."""
@@ -100,7 +101,7 @@ class Execution:
         for lane in self._worker.lanes:
             _ = self._tasks.spawn(self._supply.serve(lane), name="lane")
         self._parts.put_nowait(message(Head, (await self._next(Kind.HEAD)).payload))
-        rows, rows_max = 0, self._order.limits.rows
+        rows, rows_max = 0, self.limits.rows
         while (frame := await self._next(Kind.BATCH, Kind.DONE)).kind is Kind.BATCH:
             rows += frame.number
             if rows > rows_max:
@@ -130,7 +131,7 @@ class Execution:
         return Failure.WORKER_LOST.error("the process of the query ended unexpectedly")
 
     async def _watch(self) -> None:
-        limits, told = self._order.limits, self._began
+        limits, told = self.limits, self._began
         while not self._over:
             now = self._clock.monotonic()
             if now - self._began >= limits.seconds:

@@ -7,6 +7,7 @@ ready, so queries that are given up at once cannot order workers faster than the
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
@@ -17,6 +18,7 @@ from pathlib import Path
 import structlog
 
 from dwd.base.clock import Clock
+from dwd.base.units import GIB
 from dwd.runtime.tasks import Tasks
 from dwd.sql.core.answers import Part
 from dwd.sql.core.errors import stopping
@@ -30,6 +32,8 @@ from dwd.sql.ports import Sources
 IDLE_SECONDS = 300.0
 START_SECONDS = 30.0
 """A template that has not made a worker in this time hangs, and is replaced."""
+KEPT_FREE_BYTES = 2 * GIB
+"""Spills leave this much of their disk free, because it also holds the node's metadata."""
 
 _log = structlog.get_logger("dwd.sql")
 
@@ -65,7 +69,11 @@ class WorkerPool:
         order = Order(
             statement=replace(statement, parameters=dict(statement.parameters)),
             catalogue=sources.catalogue,
-            limits=replace(limits, seconds=limits.seconds_for(statement)),
+            limits=replace(
+                limits,
+                seconds=limits.seconds_for(statement),
+                temporary_bytes=min(limits.temporary_bytes, self._room_to_spill()),
+            ),
         )
         async with AsyncExitStack() as stack:
             stack.callback(self._rest)
@@ -89,6 +97,14 @@ class WorkerPool:
         if self._retiring:
             await asyncio.wait(self._retiring)
         await self._tasks.close()
+
+    def _room_to_spill(self) -> int:
+        """Returns what the disk can spare if every query that runs still spills all that it may."""
+        promised = sum(run.limits.temporary_bytes for run in self._runs)
+        for directory in (self._directory, self._directory.parent):  # the first template makes the directory
+            with suppress(OSError):
+                return max(0, shutil.disk_usage(directory).free - KEPT_FREE_BYTES - promised)
+        return 0
 
     def _take(self) -> tuple[Template, Worker]:
         if self._closed:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -22,7 +24,7 @@ from dwd.sql.core.answers import Head, Part, Progress
 from dwd.sql.core.frames import Protection
 from dwd.sql.core.statements import Limits, Statement
 from dwd.sql.engine import template
-from dwd.sql.engine.pool import START_SECONDS, WorkerPool
+from dwd.sql.engine.pool import KEPT_FREE_BYTES, START_SECONDS, WorkerPool
 from tests.twins.manual_clock import ManualClock
 from tests.twins.sql_worker import PATIENT, Sql, collect, sources_of
 
@@ -94,6 +96,26 @@ def test_a_query_spills_within_its_temporary_space_and_leaves_no_file(sql: Sql) 
     assert sql.run(SPILLING, limits=SMALL).rows == [[1_000_000]]
     assert code_of(sql, SPILLING, replace(SMALL, temporary_bytes=MIB)) == "sql.temporary_space"
     sql.runner.run(until(lambda: not any(files for _, _, files in os.walk(sql.directory))))
+
+
+def test_queries_together_may_spill_only_what_the_disk_can_spare(sql: Sql, monkeypatch: pytest.MonkeyPatch) -> None:
+    free = KEPT_FREE_BYTES + PATIENT.temporary_bytes + MIB
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=free))
+
+    async def story() -> None:
+        async with AsyncExitStack() as stack:
+            for _ in range(3):
+                await stack.enter_async_context(sql.pool.run(ONE, sources_of(), PATIENT, judge=lambda _: None))
+            assert sorted(run.limits.temporary_bytes for run in sql.pool._runs) == [0, MIB, PATIENT.temporary_bytes]
+
+    sql.runner.run(story())
+
+
+@pytest.mark.campaign
+def test_a_query_spills_nothing_when_the_disk_is_nearly_full(sql: Sql, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=KEPT_FREE_BYTES - 1))
+    assert code_of(sql, SPILLING, SMALL) == "sql.temporary_space"
+    assert sql.run("select 1").rows == [[1]]
 
 
 def test_a_killed_worker_fails_its_query_and_no_other(sql: Sql) -> None:
