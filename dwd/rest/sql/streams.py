@@ -6,16 +6,21 @@ ends in the middle of a message, and its connection is broken.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator
 
 from dwd.base.arrow_streams import BROKEN_END
 from dwd.base.errors import DwError
+from dwd.base.units import MIB
 from dwd.rest.core.problems import encode, problem_of
 from dwd.rest.exchange import Exchange
 from dwd.rest.sql.documents import columns_of, summary_of
 from dwd.runtime.files import Buffer
 from dwd.sql.core.answers import Batch, Head, Progress
 from dwd.sql.ports import Answer
+
+PIECE_BYTES = MIB
+"""So much is encrypted and written in one turn of the event loop. A single row can be far larger."""
 
 
 async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncGenerator[Buffer, None]:
@@ -33,7 +38,9 @@ async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncG
                     yield b""
                     yield opening
                 if isinstance(part, Batch):
-                    yield part.data
+                    for start in range(0, len(part.data), PIECE_BYTES):
+                        yield part.data[start : start + PIECE_BYTES]
+                        await asyncio.sleep(0)
                 elif not arrow:
                     yield _line("summary", summary_of(part, exchange.request_id).model_dump())
     except DwError as error:

@@ -16,10 +16,11 @@ import pytest
 from dwd.access.token_scopes import Need
 from dwd.base.errors import PermissionDenied, Unavailable
 from dwd.base.units import MIB
+from dwd.gateway import sending
 from dwd.meta.core.control.api_token_rows import TokenRole
 from dwd.meta.core.control.rows import Standing
 from dwd.rest.authentication import Authenticator
-from dwd.rest.sql import pages
+from dwd.rest.sql import pages, streams
 from dwd.rest.sql.endpoints import ARROW, NDJSON, sql_endpoints
 from dwd.sql.core.errors import Failure
 from dwd.sql.service import queries
@@ -126,6 +127,18 @@ async def test_lines_end_in_a_summary(api: Api) -> None:
         5,
         5,
     )
+
+
+async def test_large_row_is_written_in_pieces(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+    row, sizes, write_span = b'["%s"]\n' % (b"x" * 3 * streams.PIECE_BYTES), [0], sending._write_span
+
+    async def measured(request: Any, answer: Any, span: list[Any], *more: Any) -> None:
+        sizes.extend(map(len, span))
+        await write_span(request, answer, span, *more)
+
+    monkeypatch.setattr(sending, "_write_span", measured)
+    assert row in (await api.post(api.node.script("large", batches=(row,)), NDJSON)).body
+    assert max(sizes) == streams.PIECE_BYTES
 
 
 async def test_error_after_rows_never_looks_like_a_result(api: Api) -> None:
