@@ -3,7 +3,7 @@
 Each failure adds to a score of its user and of its address, and scores fall with time. Above the allowed score,
 queries start one at a time, and the pause between them doubles with each further failure.
 
-Invariants: an address delays only users who have failed lately themselves, so nobody suffers for a neighbour.
+Invariants: an address delays only users whose own score is above TYPOS, so a typo costs nothing beside an attacker.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ FORGIVEN_SECONDS = 10.0
 """A score falls by one in this time."""
 ADDRESS_TIMES = 3
 """An address is allowed this many times the failures of a user."""
+TYPOS = 3
 PAUSE_SECONDS_MIN = 0.1
 PAUSE_SECONDS_MAX = 10.0
 EXCESS_MAX = 30
@@ -56,7 +57,7 @@ class Penalties:
 
     def delay(self, user: str, address: str, now: float, *, allowed: int) -> float:
         """Returns how long a query must wait. Up to PAUSE_SECONDS_MAX, that start is then taken."""
-        if user not in self._scores or not self._scores[user].value(now):
+        if user not in self._scores or self._scores[user].value(now) <= min(TYPOS, allowed):
             return 0.0
         scores = [(self._scores[name], free) for name, free in _names(user, address, allowed) if name in self._scores]
         excesses = [(score, excess) for score, free in scores if (excess := score.value(now) - free) > 0]

@@ -41,6 +41,7 @@ from dwd.sql.service.settings import WatchAnswer
 from dwd.sql.service.shapes import shape_of
 from dwd.sql.service.slots import Slots
 from dwd.sql.service.suspicions import Suspicions
+from dwd.sql.service.unsent import UnsentRows
 from dwd.sql.service.usage import Usage
 
 ACTION = "sql:Query"
@@ -77,7 +78,7 @@ class QueryService:
         self._seam, self._suspicions, self._tasks, self._clock = seam, suspicions, tasks, clock
         self.usage = usage
         self._slots = Slots(lambda: (settings.SLOTS.of(stored(), node=node), settings.USER_SLOTS.of(stored())))
-        self._penalties = Penalties()
+        self._penalties, self._unsent = Penalties(), UnsentRows()
         self._open: dict[OpenQuery, asyncio.Task[None]] = {}
         self.history: deque[Entry] = deque(maxlen=HISTORY_MAX)
         """The queries that have ended last."""
@@ -96,7 +97,7 @@ class QueryService:
         run = OpenQuery(replace(asker, request=request), statement, entry, self._clock.monotonic())
         task = self._open[run] = self._tasks.spawn(self._carry_out(run), name="query")
         try:
-            async with aclosing(run.parts()) as parts:
+            async with aclosing(self._unsent.parts_of(run)) as parts:
                 yield parts
         finally:
             if not task.done():

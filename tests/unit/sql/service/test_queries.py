@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine
+from contextlib import AsyncExitStack
 from typing import Any
 
 import pytest
@@ -18,6 +19,7 @@ from dwd.monitor.core.detectors import Detector
 from dwd.monitor.core.lockouts import Allowance
 from dwd.sql.core.findings import Finding, Technique
 from dwd.sql.core.statements import Mode, Statement
+from dwd.sql.service import unsent
 from dwd.sql.service.suspicions import PERIOD_SECONDS, USERS_MAX
 from dwd.sql.service.usage import DAYS_KEPT, Charge
 from tests.twins.sql_service import Node
@@ -135,6 +137,27 @@ def test_query_gives_up_its_worker_while_its_client_does_not_read(
     play()
 
 
+def test_rows_that_clients_do_not_take_are_bounded_after_their_queries_have_ended(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    for name, size in {"SMALL_BYTES": 4, "USER_BYTES_MAX": 20, "BYTES_MAX": 30}.items():
+        monkeypatch.setattr(unsent, name, size)
+
+    @on_a_node
+    async def play(node: Node) -> None:
+        large = node.script("large", batches=(b"[1234567]\n",))
+        async with AsyncExitStack() as stack:
+            for user, code in (("ann", "done"), ("ann", "sql.busy"), ("bob", "sql.busy")):
+                parts = await stack.enter_async_context(node.queries.run(node.asker(user), Statement(text=large)))
+                _ = await anext(parts), await anext(parts)
+                assert await node.ask(large, user) == code
+            assert node.queries.history[-1].code == "sql.busy"
+            assert await node.ask(user="bob") == "done"
+        assert await node.ask(large) == "done"
+
+    play()
+
+
 @on_a_node
 async def test_revoked_user_gets_no_query_started(node: Node) -> None:
     node.revoked.add("ann")
@@ -229,9 +252,10 @@ async def test_typos_cost_nothing_and_probing_is_delayed_more_and_more(node: Nod
 @on_a_node
 async def test_address_is_delayed_when_it_spreads_its_failures_over_users(node: Node) -> None:
     typo = node.script("selct", parses=False)
-    for number in range(65):
+    for number in (1, 1, 1, *range(62)):
         await node.ask(typo, f"u{number}")
     assert await timed(node.ask(user="bob")) == ("done", 0), "a neighbour who has not failed"
+    assert await timed(node.ask(user="u2")) == ("done", 0), "a neighbour who has made a typo"
     assert (await timed(node.ask(user="u1")))[1] > 1
     assert await timed(node.ask(user="u1", address="10.0.0.2")) == ("done", 0)
 
