@@ -29,9 +29,8 @@ async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncG
     try:
         async with answer as parts:
             async for part in parts:
-                if isinstance(part, Head) and not arrow:
-                    opening = _line("columns", [column.model_dump() for column in columns_of(part)])
                 if isinstance(part, Head | Progress):
+                    opening += b"" if arrow else _opening(part)
                     continue
                 if not begun:
                     begun = True
@@ -51,6 +50,10 @@ async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncG
             raise DwError(error.code, "the query failed") from None  # this is logged, and a message may quote data
         problem = problem_of(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
         yield _line("error", problem.model_dump())
+
+
+def _opening(part: Head | Progress) -> bytes:
+    return _line("columns", [column.model_dump() for column in columns_of(part)]) if isinstance(part, Head) else b""
 
 
 def _line(name: str, document: object) -> bytes:

@@ -151,7 +151,8 @@ def test_no_process_runs_two_queries(sql: Sql) -> None:
 def test_queries_that_are_given_up_at_once_do_not_overrun_the_template(sql: Sql) -> None:
     async def story() -> None:
         async with running(sql.pool):
-            assert (found := sql.pool._template) is not None
+            found = sql.pool._template
+            assert found is not None
             found._process.send_signal(signal.SIGSTOP)  # it is as slow as can be
             try:
                 for _ in range(300):
