@@ -48,7 +48,7 @@ def _choice(name: str, default: str, description: str, accepts: str, *, reported
 _ALL = (
     _choice("application_name", "", "The name that the client gives itself.", ".*", reported=True),
     _fact("bytea_output", "hex", "Bytes are written in hex.", "hex"),
-    _fact("client_encoding", "UTF8", "Text is sent as UTF8.", "utf-?8|unicode|sql_ascii", reported=True),
+    _fact("client_encoding", "UTF8", "Text is sent as UTF8.", "'?utf-?8'?|unicode|sql_ascii", reported=True),
     _choice("client_min_messages", "notice", "It has no effect.", r"debug\d?|log|notice|warning|error"),
     _fact("DateStyle", "ISO, MDY", "Dates are written as ISO 8601 says.", r"iso(, ?(mdy|dmy|ymd))?", reported=True),
     _fact("default_transaction_isolation", "read committed", "Each query sees its own moment.", "read (un)?committed"),

@@ -285,3 +285,7 @@ def test_any_order_and_any_cut_of_messages_leaves_a_usable_session(messages: lis
 def test_any_bytes_are_a_value_or_an_error_of_the_client(oid: int, binary: bool, raw: bytes) -> None:
     answer = Client()(parse("rows 0", oids=[oid]), bind(values=[raw], binary=binary))
     assert answer in {"1 2", "1 E(22P02)", "1 E(22021)", "1 E(08P01)", "1 E(54000)"}
+
+
+def test_encoding_may_stand_in_quotes_as_asyncpg_sends_it() -> None:
+    assert at_startup({"database": "dwd", "client_encoding": "'utf-8'"}) == DEFAULTS
