@@ -128,6 +128,8 @@ class Output:
             console=self.messages(),
             disable=self.as_json or not sys.stderr.isatty(),
             transient=True,
+            # rich would send all that is printed meanwhile to stderr, and a file or a pipe would lack it.
+            redirect_stdout=sys.stdout.isatty(),
         )
 
     def note(self, text: str) -> None:

@@ -90,9 +90,12 @@ def staged(folder: Path) -> Iterator[None]:
         yield
 
 
-def play(words: Sequence[str], node: SampleNode, *, columns: int = 0) -> Played:
-    """Runs one line inside `staged`. Standard output is a terminal if it has `columns`. Raises Waited."""
-    out, err, code = Stream(terminal=bool(columns)), Stream(terminal=False), 0
+def play(words: Sequence[str], node: SampleNode, *, columns: int = 0, watched: bool = False) -> Played:
+    """Runs one line inside `staged`. Raises Waited.
+
+    Standard output is a terminal if it has `columns`, and standard error is one if it is `watched`.
+    """
+    out, err, code = Stream(terminal=bool(columns)), Stream(terminal=watched), 0
     found = tree.find(root(), words)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("dwctl.client.connect", lambda cluster: nullcontext(AdminClient(node, "sample", cluster)))

@@ -87,6 +87,13 @@ def test_json_is_one_document_with_every_digit(columns: int) -> None:
     assert json.loads(ask("--json", replies=[HEAD, SUMMARY]).out)["rows"] == []
 
 
+def test_rows_reach_their_file_when_a_terminal_shows_progress() -> None:
+    rows = {"rows": {"data": b'["a",1]\n' * results.TABLE_ROWS_MAX}}
+    replies = [HEAD, {"progress": {"fraction": 0.5}}, rows, SUMMARY]
+    ran = play(["sql", "query", "x"], SampleNode(given={"RunQuery": replies}), watched=True)
+    assert (ran.out.count("a\t1\n"), "50%" in ran.err) == (results.TABLE_ROWS_MAX, True)
+
+
 def test_result_without_a_summary_fails_and_is_not_well_formed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(results, "TABLE_ROWS_MAX", 1)
     as_json, as_csv, as_table = (ask(*words, replies=WHOLE[:-1]) for words in (["--json"], ["--output", "csv"], []))
