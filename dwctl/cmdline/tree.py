@@ -70,6 +70,8 @@ def spelled_out(words: Sequence[str]) -> Sequence[str]:
     noun, first = [*words, "", ""][:2]
     if noun not in IMPLIED or first in {"--help", "-h"} or re.fullmatch(r"[a-z][a-z|-]*", first):
         return words
+    if re.match(r"--[^=\n]*\n", first):  # it begins with a comment, and is no option
+        return [noun, IMPLIED[noun], *words[2:], "--", first]
     return [noun, IMPLIED[noun], *words[1:]]
 
 

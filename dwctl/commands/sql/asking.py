@@ -114,7 +114,7 @@ class _Bar:
 
 def for_people(error: DwError, text: str) -> DwError:
     """Returns the error with the line that it is about. A message may quote data, which must not steer the terminal."""
-    lines = [escaped(line) for line in error.message.splitlines()]
+    lines = [escaped(line.replace("\t", "  ")) for line in error.message.splitlines()]
     position = error.fields.get("position")
     if isinstance(position, int) and 0 < position <= len(text) + 1:
         lines += _pointed_at(text, position - 1, width_of(sys.stderr))

@@ -66,7 +66,7 @@ class Failure(Enum):
     CANCELLED = ("57014", InvalidArgument, "")
     OUT_OF_MEMORY = ("53200", InvalidArgument, "read fewer columns or rows, or ask an admin for more memory")
     TEMPORARY_SPACE = ("53100", InvalidArgument, "sort or join fewer rows, or ask an admin for more space")
-    TOO_MANY_ROWS = ("54000", InvalidArgument, "add LIMIT, or aggregate")
+    TOO_MANY_ROWS = ("54000", InvalidArgument, "add LIMIT, aggregate, or have an operator raise sql.rows")
     TOO_MANY_BYTES = ("54000", InvalidArgument, "read fewer files or columns")
     BUSY = ("53300", Busy, "try again in a moment")
     TOO_MANY_FAILURES = ("53400", Busy, "wait a little; queries that succeed are soon no longer delayed")

@@ -61,6 +61,12 @@ def test_verb_query_may_be_left_out(words: list[str], implied: bool) -> None:
     assert spelled_out(["sql", *words]) == ["sql", *["query"] * implied, *words]
 
 
+def test_query_is_no_option_when_it_begins_with_a_comment() -> None:
+    node, text = Recording(given={"RunQuery": WHOLE}), "-- sums\nselect 1"
+    assert play(spelled_out(["sql", text, "--quiet"]), node).code == 0
+    assert node.given["asked"][0].text == text
+
+
 def test_table_aligns_numbers_shows_null_and_tames_escapes() -> None:
     ran = ask(columns=80)
     assert [line for line in ran.out.splitlines() if "─" not in line] == [
@@ -154,8 +160,8 @@ def test_wrong_options_send_nothing(words: list[str]) -> None:
 )
 def test_error_points_at_its_position(text: str, shown: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "40")
-    error = InvalidArgument("sql.syntax", "near \x1b", position=text.index("frm") + 1)
-    assert for_people(error, text).message.splitlines() == ["near \\x1b", *shown]
+    error = InvalidArgument("sql.syntax", "near\t\x1b", position=text.index("frm") + 1)
+    assert for_people(error, text).message.splitlines() == ["near  \\x1b", *shown]
 
 
 def test_prompt_goes_on_after_an_error_and_after_ctrl_c(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
