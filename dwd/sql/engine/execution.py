@@ -84,8 +84,13 @@ class Execution:
 
     async def close(self) -> None:
         self.end(Failure.CANCELLED.error("the query was cancelled"))
-        await self._tasks.close()
-        await self._supply.close()
+        try:
+            await self._tasks.close()
+        finally:
+            del self._tasks  # it refers back, and a cycle would keep rows and ranges until the next full collection
+            while not self._parts.empty():
+                self._parts.get_nowait()
+            await self._supply.close()
 
     async def _converse(self, judge: Judge) -> None:
         await self._worker.line.readable()

@@ -44,7 +44,10 @@ class OpenQuery:
                 self._taken.set()
                 yield part
         if isinstance(self._outcome, DwError):
-            raise self._outcome
+            try:
+                raise self._outcome
+            finally:
+                self._outcome = self._stopped_by = None  # the traceback refers to this query, and to the door's rows
         yield self._outcome
 
     async def hand(self, part: Part) -> None:
@@ -57,6 +60,9 @@ class OpenQuery:
         await self._taken.wait()
 
     def end(self, outcome: Summary | DwError) -> None:
+        for error in (outcome, self._stopped_by):
+            if isinstance(error, DwError):  # its frames hold rows, in a cycle that only a full collection would free
+                error.__traceback__ = error.__context__ = None
         self._outcome, self._offered = outcome, None
         self._news.set()
 

@@ -1,0 +1,50 @@
+"""The daemon collects garbage in full only rarely. So no rows may hang in a cycle, however a query ends."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from contextlib import suppress
+
+import pytest
+
+from dwd.base.errors import DwError
+from dwd.runtime.clock import SystemClock
+from dwd.sql.core.answers import Batch
+from dwd.sql.core.statements import Statement
+from dwd.sql.engine.channel import Frame
+from dwd.sql.engine.supply import Supply
+from tests.twins.sql_service import Node
+from tests.twins.sql_worker import Sql
+
+
+def kept() -> int:
+    return sum(type(one) in {Batch, Frame, Supply} for one in gc.get_objects())
+
+
+@pytest.mark.parametrize("ending", ["done", "left", "cancelled", "failed"])
+def test_nothing_large_of_a_query_waits_for_the_collector(sql: Sql, ending: str) -> None:
+    async def ask(node: Node) -> None:
+        async with node.queries.run(node.asker(), Statement(text="from range(20000)")) as parts:
+            async for part in parts:
+                if isinstance(part, Batch) and ending == "left":
+                    return
+                if isinstance(part, Batch) and ending == "cancelled":
+                    await node.queries.cancel(node.queries.under_way()[0].id)
+
+    async def story() -> None:
+        node = Node(SystemClock())
+        node.queries._engine = sql.pool
+        node.control.settings |= {"sql.rows": "5000" if ending == "failed" else "20000", "sql.timeout": "10m"}
+        with suppress(DwError):
+            await ask(node)
+        await node.tasks.close()
+        await asyncio.sleep(0)
+
+    gc.disable()
+    try:
+        before = kept()
+        sql.runner.run(story())
+        assert kept() <= before
+    finally:
+        gc.enable()
