@@ -50,6 +50,8 @@ def _next_query(sink: Output) -> str | None:
             return None
         if not lines and line.strip(" ;").lower() in _QUIT:
             return None
-        if lines or line.strip():
+        if not lines and line.startswith("\\"):
+            sink.note("This is not psql. SHOW TABLES; lists the tables, and DESCRIBE NAME; the columns of one.")
+        elif lines or line.strip():
             lines.append(line)
     return "\n".join(lines)

@@ -166,7 +166,7 @@ def test_error_points_at_its_position(text: str, shown: list[str], monkeypatch: 
 
 def test_prompt_goes_on_after_an_error_and_after_ctrl_c(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    monkeypatch.setattr(sys, "stdin", io.StringIO("\nselect\n 1;\nbad;\nslow;\n\\q\nnever;\n"))
+    monkeypatch.setattr(sys, "stdin", io.StringIO("\n\\dt\nselect\n 1;\nbad;\nslow;\n\\q\nnever;\n"))
     asked: list[str] = []
 
     def run(text: str) -> None:
