@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import pickle  # nosec B403 - the daemon only writes a pickle, and never reads one
+import weakref
 from collections.abc import AsyncGenerator, Callable
 from typing import TypeAlias
 
@@ -58,7 +59,8 @@ class Execution:
         self._parts: asyncio.Queue[Part | BaseException] = asyncio.Queue()
         self._room = asyncio.Semaphore()
         self._over = False
-        self._tasks = Tasks("sql.query", lambda _, error: self.end(error))
+        weak = weakref.proxy(self)  # a cycle would keep rows and ranges until the next full collection
+        self._tasks = Tasks("sql.query", lambda _, error: weak.end(error))
 
     def start(self, judge: Judge) -> None:
         _ = self._tasks.spawn(self._converse(judge), name="line")
@@ -87,7 +89,7 @@ class Execution:
         try:
             await self._tasks.close()
         finally:
-            del self._tasks  # it refers back, and a cycle would keep rows and ranges until the next full collection
+            await self._tasks.close()  # the query may have been stopped during the first wait
             while not self._parts.empty():
                 self._parts.get_nowait()
             await self._supply.close()

@@ -10,7 +10,7 @@ import asyncio
 import shutil
 from collections import deque
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+from contextlib import ExitStack, aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -75,7 +75,7 @@ class WorkerPool:
                 temporary_bytes=min(limits.temporary_bytes, self._room_to_spill()),
             ),
         )
-        async with AsyncExitStack() as stack:
+        with ExitStack() as stack:
             stack.callback(self._rest)
             template, worker = self._take()
             run = Execution(
@@ -84,9 +84,12 @@ class WorkerPool:
             self._runs.add(run)
             stack.callback(self._forget, run)
             stack.callback(self._give_back, template, worker, run)
-            stack.push_async_callback(run.close)
-            run.start(judge)
-            yield await stack.enter_async_context(aclosing(run.parts()))
+            try:
+                run.start(judge)
+                async with aclosing(run.parts()) as parts:
+                    yield parts
+            finally:
+                await run.close()  # cancelled as a callback of the stack, it would leave its rows in a cycle
 
     async def close(self) -> None:
         """Ends all queries and all processes."""
