@@ -17,7 +17,7 @@ from hypothesis import HealthCheck, settings
 from xdist.scheduler import LoadScopeScheduling
 
 from dwctl.dev.layout import ENV_PORTS, PORTS
-from tests.integration.harness import Cluster, running
+from tests.integration.harness import ANY_MACHINE_SQL, Cluster, running
 
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
 settings.register_profile("fresh", deadline=None, derandomize=False, suppress_health_check=[HealthCheck.too_slow])
@@ -96,8 +96,7 @@ def six(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.options = ("--sql",)
     running.append(made)
     try:
-        # Many tests send queries that fail, and all as one operator.
-        made.up().dwctl("settings", "set", "sql.watch.failures", "off", "--yes").good()
+        made.up().dwctl("settings", "set", *ANY_MACHINE_SQL, "--yes").good()
         yield made
     finally:
         made.down()

@@ -33,6 +33,8 @@ clock = SystemClock()
 LOG_TAIL_LINES = 30
 COMMAND_SECONDS = 180.0
 POLL_SECONDS = 0.1
+ANY_MACHINE_SQL = ("sql.watch.failures=off", "sql.sandbox_required=off", "sql.timeout=2m")
+"""Settings with which queries are answered after many that failed, on any kernel, and on a slow machine."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,7 +16,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from tests.console.visitor import ANSWER_SECONDS, Seen, Visitor
-from tests.integration.harness import Cluster, Ran, running
+from tests.integration.harness import ANY_MACHINE_SQL, Cluster, Ran, running
 from tests.integration.sql_doors import Door, Postgres, Rest
 
 SECRET = b"what only the victim may read"
@@ -118,7 +118,7 @@ def attacked(root: Path) -> Iterator[Target]:
     running.append(cluster)
     try:
         admin = cluster.up().dwctl("token", "create", "admin", "--role", "admin").good().json["secret"]
-        cluster.dwctl("settings", "set", "sql.watch.failures=off").good()  # each attack would delay the next
+        cluster.dwctl("settings", "set", *ANY_MACHINE_SQL, "--yes").good()
         target = Target(cluster=cluster, keys={}, tokens={"admin": admin})
         for role in ("auditor", "operator"):
             target.tokens[role] = _made(target, "/tokens", name=role, role=role)["secret"]

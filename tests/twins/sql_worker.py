@@ -22,8 +22,8 @@ from dwd.sql.core.statements import Limits, Statement, Value
 from dwd.sql.engine.pool import WorkerPool
 from dwd.sql.ports import Engine, Files, Sources, Tables
 
-PATIENT = Limits(seconds=120.0)
-"""No test may fail because the machine is slow."""
+PATIENT = Limits(seconds=120.0, sandbox_required=False)
+"""No test may fail because the machine is slow, or its kernel offers no sandbox."""
 
 
 class MemoryFiles:

@@ -11,6 +11,7 @@ import os
 import socket
 import tempfile
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import duckdb
@@ -102,10 +103,11 @@ def in_child(*, unprivileged: bool, work: Callable[[Path, int], object]) -> None
         if (child := os.fork()) == 0:
             report = os.dup(1)
             if unprivileged and os.geteuid() == 0:
-                for path in (home, *home.iterdir()):
-                    os.chown(path, sandbox.NOBODY, sandbox.NOBODY)
-                os.setgid(sandbox.NOBODY)
-                os.setuid(sandbox.NOBODY)
+                with suppress(OSError):  # the root of a container may be its only user
+                    for path in (home, *home.iterdir()):
+                        os.chown(path, sandbox.NOBODY, sandbox.NOBODY)
+                    os.setgid(sandbox.NOBODY)
+                    os.setuid(sandbox.NOBODY)
                 ctypes.CDLL(None).prctl(SET_DUMPABLE, ctypes.c_ulong(1))  # as after an exec
             os.write(report, json.dumps(work(home, report)).encode() + b"\n")
             os._exit(0)

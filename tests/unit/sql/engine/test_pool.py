@@ -66,7 +66,7 @@ def code_of(sql: Sql, text: str, limits: Limits = PATIENT, **fields: float) -> s
 def test_a_recursive_bomb_ends_at_the_time_limit_which_a_statement_can_only_shorten(sql: Sql) -> None:
     bomb = "with recursive t(n) as (select 1 union all select n + 1 from t) select max(n) from t"
     assert code_of(sql, bomb, timeout_seconds=0.1) == "sql.timeout"
-    assert code_of(sql, bomb, Limits(seconds=0.1), timeout_seconds=1e6) == "sql.timeout"
+    assert code_of(sql, bomb, replace(PATIENT, seconds=0.1), timeout_seconds=1e6) == "sql.timeout"
 
 
 def test_a_result_is_refused_and_never_cut_when_it_has_too_many_rows(sql: Sql) -> None:

@@ -36,8 +36,10 @@ def test_nothing_large_of_a_query_waits_for_the_collector(sql: Sql, ending: str)
         node = Node(SystemClock())
         node.queries._engine = sql.pool
         node.control.settings |= {"sql.rows": "5000" if ending == "failed" else "20000", "sql.timeout": "10m"}
+        node.control.settings["sql.sandbox_required"] = "off"
         with suppress(DwError):
             await ask(node)
+        assert node.queries.history[0].state == ending.replace("left", "cancelled")
         await node.tasks.close()
         await asyncio.sleep(0)
 
