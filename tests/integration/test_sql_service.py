@@ -62,9 +62,6 @@ def test_query_is_seen_cancelled_and_audited_from_other_nodes(cluster: Cluster, 
 
     found = cluster.dwctl("sql", "select $n + 1 as n, 'hunter2' as s", "-p", "n:int=41").good().json
     assert found["rows"] == [[42, "hunter2"]]
-    refused = cluster.dwctl("sql", "select 1 where 'hunter2' = '' or 1=1 --'")
-    assert (refused.code, refused.json["error"]["code"]) == (7, "sql.injection")
-    assert cluster.dwctl("sql", "history", "--suspicious").good().json["queries"][-1]["state"] == "refused"
 
     def recorded() -> str:
         records = cluster.dwctl("audit", "query", "--action", "sql:Query", "--since", "5m", "--limit", "1000").out
@@ -76,7 +73,10 @@ def test_query_is_seen_cancelled_and_audited_from_other_nodes(cluster: Cluster, 
 @pytest.mark.campaign
 def test_injection_alerts_and_charges_survive_a_restart(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster(1)
-    assert cluster.dwctl("sql", "select 1 where 'a' = '' or 1=1 --'").code == 7
+    refused = cluster.dwctl("sql", "select 1 where 'hunter2' = '' or 1=1 --'")
+    assert (refused.code, refused.json["error"]["code"]) == (7, "sql.injection")
+    assert cluster.dwctl("sql", "history", "--suspicious").good().json["queries"][-1]["state"] == "refused"
+    assert "hunter2" not in cluster.log("n1")
     assert len(cluster.dwctl("security", "events", "--detector", "sql_injection").good().json["events"]) == 1
     until("the event", lambda: "sql.suspicious" in cluster.dwctl("events").out)
     until("the alert", lambda: "SqlInjectionSeen" in cluster.dwctl("alert", "list").out)
