@@ -37,6 +37,7 @@ def login(cluster: Cluster, **other: str) -> dict[str, Any]:
 
 def client(cluster: Cluster, *command: str | Path) -> str:
     variables = {f"PG{name.upper().replace('DBNAME', 'DATABASE')}": value for name, value in login(cluster).items()}
+    variables["LC_ALL"] = "C"  # Debian's wrapper of psql warns of a locale that is not installed
     ran = subprocess.run(
         command, env={**os.environ, **variables}, capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False
     )

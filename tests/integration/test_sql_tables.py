@@ -32,11 +32,12 @@ def test_other_nodes_have_the_objects_and_a_reading_of_the_trail_is_recorded(clu
             call(cluster, node, token["secret"], "", asked | {"parameters": [name]}) for node in cluster.names[::5]
         ]
     inspected = "SELECT target FROM audit WHERE action = 'admin:QueryAudit' AND credential = ? LIMIT 1"
-    recorded = call(cluster, "n1", token["secret"], "", {"sql": inspected, "parameters": [token["id"]]})
+    asked_of_trail = {"sql": inspected, "parameters": [token["id"]]}
+    recorded = until("the record", lambda: call(cluster, "n1", token["secret"], "", asked_of_trail)["rows"])
     cluster.dwctl("token", "revoke", token["id"], "--yes").good()
 
     assert [answer.get("rows", answer) for answer in answers] == [[["", 4], ["a/", 8]]] * 2
-    assert recorded.get("rows", recorded) == [["audit"]]
+    assert recorded == [["audit"]]
 
 
 @pytest.mark.campaign

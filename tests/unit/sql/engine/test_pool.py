@@ -190,8 +190,7 @@ async def test_an_idle_pool_ends_its_processes_and_removes_what_a_crash_left(tmp
         async with running(pool):
             assert pool._template is not None
             process = pool._template._process
-        await until(lambda: process.poll() is not None)
-        assert not any(tmp_path.iterdir())  # noqa: ASYNC240
+        await until(lambda: process.poll() is not None and not any(tmp_path.iterdir()))
     finally:
         await pool.close()
 

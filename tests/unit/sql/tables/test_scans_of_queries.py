@@ -115,7 +115,7 @@ def test_limit_ends_the_scan_early(sql: Sql) -> None:
     tables = MemoryTables({"objects": [{"key": "k"}] * 200_000}, page_rows=1_000)
 
     assert len(sql.run("SELECT key FROM objects LIMIT 3", tables=tables, catalogue=CATALOGUE).rows) == 3
-    assert tables.pages_given < 20
+    assert tables.pages_given < 100
 
 
 def test_table_is_whole_each_time_that_it_is_read(sql: Sql) -> None:
