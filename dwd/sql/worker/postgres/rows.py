@@ -27,11 +27,11 @@ from duckdb import (
     LambdaExpression,
     sqltype,
 )
-from duckdb.sqltypes import VARCHAR
+from duckdb.sqltypes import VARCHAR, DuckDBPyType
 
 from dwd.sql.core.errors import Failure
 from dwd.sql.postgres.core.frontend import spread
-from dwd.sql.postgres.core.types import EPOCH_DAYS, EPOCH_MICROSECONDS, NUMERIC_NEGATIVE, PgType, type_of
+from dwd.sql.postgres.core.types import EPOCH_DAYS, EPOCH_MICROSECONDS, JSON, NUMERIC_NEGATIVE, PgType, type_of
 from dwd.sql.worker.encoders.base import Encoded, Values, columns_of, joined
 
 _ARRAY_CODES = {1: "b", 2: "h", 4: "i", 8: "q"}
@@ -50,7 +50,7 @@ class PostgresEncoder:
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
         self._kinds = [type_of(str(kind)) for kind in relation.types]
         self._binary = spread(self._binary, len(self._kinds))
-        each = zip(columns_of(relation), self._kinds, self._binary, strict=True)
+        each = zip(map(_flat, columns_of(relation), relation.types), self._kinds, self._binary, strict=True)
         return relation.project(*(_selected(column, kind, binary=binary) for column, kind, binary in each))
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
@@ -67,19 +67,23 @@ class PostgresEncoder:
         return b""
 
 
+def _flat(column: Expression, kind: DuckDBPyType) -> Expression:
+    """A nested value becomes JSON. What is JSON already stays as it is, because DuckDB would round its numbers."""
+    is_nested = type_of(str(kind)) is JSON and str(kind) != JSON.duckdb
+    return FunctionExpression("to_json", column) if is_nested else column
+
+
 def _selected(column: Expression, kind: PgType, *, binary: bool) -> Expression:
     """Returns what DuckDB computes of a column."""
     if kind.element is not None:
         element = _selected(ColumnExpression("element"), kind.element, binary=binary)
         return FunctionExpression("list_transform", column, LambdaExpression("element", element))
-    if kind.name == "json":
-        return FunctionExpression("to_json", column).cast(VARCHAR)
     value = column if kind.name == "numeric" else column.cast(sqltype(kind.duckdb))
     if not binary or kind.name in _FROM_TEXT:
         return _AS_TEXT.get(kind.name, _text)(value)
     if kind.name == "uuid":
         return FunctionExpression("unhex", _call("replace", _text(value), "-", ""))
-    return value
+    return _text(value) if kind.name == "json" else value
 
 
 def _written(values: Values, kind: PgType, *, binary: bool) -> Values:
