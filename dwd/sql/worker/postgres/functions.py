@@ -18,19 +18,22 @@ _VARIABLE = re.compile(r"getvariable\('(\w+)'\)")
 _NOTHING: LiteralString = "(a, b := NULL, c := NULL) AS NULL::VARCHAR"
 _UNKNOWN_SIZE: LiteralString = "(a, b := NULL) AS NULL::BIGINT"
 _READS_ONLY: LiteralString = "(a, b, c := NULL) AS regexp_matches(coalesce(c, b::VARCHAR), 'select|usage|connect', 'i')"
-_BARE: LiteralString = r"""replace(regexp_replace(a, '^"?(public|pg_catalog)"?\.', ''), '"', '')"""
-
-
-def _name_in(variable: LiteralString) -> LiteralString:
-    return f"(a) AS getvariable('{variable}')[a::VARCHAR]"
+_BARE: LiteralString = r"""replace(regexp_replace(a::VARCHAR, '^"?(public|pg_catalog)"?\.', ''), '"', '')"""
 
 
 def _oid_in(variable: LiteralString) -> LiteralString:
     return f"map_keys(getvariable('{variable}'))[list_position(map_values(getvariable('{variable}')), {_BARE})]::BIGINT"
 
 
-def _oid_or_error(*found: LiteralString) -> LiteralString:
-    return f"(a) AS coalesce(try_cast(a AS BIGINT), {', '.join(found)}, error(a || ' does not exist'))"
+def _oid_or_error(*variables: LiteralString) -> LiteralString:
+    found = ", ".join(_oid_in(variable) for variable in variables)
+    return f"coalesce(try_cast(a AS BIGINT), {found}, error(a || ' does not exist'))"
+
+
+def _name_or_oid(*variables: LiteralString) -> LiteralString:
+    """Only the value tells whether an expression gives an oid or a name. Each becomes the other."""
+    name = f"getvariable('{variables[0]}')[a::VARCHAR]"
+    return f"CASE WHEN try_cast(a AS BIGINT) IS NULL THEN {_oid_or_error(*variables)}::VARCHAR ELSE {name} END"
 
 
 _MACROS: Mapping[str, LiteralString] = {
@@ -44,17 +47,17 @@ _MACROS: Mapping[str, LiteralString] = {
     "pg_is_in_recovery": "() AS false",
     "pg_encoding_to_char": "(a) AS CASE WHEN a = 6 THEN 'UTF8' ELSE '' END",
     # The casts to regclass and its kin become calls of these.
-    "regclass_oid": _oid_or_error(_oid_in("relations")),
-    "regclass_name": _name_in("relations"),
-    "regtype_oid": _oid_or_error(_oid_in("types"), _oid_in("type_names")),
-    "regtype_name": _name_in("types"),
-    "regnamespace_oid": _oid_or_error(_oid_in("schemas")),
-    "regnamespace_name": _name_in("schemas"),
+    "regclass_oid": f"(a) AS {_oid_or_error('relations')}",
+    "regclass_name": f"(a) AS {_name_or_oid('relations')}",
+    "regtype_oid": f"(a) AS {_oid_or_error('types', 'type_names')}",
+    "regtype_name": f"(a) AS {_name_or_oid('types', 'type_names')}",
+    "regnamespace_oid": f"(a) AS {_oid_or_error('schemas')}",
+    "regnamespace_name": f"(a) AS {_name_or_oid('schemas')}",
     "regproc_oid": f"(a) AS {_BARE}",
     "regproc_name": "(a) AS a::VARCHAR",
     "to_regclass": f"(a) AS {_oid_in('relations')}",
     "to_regtype": f"(a) AS coalesce({_oid_in('types')}, {_oid_in('type_names')})",
-    "pg_get_userbyid": _name_in("roles"),
+    "pg_get_userbyid": "(a) AS getvariable('roles')[a::VARCHAR]",
     "pg_get_viewdef": "(a, b := NULL) AS getvariable('patterns')[a::VARCHAR]",
     "obj_description": "(a, b := NULL) AS getvariable('comments')[a::VARCHAR || '.0']",
     "col_description": "(a, b) AS getvariable('comments')[a::VARCHAR || '.' || b::VARCHAR]",

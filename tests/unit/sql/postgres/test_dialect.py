@@ -114,3 +114,12 @@ def test_description_has_the_types_of_the_result_when_parameters_are_declared(sq
     )
     assert [one.type for one in ran.head.columns] == ["BIGINT", "INTERVAL", "UUID", "BOOLEAN"]
     assert (described.head.columns, ran.rows[0][3]) == (ran.head.columns, True)
+
+
+def test_a_name_that_is_computed_is_cast_to_regclass_as_a_literal_is(sql: Sql) -> None:  # noqa: F811
+    text = """SELECT obj_description(quote_ident(table_name)::regclass), ('int8')::regtype::oid,
+            (SELECT count(*) FROM pg_attribute WHERE attrelid = table_name::regclass)
+        FROM information_schema.tables WHERE table_name = 'things'"""
+    assert ask(sql, text).rows == [["What there is.", 20, 3]]
+    with pytest.raises(DwError, match="nope does not exist"):
+        ask(sql, "SELECT 'nope'::text::regclass")
