@@ -113,7 +113,11 @@ class Rewriting:
         number = int(name) if name.isascii() and name.isdigit() and len(name) < 6 else 0
         kind = BY_OID.get(oids[number - 1]) if 0 < number <= len(oids) else None
         if kind is not None and _needs_cast(kind, value) and self._at(index - 1).word not in {"=>", ":="}:
-            yield Edit(token.end, token.end, f"::{kind.duckdb} ")
+            if self._at(index + 1).word == "[":  # the subscript would be read as a part of the type
+                yield Edit(token.start, token.start, "(")
+                yield Edit(token.end, token.end, f"::{kind.duckdb})")
+            else:
+                yield Edit(token.end, token.end, f"::{kind.duckdb} ")
 
     def _is_array(self, index: int) -> bool:
         """Returns whether the token stands where only an array can: in ANY or ALL, or before a cast to one."""

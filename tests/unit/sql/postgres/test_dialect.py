@@ -123,3 +123,7 @@ def test_a_name_that_is_computed_is_cast_to_regclass_as_a_literal_is(sql: Sql) -
     assert ask(sql, text).rows == [["What there is.", 20, 3]]
     with pytest.raises(DwError, match="nope does not exist"):
         ask(sql, "SELECT 'nope'::text::regclass")
+
+
+def test_an_array_that_is_a_parameter_takes_a_subscript(sql: Sql) -> None:  # noqa: F811
+    assert ask(sql, "SELECT $1[2], $1[2:3]", {"1": (5, 6, 7)}, parameter_oids=(1007,)).rows == [[6, [6, 7]]]
