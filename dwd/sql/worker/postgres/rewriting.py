@@ -39,6 +39,8 @@ class Rewriting:
         self.values = dict(statement.parameters)
         self.names = {token.name for token in self._tokens}
         """All that the edited text may call."""
+        self._aliases = {one.name for index, one in enumerate(self._tokens) if self._at(index + 1).word != "."}
+        """A schema's name that also stands alone is an alias, and hides the schema's tables."""
         self.edits: list[Edit] = []
         for edit in sorted(self._edits()):
             if not self.edits or edit.start >= self.edits[-1].end:
@@ -77,8 +79,10 @@ class Rewriting:
         elif token.word == "collate" and (last := self._at(self._unqualified(index + 1))).name == "default":
             yield Edit(token.start, last.end, " ")
         elif following.word == "." and token.name in {"pg_catalog", "information_schema"}:
-            is_table = token.name == "information_schema" and self._at(index + 3).word != "("
-            yield Edit(token.start, following.end, f" {INFORMATION_SCHEMA}." if is_table else " ")
+            is_call = self._at(index + 3).word == "("
+            if is_call or token.name not in self._aliases:
+                is_table = token.name == "information_schema" and not is_call
+                yield Edit(token.start, following.end, f" {INFORMATION_SCHEMA}." if is_table else " ")
 
     def _cast(self, index: int) -> Iterator[Edit]:
         """A name that is cast to regclass becomes its oid, and an oid becomes its name."""

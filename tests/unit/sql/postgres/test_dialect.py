@@ -89,6 +89,8 @@ def test_functions_tell_of_the_session_and_never_of_the_engine(sql: Sql) -> None
         ("SELECT * FROM pg_catalog.pg_prepared_statements", "42P01"),
         ("SELECT * FROM system.information_schema.tables", "42P01"),
         ("SELECT pg_catalog.pg_sleep(1)", "42501"),
+        ("SELECT * FROM pg_catalog.pg_settings pg_catalog", "42P01"),
+        ("SELECT * FROM information_schema.tables information_schema", "42P01"),
     ],
 )
 def test_dialect_opens_no_way_around_the_guard(sql: Sql, text: str, state: str) -> None:  # noqa: F811
@@ -127,3 +129,9 @@ def test_a_name_that_is_computed_is_cast_to_regclass_as_a_literal_is(sql: Sql) -
 
 def test_an_array_that_is_a_parameter_takes_a_subscript(sql: Sql) -> None:  # noqa: F811
     assert ask(sql, "SELECT $1[2], $1[2:3]", {"1": (5, 6, 7)}, parameter_oids=(1007,)).rows == [[6, [6, 7]]]
+
+
+@pytest.mark.parametrize("alias", ["pg_catalog", "information_schema"])
+def test_an_alias_may_have_the_name_of_a_schema(sql: Sql, alias: str) -> None:  # noqa: F811
+    text = f"SELECT (SELECT {alias}.n FROM (SELECT 2 n)), pg_catalog.current_database() FROM (SELECT 1 n) {alias}"
+    assert ask(sql, text).rows == [[1, "dwd"]]
