@@ -1,4 +1,4 @@
-"""What PostgreSQL's catalogue holds for one caller: their tables and views, and nothing about anybody else."""
+"""What PostgreSQL's catalogue holds for a caller: the system tables, their views, and nothing about anybody else."""
 
 from __future__ import annotations
 
