@@ -21,8 +21,8 @@ class Cell:
     value: float | None = None
 
     @property
-    def order(self) -> tuple[float, str, int]:
-        return (0.0, *natural(self.text)) if self.value is None else (self.value, "", 0)
+    def order(self) -> tuple[float, str]:
+        return (0.0, natural(self.text)) if self.value is None else (self.value, "")
 
 
 UNKNOWN = Cell("-", "dim", -1.0)

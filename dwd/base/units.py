@@ -153,7 +153,6 @@ def first_few(names: Iterable[object], most: int = 6) -> str:
     return ", ".join(every[:most]) + (f" and {more:,} more" if more > 0 else "")
 
 
-def natural(name: str) -> tuple[str, int]:
-    """Returns a key that sorts n2 before n10."""
-    stem = name.rstrip("0123456789")
-    return stem, int(name[len(stem) :] or 0)
+def natural(name: str) -> str:
+    """Returns a key that sorts n2 before n10, wherever in the name the number stands."""
+    return re.sub("[0-9]+", lambda number: number[0].zfill(20), name)

@@ -10,7 +10,7 @@ from dwd.base import limits
 from dwd.base.blocks import Handoff, StoredBlock, placement_of
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id, parse_hex_id, stamp_ms, stamp_of
-from dwd.base.units import GIB, KIB, MIB, TIB, first_few, format_bytes, format_duration, parse_bytes
+from dwd.base.units import GIB, KIB, MIB, TIB, first_few, format_bytes, format_duration, natural, parse_bytes
 
 
 @given(st.integers(0, 2**63 - 1))
@@ -130,3 +130,10 @@ def test_limits_fit_each_other_when_taken_together() -> None:
 def test_first_few_counts_the_rest_when_there_are_more() -> None:
     assert first_few(["a", "b"], 2) == "a, b"
     assert first_few(range(1_002), 2) == "0, 1 and 1,000 more"
+
+
+@pytest.mark.parametrize(
+    "names", [["a", "n", "n2", "n10", "o1"], ["n2.example.org", "n10.example.org"], ["r2-n9", "r2-n10", "r10-n1"]]
+)
+def test_names_sort_by_their_numbers_wherever_those_stand(names: list[str]) -> None:
+    assert sorted(reversed(names), key=natural) == names
