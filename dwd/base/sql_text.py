@@ -1,7 +1,7 @@
 """The only ways in which something other than a literal gets into the text of an SQL statement.
 
 Values never do: they are bound as parameters. A name cannot be bound, so it is checked and quoted here. SQLite, DuckDB
-and PostgreSQL read the result alike. `tools/sql_rule.py` holds the whole source to this.
+and PostgreSQL read the result alike. `tools/sql_rule` holds the whole source to this.
 
 Source: SQL:2016, 5.2, "delimited identifier".
 Hazard: quoting makes a name harmless, but not permitted. Check a caller's name against the catalogue first.
