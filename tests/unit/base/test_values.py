@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -136,4 +138,4 @@ def test_first_few_counts_the_rest_when_there_are_more() -> None:
     "names", [["a", "n", "n2", "n10", "o1"], ["n2.example.org", "n10.example.org"], ["r2-n9", "r2-n10", "r10-n1"]]
 )
 def test_names_sort_by_their_numbers_wherever_those_stand(names: list[str]) -> None:
-    assert sorted(reversed(names), key=natural) == names
+    assert all(natural(one) < natural(later) for one, later in pairwise(names))
