@@ -24,7 +24,7 @@ from dwd.sql.worker.tables.binding import bind_tables
 def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
     limits = Limits()
     try:
-        files = FoundFiles(daemon.read)
+        files = FoundFiles(daemon.read, daemon.fail)
         connection = database.connect(files)
         daemon.tell(Kind.READY, to_json(Ready(process=os.getpid(), protections=protections)))
         order = daemon.order()

@@ -48,7 +48,7 @@ def _rehearse() -> None:
     """Runs a query in each encoding. Its answers stay in a socket that nobody reads."""
     line, unread = socket.socketpair()
     daemon = Daemon(line, ())
-    files = FoundFiles(daemon.read)
+    files = FoundFiles(daemon.read, daemon.fail)
     with line, unread, database.connect(files) as connection:
         for encoding in Encoding:
             statement = Statement(

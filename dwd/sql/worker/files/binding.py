@@ -12,6 +12,7 @@ from dwd.sql.core.catalogue import File
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.formats import Format, format_named, format_of
 from dwd.sql.guard.checked import Checked, Read
+from dwd.sql.worker.files.damage import compression_of
 from dwd.sql.worker.files.options import checked_options
 from dwd.sql.worker.query import Query
 
@@ -31,7 +32,8 @@ def bind_files(query: Query, checked: Checked) -> None:
         files = list(dict.fromkeys(file for pattern in read.patterns for file in found[pattern]))
         form = _format(read, files)
         options = checked_options(form, read.options, read.position)
-        arguments = {"paths": [query.files.add(file) for file in files], **options}
+        said = "none" if form is Format.PARQUET else str(options.get("compression", "auto"))
+        arguments = {"paths": [query.files.add(file, compression_of(file.path, said)) for file in files], **options}
         query.connection.execute(f"SET VARIABLE {identifier(read.name)} = ?", [arguments])
         view, reader = identifier(read.name), identifier(f"read_{form}")
         given = "".join(f", {identifier(name)} => (${view}).{identifier(name)}" for name in options)

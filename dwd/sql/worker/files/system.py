@@ -11,12 +11,14 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, NoReturn
 
 from fsspec import AbstractFileSystem
 
+from dwd.base.errors import DwError
 from dwd.base.units import MIB
 from dwd.sql.core.catalogue import File
+from dwd.sql.worker.files.damage import Compression, Verifier
 
 SCHEME = "dwd"
 """DuckDB may open only paths that begin with `dwd://`."""
@@ -34,18 +36,21 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
     protocol = SCHEME
     cachable = False
 
-    def __init__(self, read: Callable[[str, int, int], bytes]) -> None:
+    def __init__(self, read: Callable[[str, int, int], bytes], fail: Callable[[DwError], NoReturn]) -> None:
         super().__init__()
-        self._read = read
+        self._read, self._fail = read, fail
         self._files: dict[str, File] = {}
+        self._compressions: dict[str, Compression] = {}
         self._tails: deque[tuple[File, bytes]] = deque(maxlen=TAILS_MAX)
 
-    def add(self, file: File) -> str:
+    def add(self, file: File, compression: Compression | None) -> str:
         """Returns the URL under which DuckDB finds the file. It keeps the folders, for they may be partitions."""
         path, parents = _PARENT.subn(r"\1__", file.path)
         apart = f"{len(self._files)}#/" if parents else ""  # no bucket has such a name
         url = f"{SCHEME}://{apart}{path}"
         self._files[url] = file
+        if compression is not None:
+            self._compressions[url] = compression
         return url
 
     def glob(self, path: str, *_: Any, **__: Any) -> list[str]:
@@ -62,7 +67,17 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
 
     def open(self, path: str, *_: Any, **__: Any) -> OpenFile:
         file = self._files[path]
-        return OpenFile(file.size, partial(self._range, file))
+        if (compression := self._compressions.get(path)) is None:
+            return OpenFile(file.size, partial(self._range, file))
+        return OpenFile(file.size, partial(self._verified_range, file, Verifier(file, compression)))
+
+    def _verified_range(self, file: File, verifier: Verifier, start: int, length: int) -> bytes:
+        data = self._range(file, start, length)
+        try:
+            verifier.see(start, data)
+        except DwError as error:
+            self._fail(error)
+        return data
 
     def _range(self, file: File, start: int, length: int) -> bytes:
         """Keeps the ends of the latest files. DuckDB comes back there for Parquet's footer and each Bloom filter."""

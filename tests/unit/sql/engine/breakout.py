@@ -9,6 +9,7 @@ import ctypes
 import json
 import os
 import socket
+import sys
 import tempfile
 from collections.abc import Callable
 from contextlib import suppress
@@ -23,7 +24,7 @@ from dwd.sql.worker.files.system import FoundFiles
 
 SET_DUMPABLE = 4
 INHERITED = 100
-NO_FILES = FoundFiles(lambda *_: b"")
+NO_FILES = FoundFiles(lambda *_: b"", sys.exit)
 STATEMENTS = (
     "select * from read_csv('/etc/passwd')",
     "select * from read_text('../secret')",

@@ -131,6 +131,39 @@ def test_parquet_that_lies_is_an_invalid_file_and_no_bug(sql: Sql, lie: str) -> 
         sql.run("FROM read('b/t.parquet')", files={"b/t.parquet": lies()[lie]})
 
 
+def _long(form: str) -> bytes:
+    """Returns rows that take several reads even when they are compressed."""
+    noise = hashlib.shake_128().hexdigest(16 * GROUP_ROWS)
+    line = '{"a":"x%s"}\n' if form == "json" else "x%s\n"
+    return "".join(line % noise[at : at + 32] for at in range(0, len(noise), 32)).encode()
+
+
+@pytest.mark.parametrize(("form", "header"), [("csv", ", header => false"), ("json", "")])
+def test_compressed_file_may_have_several_members(sql: Sql, form: str, header: str) -> None:
+    pieces = (_long(form), b"", _long(form))
+    files = {
+        f"b/t.{form}.gz": b"".join(map(gzip.compress, pieces)),
+        f"b/t.{form}.zst": b"".join(map(zstandard.compress, pieces)),
+    }
+    assert sql.run(f"SELECT count(*) FROM read('b/*'{header})", files=files).rows == [[4 * GROUP_ROWS]]
+
+
+@pytest.mark.parametrize(
+    ("key", "options", "data", "said"),
+    [
+        ("t.csv.zst", "", lambda: zstandard.compress(_long("csv"))[:-100], "cut off"),
+        ("t.csv", ", compression => 'ZSTD'", lambda: zstandard.compress(_long("csv"))[:-100], "cut off"),
+        ("t.json.gz", "", lambda: gzip.compress(_long("json"))[:-4], "cut off"),
+        ("t.csv.gz", "", lambda: gzip.compress(CSV, compresslevel=0).replace(b"2,y", b"3,y"), "damaged"),
+    ],
+)
+def test_damaged_compressed_file_fails_the_query(
+    sql: Sql, key: str, options: str, data: Callable[[], bytes], said: str
+) -> None:
+    with pytest.raises(DwError, match=rf"b/{key} is {said}.*sql\.invalid_file"):
+        sql.run(f"SELECT count(*) FROM read('b/*'{options})", files={f"b/{key}": data()})
+
+
 def test_read_starts_where_its_thread_sought_and_a_stream_goes_on_in_any_thread() -> None:
     data = bytes(range(100))
     file = OpenFile(100, lambda at, length: data[at : at + length])
