@@ -107,6 +107,8 @@ def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
         return Failure.TEMPORARY_SPACE.error("the node has no room for the query's temporary data")
     if kind in _LOCKED or "configuration has been locked" in text:
         return Failure.FORBIDDEN_FUNCTION.error("a query can reach no local file, extension or setting")
+    if kind == "invalid input" and text.startswith("JSON exceeds maximum recursion depth"):
+        return Failure.TOO_COMPLEX.error(text, hint="read(..., columns => {'name': 'JSON'}) leaves a value unparsed")
     failure = _BY_KIND.get(kind)
     if failure is Failure.INVALID_DATA and _OF_A_FILE.search(text):
         failure = Failure.INVALID_FILE

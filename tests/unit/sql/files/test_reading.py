@@ -131,6 +131,15 @@ def test_parquet_that_lies_is_an_invalid_file_and_no_bug(sql: Sql, lie: str) -> 
         sql.run("FROM read('b/t.parquet')", files={"b/t.parquet": lies()[lie]})
 
 
+def test_json_that_is_too_deep_is_refused_with_a_way_to_read_it(sql: Sql) -> None:
+    files = {"b/t.json": b'{"id":1,"n":' + b"[" * 300 + b"]" * 300 + b"}"}
+    with pytest.raises(DwError, match=r"depth.*sql\.too_complex") as caught:
+        sql.run("FROM read('b/t.json')", files=files)
+    assert "columns =>" in caught.value.hint
+    text = "SELECT id, length(n) FROM read('b/t.json', columns => {'id': 'INT', 'n': 'JSON'})"
+    assert sql.run(text, files=files).rows == [[1, 600]]
+
+
 def _long(form: str) -> bytes:
     """Returns rows that take several reads even when they are compressed."""
     noise = hashlib.shake_128().hexdigest(16 * GROUP_ROWS)
