@@ -16,7 +16,7 @@ import pytest
 from dwd.base.errors import Conflict, NotFound, PermissionDenied, WrongShard
 from dwd.base.ids import BlockId, GroupId, LogIndex, RegionId, Stamp
 from dwd.base.versions import Versioning
-from dwd.meta import codec, foreign_blocks
+from dwd.meta import codec, foreign_blocks, scanning
 from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
 from dwd.meta.core.once import ANSWERED, Once
@@ -24,9 +24,11 @@ from dwd.meta.core.shard import cursors, queries
 from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
 from dwd.meta.core.shard.commands import DeleteObject, PutObject, ReplaceBlock
 from dwd.meta.core.shard.history.commands import GetHolds, ScanVersions, SetHold
+from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.shard.resharding import merge, trim
 from dwd.meta.core.shard.resharding.commands import ClaimedAnswer, TrimShard
 from dwd.meta.core.shard.rows import PlacedBlock
+from dwd.meta.core.shard.scanning.queries import ObjectFact, ScanObjects
 from dwd.meta.core.shard.shared.commands import ForgetBucket, ShareBucket
 from dwd.meta.core.shard.shared.queries import FeedPage
 from dwd.meta.core.shard.upload_queries import ListUploads
@@ -154,6 +156,32 @@ def test_every_key_is_listed_and_counted_once_at_every_step_of_a_trim(run: Any) 
             pages = await store.ask_all(queries.BlockPage(first=0, last=0xFFFF))
             assert sorted(block.key for page in pages for block in page.blocks) == keys
         await store.collect()
+
+    run(story)
+
+
+@pytest.mark.parametrize("versions", [False, True], ids=["objects", "versions"])
+@pytest.mark.parametrize("split_after", [1, 3, 5])
+def test_scan_of_sql_gives_each_row_once_across_a_split_and_a_merge(run: Any, split_after: int, versions: bool) -> None:
+    """Each row ends a page. The keys are neighbours, or hold the characters whose numbers part the cells."""
+    keys = ["d/l\U0010ffff", "d/m", "d/m\0", "d/m\0\0", "\xfd\xfe\xff", "\uffff", "\U00010000"]
+
+    async def story(store: Store) -> None:
+        put = PutObject(bucket=BUCKET, key="", bucket_epoch=1 << 40, size=1, etag="e", inline=b"x")
+        for key in keys * 2:  # the object service takes no new key with a NUL
+            command = dataclasses.replace(put, key=key, versioning=Versioning.ENABLED)
+            store.site.apply(store.meta.view.group_of(BUCKET, key), command)
+        query: ScanObjects | None
+        query = ScanObjects(bucket=BUCKET, first=b"", end=LAST, facts=(ObjectFact.KEY,), versions=versions)
+        changes, found = {split_after: store.split, split_after + 2: store.merge}, []
+        while query is not None:
+            asked = dataclasses.replace(query, limit=1)
+            page, query = await scanning.next_page(store.meta, asked, deadline=store.site.soon())
+            found += [page.columns[0].decode()] * page.rows
+            if change := changes.pop(len(found), None):
+                change()
+        assert not changes
+        assert found == sorted(keys * (1 + versions))
 
     run(story)
 
