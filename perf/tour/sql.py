@@ -80,7 +80,7 @@ def _ask_files(record: Record) -> str:
 
 def _ask_the_cluster(record: Record) -> None:
     record.say("## Ask the cluster")
-    record.say("Which prefixes grew most this week?")
+    record.say("Which prefixes grew most this week? This counts the writes that are still there.")
     grown = "select bucket, prefix, count(*) as objects, sum(size) as bytes from objects"
     grown += " \\\n    where modified > now() - interval 7 day group by all order by bytes desc"
     expect(record.show(f'dwctl sql "{grown}"'), "lake", "orders/")
