@@ -39,26 +39,30 @@ async def allow(
         hint = f"say why in one line of at most {COMMENT_CHARACTERS_MAX} characters"
         raise InvalidArgument("security.comment", "an entry of the allow-list needs a comment", hint=hint)
     chosen = tuple(dict.fromkeys(map(detector_named, detectors)))
-    others = [kept async for kept in store.allowed.each() if kept.name != target]
-    if sum(kept.value.holds(now_ms) for kept in others) >= ALLOWANCES_MAX:
+    listed = [kept for records in store.allow_lists async for kept in records.each()]
+    if sum(kept.value.holds(now_ms) for kept in listed if kept.name != target) >= ALLOWANCES_MAX:
         hint = "remove one, or name a network instead of its addresses"
         raise Busy("security.allowances", f"the allow-list holds {ALLOWANCES_MAX} entries", hint=hint)
-    for kept in others:
-        if not kept.value.holds(now_ms):
-            _ = await store.allowed.remove(kept.name, expected=kept.revision)
     made = Allowance(target=target, detectors=chosen, until_ms=until_ms, comment=comment, author=author)
-    _ = await store.allowed.put(target, made)
+    for kept in listed:
+        records = store.list_for(kept.value)
+        moves = kept.name == target and records is not store.list_for(made)
+        if moves or (kept.name != target and not kept.value.holds(now_ms)):
+            _ = await records.remove(kept.name, expected=kept.revision)
+    _ = await store.list_for(made).put(target, made)
     return made
 
 
 async def disallow(store: MonitorStore, target: str) -> Allowance:
     """Takes the target off the allow-list. Raises NotFound."""
     target = _canonical(target)
-    if (kept := await store.allowed.find(target)) is None:
+    found = [kept.value for records in store.allow_lists if (kept := await records.find(target)) is not None]
+    if not found:
         hint = "`dwctl security allow list` shows it"
         raise NotFound("security.not_allowed", f"{target} is not on the allow-list", hint=hint)
-    _ = await store.allowed.remove(target)
-    return kept.value
+    for one in found:
+        _ = await store.list_for(one).remove(target)
+    return found[0]
 
 
 def detector_named(name: str) -> Detector:

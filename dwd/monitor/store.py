@@ -2,6 +2,7 @@
 
 security.lockout/CREDENTIAL@PLACE    a `Lockout`
 security.allowed/TARGET              an `Allowance`
+security.allowed-sql/TARGET          one that names `sql_injection`; a daemon without SQL would fail to read it
 security.familiar/ACCOUNT/           a `Familiar`; the last slash keeps one name from being the prefix of another
 """
 
@@ -20,12 +21,14 @@ from dwd.meta.core.control.records.commands import ListRecords, SetRecord, SetRe
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.control.state import Part
 from dwd.meta.records import CALL_SECONDS, Records
+from dwd.monitor.core.detectors import Detector
 from dwd.monitor.core.directory import Credential
 from dwd.monitor.core.familiar import Familiar
 from dwd.monitor.core.lockouts import GUESSERS_MAX, MISUSERS_MAX, Allowance, Lockout
 from dwd.security.api_tokens import PREFIX as TOKEN_PREFIX
 
 LOCKOUTS = "security.lockout/"
+ALLOWED = ("security.allowed", "security.allowed-sql")
 FAMILIAR = "security.familiar/"
 ADMINS_MAX = 100
 """Missing an administrator can only make another one seem to be the last."""
@@ -41,7 +44,7 @@ class MonitorStore:
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._view, self._clock = meta, meta.view, clock
-        self.allowed = Records("security.allowed", Allowance, meta=meta, clock=clock)
+        self.allow_lists = tuple(Records(kind, Allowance, meta=meta, clock=clock) for kind in ALLOWED)
         self._admins: tuple[int, Sequence[AccessKeyAnswer], Sequence[ApiTokenRow]] = (-1, (), ())
         self._swept = ""
 
@@ -55,7 +58,13 @@ class MonitorStore:
         return [_lockout(row.body) for row in answer.records]
 
     def allowances(self) -> list[Allowance]:
-        return [kept.value for kept in self.allowed.known(self._view)]
+        found = (kept.value for records in self.allow_lists for kept in records.known(self._view))
+        return sorted(found, key=lambda one: one.target)
+
+    def list_for(self, allowance: Allowance) -> Records[Allowance]:
+        """Returns the one of `allow_lists` that keeps such an entry."""
+        plain, with_sql = self.allow_lists
+        return with_sql if Detector.SQL_INJECTION in allowance.detectors else plain
 
     def familiar(self, who: str) -> Familiar:
         return next((_familiar(row.body) for row in self._view.records(f"{FAMILIAR}{who}/")), Familiar())

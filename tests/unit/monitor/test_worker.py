@@ -15,9 +15,11 @@ from dwd.doors.seam import Seam
 from dwd.meta.core.control.commands import ControlCommand, CreateAccessKey, CreateUser, SetSetting, SetUserState
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.versions import NEWEST
+from dwd.meta.records import Records
 from dwd.monitor import operating
 from dwd.monitor.core.detectors import Detector
 from dwd.monitor.core.familiar import Familiar, Network
+from dwd.monitor.core.lockouts import Allowance
 from dwd.monitor.core.tally import Report
 from dwd.monitor.findings import Findings
 from dwd.monitor.gate import LOCKED_OUT
@@ -185,6 +187,18 @@ async def test_lockout_is_lifted_by_the_switch_by_the_allow_list_and_by_unlock(n
     for bad in (allow("ann"), allow("a\n"), allow("KEYU", comment=""), allow("KEYU", detectors=["nothing"])):
         with pytest.raises(InvalidArgument):
             await bad
+    assert not store.allowances()
+
+
+async def test_allowance_for_sql_is_kept_where_a_release_without_sql_does_not_read(nodes: Nodes) -> None:
+    store = nodes.monitors[1].store
+    allow = partial(operating.allow, store, "user/ann", until_ms=0, comment="why", author="op", now_ms=1)
+    for detectors in (["ransomware"], ["sql_injection"], ["ransomware"], ["ransomware", "sql_injection"]):
+        made = await allow(detectors=detectors)
+        earlier = Records("security.allowed", Allowance, meta=nodes.meta, clock=CLOCK)
+        assert [kept.value async for kept in earlier.each()] == ([] if "sql_injection" in detectors else [made])
+        assert store.allowances() == [made]
+    assert await operating.disallow(store, "user/ann") == made
     assert not store.allowances()
 
 
