@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from dwctl.commands.sql.results import Printer, printer_for
+from dwctl.invocation import Form
 from dwctl.output import DOCUMENTS, Output
 from dwctl.tables import escaped
 from dwctl.terminal import columns_of, width_of
@@ -91,8 +92,7 @@ class _Bar:
     """Appears with the first word of progress, so a quick query neither flickers nor waits for rich to load."""
 
     def __init__(self, sink: Output) -> None:
-        self._sink = sink
-        self._wanted = not sink.as_json and sys.stderr.isatty()
+        self._wanted = sink.form is not Form.QUIET and sys.stderr.isatty()
         self._stack = ExitStack()
         self._update: Callable[[str, float | None], None] | None = None
 
@@ -107,7 +107,8 @@ class _Bar:
         self._stack.close()
 
     def _open(self) -> Callable[[str, float | None], None]:
-        display = self._stack.enter_context(self._sink.progress(unit="share"))
+        # People export with CSV and JSON too, so the bar is theirs whatever the form of the rows.
+        display = self._stack.enter_context(Output().progress(unit="share"))
         task = display.add_task("", total=None)
         return lambda text, share: display.update(task, description=text, completed=share, total=1 if share else None)
 

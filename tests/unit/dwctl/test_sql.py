@@ -100,6 +100,13 @@ def test_rows_reach_their_file_when_a_terminal_shows_progress() -> None:
     assert (ran.out.count("a\t1\n"), "50%" in ran.err) == (results.TABLE_ROWS_MAX, True)
 
 
+@pytest.mark.parametrize("words", [["--json"], ["--output", "csv"], ["--quiet"]])
+def test_export_shows_progress_on_a_terminal_unless_it_is_quiet(words: list[str]) -> None:
+    node = SampleNode(given={"RunQuery": [HEAD, {"progress": {"fraction": 0.5}}, *WHOLE[1:]]})
+    ran = play(["sql", "query", "x", *words], node, watched=True)
+    assert (ran.out, "50%" in ran.err) == (ask(*words).out, words != ["--quiet"])
+
+
 def test_result_without_a_summary_fails_and_is_not_well_formed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(results, "TABLE_ROWS_MAX", 1)
     as_json, as_csv, as_table = (ask(*words, replies=WHOLE[:-1]) for words in (["--json"], ["--output", "csv"], []))
