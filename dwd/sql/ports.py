@@ -76,6 +76,8 @@ class Sources:
     catalogue: Catalogue
     files: Files
     tables: Tables
+    charge: Callable[[int], None] = lambda _: None
+    """The engine tells it the size of each range and page at once, so a query that fails pays too. It may raise."""
 
 
 class Engine(Protocol):

@@ -107,7 +107,7 @@ class ScriptedEngine:
             raise Failure.SYNTAX.error("syntax error", position=3)
         yield Head(columns=(Column(name="n", type="BIGINT"),))
         for size in script.reads:
-            await sources.files.read("b/k", 0, size)
+            sources.charge(len(await sources.files.read("b/k", 0, size)))
         await asyncio.sleep(script.seconds)
         for data in script.batches:
             yield Batch(rows=data.count(b"\n"), data=data)

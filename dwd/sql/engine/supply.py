@@ -87,6 +87,7 @@ class Supply:
 
     def _counted(self, data: bytes) -> bytes:
         self.scanned_bytes += len(data)
+        self._sources.charge(len(data))
         if self.scanned_bytes > self._scanned_bytes_max:
             raise Failure.TOO_MANY_BYTES.error(f"the query reads more than {format_bytes(self._scanned_bytes_max)}")
         return data

@@ -35,7 +35,6 @@ from dwd.sql.core.statements import Mode, Statement
 from dwd.sql.ports import Asker, Engine, Sources
 from dwd.sql.service import settings, telemetry
 from dwd.sql.service.history import Entry, State
-from dwd.sql.service.meter import metered
 from dwd.sql.service.open_query import OpenQuery
 from dwd.sql.service.settings import WatchAnswer
 from dwd.sql.service.shapes import shape_of
@@ -158,7 +157,7 @@ class QueryService:
         # The engine ends a query on time unless its client has stopped reading.
         run.deadline = self._clock.monotonic() + limits.seconds_for(statement) + LOOK_SECONDS
         self.usage.charge(entry.user, queries=statement.mode is not Mode.DESCRIBE)
-        sources = metered(await self._sources(run.asker), partial(self._count, run))
+        sources = replace(await self._sources(run.asker), charge=partial(self._charge, run))
         async with self._engine.run(statement, sources, limits, judge=partial(self._judge, run)) as parts:
             async for part in parts:
                 if isinstance(part, Summary):
@@ -198,7 +197,7 @@ class QueryService:
                 raise error
             await asyncio.sleep(seconds)
 
-    def _count(self, run: OpenQuery, size: int) -> None:
+    def _charge(self, run: OpenQuery, size: int) -> None:
         run.entry.scanned_bytes += size
         self.usage.charge(run.entry.user, scanned_bytes=size)
         telemetry.SCANNED.add(size)

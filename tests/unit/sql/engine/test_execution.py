@@ -37,12 +37,13 @@ class Played:
         self.files = MemoryFiles({"b/k": bytes(range(200))})
         self.killed = asyncio.Event()
         self.open_scans = 0
+        self.charged: list[int] = []
         pairs = [socket.socketpair() for _ in range(3)]
         self.channels = [Channel(end) for pair in pairs for end in pair]
         line, *lanes = self.channels[0::2]
         self.line, *self.lanes = self.channels[1::2]
         order = Order(statement=Statement(text=""), catalogue=Catalogue(), limits=LIMITS)
-        supply = Supply(sources_of(self.files, self), LIMITS.scanned_bytes)
+        supply = Supply(replace(sources_of(self.files, self), charge=self.charged.append), LIMITS.scanned_bytes)
         self.run = Execution(
             Worker(number=1, line=line, lanes=tuple(lanes), ordered_at=0.0), order, supply, self.clock, self.killed.set
         )
@@ -100,6 +101,7 @@ async def test_ranges_and_pages_are_served_and_counted(played: Played) -> None:
     await played.line.send(Kind.DONE)
     summary = Summary(rows=2, scanned_bytes=6, seconds=0.0)
     assert await played.parts() == [Head(columns=()), Batch(rows=2, data=b"rows"), summary]
+    assert played.charged == [2, 4, 0]
 
 
 async def test_a_worker_that_could_open_the_keys_of_the_node_gets_no_query(played: Played) -> None:
@@ -129,6 +131,7 @@ async def test_the_query_ends_when_it_has_scanned_too_much(played: Played) -> No
     await played.ask(Kind.READ, RANGE.pack(0, 100) + b"b/k")
     await played.lanes[1].send(Kind.READ, RANGE.pack(0, 1) + b"b/k")
     assert (await played.failure()).code == "sql.too_many_bytes"
+    assert played.charged == [100, 1]
 
 
 async def test_open_scans_are_bounded_and_closed_at_the_end(played: Played) -> None:
