@@ -109,7 +109,7 @@ async def test_name_of_a_stranger_is_refused(rig: Rig) -> None:
 
 
 async def test_plain_http_from_another_machine_is_refused(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server, "_is_here", lambda address: False)
+    monkeypatch.setattr(server, "is_loopback", lambda address: False)
     answer = await Browser(rig.api).get("/ui/sign-in")
     assert answer.status == 403
     assert b"console.tls_needed" in answer.body

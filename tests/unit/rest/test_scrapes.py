@@ -85,7 +85,7 @@ async def test_buckets_are_named_only_to_this_machine_unless_the_settings_allow_
 ) -> None:
     metrics.counter("dwd.test.sent", "sent", labels=("bucket",)).add(bucket="merger-plans")
     if not here:
-        monkeypatch.setattr(server, "_is_here", lambda _: False)
+        monkeypatch.setattr(server, "is_loopback", lambda _: False)
     async with rest(options) as running:
         asked = {"Host": host, "Accept-Encoding": "identity"}
         text = (await running.call("GET", "/metrics", None, asked, token="")).body
