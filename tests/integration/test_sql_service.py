@@ -77,7 +77,8 @@ def test_injection_alerts_and_charges_survive_a_restart(make_cluster: Callable[.
     assert (refused.code, refused.json["error"]["code"]) == (7, "sql.injection")
     assert cluster.dwctl("sql", "history", "--suspicious").good().json["queries"][-1]["state"] == "refused"
     assert "hunter2" not in cluster.log("n1")
-    assert len(cluster.dwctl("security", "events", "--detector", "sql_injection").good().json["events"]) == 1
+    asking = ("security", "events", "--detector", "sql_injection")
+    assert len(until("the finding", lambda: cluster.dwctl(*asking).good().json["events"])) == 1
     until("the event", lambda: "sql.suspicious" in cluster.dwctl("events").out)
     until("the alert", lambda: "SqlInjectionSeen" in cluster.dwctl("alert", "list").out)
     cluster.dwctl("sql", "select 1").good()
