@@ -185,8 +185,8 @@ def test_page_about_a_lost_quorum_works_as_it_is_written(three: Machines) -> Non
     for name in ("n2", "n3"):
         three.daemons.pop(name).end(signal.SIGKILL)
     until(
-        "both groups have lost their quorum",
-        lambda: "2 groups without" in three.run("dwctl cluster recover plan || true"),
+        "control, the shard and the trail have lost their quorum",
+        lambda: "3 groups without" in three.run("dwctl cluster recover plan || true"),
     )
     page = how_to(three, "recover-a-lost-quorum")
     page.values["3f0c9a7e"] = re.findall(r"--hash (\w+)", page.through("recover plan"))[0]
