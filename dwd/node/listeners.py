@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
@@ -42,7 +42,6 @@ from dwd.node.keyring import KeyringKeeper
 from dwd.node.metadata import Metadata
 from dwd.node.monitor import monitoring
 from dwd.node.network import Network
-from dwd.node.postgres import serving_postgres
 from dwd.node.readiness import health_of
 from dwd.node.rest import rest_server
 from dwd.node.servicers import servicers
@@ -57,6 +56,7 @@ from dwd.observability.health import Health
 from dwd.rest.server import RestServer
 from dwd.runtime.loop_lag import LoopLag
 from dwd.security.peers import Peer, PeerKind
+from dwd.sql.ports import Queries
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,7 +103,7 @@ class Listeners:
             background.workers.add(await stack.enter_async_context(siem_courier(essentials, metadata)))
             rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
             _heed(background.survival.door, rest, s3, crew)
-            await stack.enter_async_context(serving_postgres(background, admin_context, queries))
+            await stack.enter_async_context(_postgres_door(background, admin_context, queries))
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
                 tokens = token_server(essentials, network.certificate, metadata, services, door)
@@ -246,3 +246,13 @@ def _role_of(network: Network, metadata: Metadata, peer: Peer) -> Role:
 
 def _at(address: Address, port: int) -> str:
     return str(Address(host=address.host, port=port or address.port))
+
+
+def _postgres_door(
+    background: Background, context: AdminContext, queries: Queries
+) -> AbstractAsyncContextManager[None]:
+    if not background.essentials.settings.sql.enabled:
+        return nullcontext()
+    from dwd.node.postgres import serving_postgres  # noqa: PLC0415 - most daemons start without it
+
+    return serving_postgres(background, context, queries)

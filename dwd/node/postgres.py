@@ -68,12 +68,9 @@ class KeysAndTokens:
 
 @asynccontextmanager
 async def serving_postgres(background: Background, context: AdminContext, queries: Queries) -> AsyncIterator[None]:
-    """Listens until the block ends, if the settings say so. Raises Unavailable when the port is taken."""
+    """Listens until the block ends. Raises Unavailable when the port is taken."""
     essentials, meta, clock = background.essentials, context.meta, context.clock
     section, files = essentials.settings.sql, essentials.settings.tls
-    if not section.enabled:
-        yield
-        return
     if (tls := tls_for("sql", files.sql_certificate, files.sql_key)) is not None:
         background.workers.add(tls)
     credentials = ControlCredentials(meta.view, meta.freshness, essentials.keyring)
