@@ -12,7 +12,7 @@ from functools import partial
 from dwd.base.errors import DwError
 from dwd.connections.sockets import is_loopback
 from dwd.doors.request import Door, Effect, Request
-from dwd.doors.seam import Seam
+from dwd.doors.seam import BROKEN_OFF, Seam
 from dwd.security.access_keys import ID_CHARS
 from dwd.security.api_tokens import PREFIX
 from dwd.sql.core.errors import Failure
@@ -86,6 +86,10 @@ class Reception:
             told = self._seam.masked(request) or error
             self._seam.finish(request)
             raise told from None
+        except BaseException:
+            request.code = BROKEN_OFF
+            self._seam.finish(request)
+            raise
         async with self._seam.passing(request):
             pass
         # Only now: the signature would tell a guesser who is locked out that a guess was right.
