@@ -40,11 +40,12 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
     values = values_of(parameters, statement)
     if query.lists_tables:
         values[TABLE_NAMES] = tuple(sorted(source.name for source in catalogue.sources))
-    if len(names.reads) > READS_MAX:
+    # DuckDB's tree holds some parts of a text twice, such as the operand of CASE.
+    distinct = {call.get("query_location", 0): call for call in names.reads}
+    if len(distinct) > READS_MAX:
         hint = "one call takes a list of patterns"
         raise Failure.TOO_COMPLEX.error(f"the query calls read() more than {READS_MAX} times", hint=hint)
-    # DuckDB's tree holds some parts of a text twice, such as the operand of CASE.
-    calls = {at(call.get("query_location", 0)): call for call in names.reads}
+    calls = {at(offset): call for offset, call in distinct.items()}
     reads = {
         position: read_of(calls[position], f"read#{number}", values, position)
         for number, position in enumerate(sorted(calls), 1)
