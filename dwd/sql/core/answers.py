@@ -1,4 +1,4 @@
-"""What a query answers: one Head, then Batch and Progress in any order, then one Summary."""
+"""What a query answers: one Head, its Batches, then one Summary. Progress may come at any time before that."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Head:
 
     columns: tuple[Column, ...]
     parameters: tuple[Column, ...] = ()
-    """The parameters that the text names. The type is empty where it is not known."""
+    """The parameters that the text names. Their types are always empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

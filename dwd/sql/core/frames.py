@@ -5,7 +5,7 @@ question about its sources and waits for the reply. Both carry frames:
 
     | kind: 1 byte | number: 4 bytes | length: 4 bytes | payload |
 
-Invariants: what a worker sends is JSON or bytes that the daemon passes on unread, and every kind has a largest size.
+Invariants: a worker sends JSON, UTF-8, numbers, or rows that the daemon passes on unread. Each kind has a largest size.
 Only the order is a pickle, and it goes from the daemon to the worker.
 """
 

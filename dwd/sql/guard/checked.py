@@ -53,7 +53,7 @@ class Checked:
     explain: Mode | None
     """EXPLAIN or ANALYZE, if the caller wrote so before the query. `text` is the query alone."""
     tree: Node
-    """The query as DuckDB has parsed it, before the edits."""
+    """The query as DuckDB has parsed it, before calls of `read` and qualifiers are replaced."""
     tables: tuple[Table, ...]
     views: tuple[View, ...]
     reads: tuple[Read, ...]
