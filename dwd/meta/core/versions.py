@@ -35,9 +35,7 @@ from dwd.meta.core.tx import Tx
 OLDEST = 1
 """What new groups begin at. It rises only in a release that no longer opens older groups."""
 NEWEST = 17
-"""No release has versions above 1 yet: what they do may still change, and then clusters that run them, of development
-trees, are made anew.
-"""
+"""Release 1.0 has the versions up to 17. What they do never changes."""
 
 Upgrade = Callable[[Tx], None]
 """Makes a database of version n - 1 one of version n, inside the transaction of the command that asks for it."""
