@@ -1,0 +1,29 @@
+"""What is installed on a node, as its supervisor tells it and as upgrades ask for it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.releases import Release, Series
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Installation:
+    """The releases on one node, and how its daemon has fared since the last switch."""
+
+    active: Release
+    installed: tuple[Release, ...]
+    running: bool
+    crashes: int = 0
+    """How often the daemon ended unasked since the last switch."""
+    went_back: str = ""
+    """Why the node returned to the earlier release by itself since the last switch. Empty if it did not."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Fitness:
+    """What a release that does not run yet says about one node."""
+
+    series: Series
+    faults: tuple[str, ...] = ()
+    """Why it could not run there: settings, ports, or data that it cannot open. One sentence each."""

@@ -1,0 +1,1 @@
+"""What an upgrade is, and every decision in it. Sans-IO."""
