@@ -16,9 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from dwctl.files import write_whole
+from dwd.base.client_variables import CONTEXT_VARIABLE
 from dwd.base.errors import DwError, InvalidArgument, NotFound
-
-ENVIRONMENT = "DWCTL_CLUSTER"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,7 +67,7 @@ def state_home() -> Path:
 
 def find_cluster(chosen: str | None) -> ClusterContext:
     """The cluster meant by `--context` (a name or a path), the environment, or the current context."""
-    wanted = chosen or os.environ.get(ENVIRONMENT) or _current()
+    wanted = chosen or os.environ.get(CONTEXT_VARIABLE) or _current()
     if not wanted:
         raise NotFound(
             "context.none",
@@ -180,7 +179,7 @@ def remember(name: str, cluster: Path) -> str:
         raise DwError(
             "context.unwritable",
             f"cannot write under {home}: {error.strerror}",
-            hint=f"set XDG_CONFIG_HOME to a directory of yours, or give --context or {ENVIRONMENT} each time",
+            hint=f"set XDG_CONFIG_HOME to a directory of yours, or give --context or {CONTEXT_VARIABLE} each time",
         ) from error
     return name
 

@@ -10,10 +10,11 @@ from typing import Annotated, assert_never
 
 import typer
 
-from dwctl.context import ENVIRONMENT, find_cluster
+from dwctl.context import find_cluster
 from dwctl.dev.choosing import DirOption, folder_of
 from dwctl.output import print_exact
 from dwctl.session import ContextOption, JsonFlag, output
+from dwd.base.client_variables import CONTEXT_VARIABLE, STALE, s3_variables, shell_lines
 from dwd.base.errors import InvalidArgument
 
 EXAMPLES = (
@@ -22,8 +23,6 @@ EXAMPLES = (
 )
 PROFILE = "dwd"
 """The name of the profile of awscli, and of the remote of rclone."""
-STALE = ("AWS_PROFILE", "AWS_SESSION_TOKEN", "AWS_ENDPOINT_URL_S3")
-"""Variables of another account that would go before ours, or spoil the signature."""
 
 
 class Reader(StrEnum):
@@ -69,17 +68,15 @@ def _s3(outermost: Path, chosen: Path) -> dict[str, str]:
 def _lines(reader: Reader, facts: dict[str, str]) -> list[str]:
     endpoint, region, key, secret = (facts[name] for name in ("endpoint", "region", "access_key", "secret_key"))
     credentials = {"aws_access_key_id": key, "aws_secret_access_key": secret}
-    variables = {name.upper(): value for name, value in credentials.items()}
-    variables |= {"AWS_ENDPOINT_URL": endpoint, "AWS_REGION": region, "AWS_DEFAULT_REGION": region}
     bundle = facts.get("ca_bundle", "")
-    variables |= {"AWS_CA_BUNDLE": bundle} if bundle else {}
-    variables |= _for_libpq(facts) if "sql" in facts else {}
-    quoted = [(name, shlex.quote(value)) for name, value in {**variables, ENVIRONMENT: facts["context"]}.items()]
+    variables = s3_variables(facts) | (_for_libpq(facts) if "sql" in facts else {})
+    variables[CONTEXT_VARIABLE] = facts["context"]
     match reader:
         case Reader.SHELL:
-            return [f"unset {' '.join(STALE)}", *(f"export {name}={value}" for name, value in quoted)]
+            return shell_lines(variables)
         case Reader.FISH:
-            return [*(f"set -e {name}" for name in STALE), *(f"set -gx {name} {value}" for name, value in quoted)]
+            setting = [f"set -gx {name} {shlex.quote(value)}" for name, value in variables.items()]
+            return [*(f"set -e {name}" for name in STALE), *setting]
         case Reader.AWSCLI:
             return _section(f"profile {PROFILE}", endpoint_url=endpoint, region=region, **credentials, ca_bundle=bundle)
         case Reader.RCLONE:

@@ -11,12 +11,12 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from dwctl.context import ENVIRONMENT
 from dwctl.invocation import current
 from dwctl.jobs import AGAIN_SECONDS, SILENT_SECONDS_MAX
 from dwctl.output import Output
 from dwctl.runbooks import page
 from dwctl.session import admin
+from dwd.base.client_variables import CONTEXT_VARIABLE
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -101,7 +101,7 @@ class Follower:
             given = client.change(client.runbooks.ClaimRunbookScript, word)
         except Conflict:  # another terminal of the starter was faster, or the run is paused
             return
-        chosen = {ENVIRONMENT: self._context} if self._context else {}
+        chosen = {CONTEXT_VARIABLE: self._context} if self._context else {}
         if ended := run_script(given.script, {**chosen, **given.environment}, given.seconds):
             code, said = ended
             word.negative, word.text = bool(code), f"{said}\nexit code {code}" if code else said

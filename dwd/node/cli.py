@@ -1,4 +1,4 @@
-"""The `dwd` command: init, join, run, recover-identity, check-config, config.
+"""The `dwd` command. The modules `cli_*` beside it hold more of its verbs.
 
 Heavy parts are imported by the command that needs them.
 """
@@ -18,6 +18,8 @@ import typer
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit, exit_code, report
 from dwd.base.version import VERSION
+from dwd.node.cli_io import ConfigOption, JsonFlag, say
+from dwd.node.cli_quickstart import quickstart
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
@@ -31,10 +33,7 @@ app = typer.Typer(
     pretty_exceptions_enable=False,
     context_settings={"help_option_names": ["-h", "--help"]},
 )
-ConfigOption = Annotated[
-    Path | None, typer.Option("--config", "-c", help="Settings file; without it defaults and DWD_ variables count.")
-]
-JsonFlag = Annotated[bool, typer.Option("--json", help="Print JSON for scripts.")]
+app.command()(quickstart)
 
 
 @app.callback()
@@ -262,11 +261,6 @@ def print_version(*, asked: bool) -> None:
     if asked:
         say(f"dwd {VERSION}")
         raise typer.Exit
-
-
-def say(text: str) -> None:
-    sys.stdout.write(text + "\n")
-    sys.stdout.flush()
 
 
 def main(command: typer.Typer = app) -> None:

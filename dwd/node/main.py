@@ -6,6 +6,7 @@ import asyncio
 import gc
 import os
 import signal
+from collections.abc import Callable
 
 import structlog
 import uvloop
@@ -28,7 +29,7 @@ DEFAULT_THREADS = 8
 """The number of threads for work that has no pool of its own."""
 
 
-def run_daemon(settings: Settings, ports: Ports | None = None) -> int:
+def run_daemon(settings: Settings, ports: Ports | None = None, *, on_ready: Callable[[], None] = lambda: None) -> int:
     """Run a node until it is told to stop, on `ports` instead of the real ones if any are given.
 
     Returns 0 after an orderly stop, 1 when the node had to stop by itself. Raises DwError when it could not start.
@@ -36,7 +37,7 @@ def run_daemon(settings: Settings, ports: Ports | None = None) -> int:
     _say_descriptors(settings, prepare_process(settings))
     STARTS.add(1)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(_serve(settings, ports or Ports()))
+        return runner.run(_serve(settings, ports or Ports(), on_ready))
 
 
 def _say_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
@@ -50,7 +51,7 @@ def _say_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
         _log.info("file descriptors", **facts)
 
 
-async def _serve(settings: Settings, ports: Ports) -> int:
+async def _serve(settings: Settings, ports: Ports, on_ready: Callable[[], None]) -> int:
     gc.set_threshold(*GC_THRESHOLDS)
     stopping = asyncio.Event()
     notifier = notifier_from(os.environ)
@@ -58,7 +59,7 @@ async def _serve(settings: Settings, ports: Ports) -> int:
     loop.set_default_executor(started_pool(DEFAULT_THREADS, "dwd-work"))
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
-    daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports)
+    daemon = Daemon(settings, on_ready=on_ready, on_stop=stopping.set, notifier=notifier, ports=ports)
     try:
         await daemon.start()
         gc.collect()

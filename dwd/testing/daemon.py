@@ -17,7 +17,8 @@ from typing import Annotated
 
 import typer
 
-from dwd.node.cli import ConfigOption, main
+from dwd.node.cli import main
+from dwd.node.cli_io import ConfigOption
 from dwd.runtime.importing import importing
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, no_args_is_help=True)

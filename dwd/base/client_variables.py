@@ -1,0 +1,28 @@
+"""The environment variables that point S3 clients at a cluster."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping
+
+CONTEXT_VARIABLE = "DWCTL_CLUSTER"
+"""Names the cluster that dwctl talks to."""
+STALE = ("AWS_PROFILE", "AWS_SESSION_TOKEN", "AWS_ENDPOINT_URL_S3")
+"""Variables of another account that would go before ours, or spoil the signature."""
+
+
+def s3_variables(s3: Mapping[str, str]) -> dict[str, str]:
+    """Returns the variables for the entry "s3" of a cluster.json. They hold the secret key."""
+    return {
+        "AWS_ACCESS_KEY_ID": s3["access_key"],
+        "AWS_SECRET_ACCESS_KEY": s3["secret_key"],
+        "AWS_ENDPOINT_URL": s3["endpoint"],
+        "AWS_REGION": s3["region"],
+        "AWS_DEFAULT_REGION": s3["region"],
+        **({"AWS_CA_BUNDLE": s3["ca_bundle"]} if s3.get("ca_bundle") else {}),
+    }
+
+
+def shell_lines(variables: Mapping[str, str]) -> list[str]:
+    """Returns the lines that set the variables in a POSIX shell."""
+    return [f"unset {' '.join(STALE)}", *(f"export {name}={shlex.quote(value)}" for name, value in variables.items())]

@@ -1,0 +1,110 @@
+"""`dwd quickstart`: a store of one node in one directory. It is an ordinary cluster, so other nodes can join it later.
+
+    dwd.toml     the settings; written once, and then the owner's
+    env          the variables for S3 clients and dwctl, with the secret key
+    operator/    the certificate for dwctl
+    identity/ data/
+
+Every step may be repeated, so a first start that broke off is simply run again.
+"""
+
+from __future__ import annotations
+
+import json
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+
+from dwd.base.client_variables import CONTEXT_VARIABLE, s3_variables, shell_lines
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import Conflict, InvalidArgument
+from dwd.config.check import check
+from dwd.config.faults import refuse
+from dwd.config.load import load
+from dwd.config.settings import Settings
+from dwd.node.initialise import initialise
+from dwd.runtime.private_files import write_private
+from dwd.runtime.system_errors import translated
+from dwd.security import identity
+
+CONFIG, ENV, OPERATOR = "dwd.toml", "env", "operator"
+
+
+def default_folder(environment: Mapping[str, str]) -> Path:
+    """Source: the XDG Base Directory Specification."""
+    return Path(environment.get("XDG_DATA_HOME") or Path.home() / ".local" / "share") / "dwd"
+
+
+def prepare(
+    folder: Path, listen: Mapping[str, str], environment: Mapping[str, str], *, clock: Clock, rng: Rng
+) -> Settings:
+    """Makes the store unless it is there, and returns its settings.
+
+    `listen` holds the addresses that were asked for, by key. Raises InvalidArgument, Conflict, StorageFailed.
+    """
+    config = folder / CONFIG
+    try:
+        if not config.exists():
+            _write_config(folder, listen, environment, clock)
+    except OSError as error:
+        raise translated(error, f"making a store in {folder}") from error
+    settings = load(config, environment)
+    for key, address in listen.items():
+        if address != str(getattr(settings.listen, key)):
+            hint = f"leave out --{key}, or change listen.{key} in {config}"
+            raise Conflict("quickstart.other_address", f"the store in {folder} has another address", hint=hint)
+    if not identity.exists(settings.node.identity_dir):
+        initialise(settings, cluster_name="quickstart", operator_dir=folder / OPERATOR, clock=clock, rng=rng)
+    _write_env(folder, settings)
+    return settings
+
+
+def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[str, str], clock: Clock) -> None:
+    """Writes the settings only once a daemon could start with them."""
+    if folder.is_dir() and any(path.name != f".{CONFIG}.new" for path in folder.iterdir()):
+        hint = "name a new or an empty directory with --dir"
+        raise InvalidArgument("quickstart.not_empty", f"{folder} holds other files", hint=hint)
+    text = _config_text(folder, listen)
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="dwd-", suffix=".toml") as draft:
+        draft.write(text)
+        draft.flush()
+        faults = check(load(Path(draft.name), environment), clock=clock)
+    if faults:
+        raise refuse("a new store (--s3, --admin and --grpc choose other addresses)", faults)
+    write_private(folder / CONFIG, text.encode())
+
+
+def _config_text(folder: Path, listen: Mapping[str, str]) -> str:
+    def quoted(value: object) -> str:
+        return json.dumps(str(value), ensure_ascii=False)
+
+    defaults = Settings().listen
+    lines = [
+        "# Written once by `dwd quickstart`. `dwd config` explains every key.",
+        "[node]",
+        'name = "n1"',
+        f"data_dir = {quoted(folder / 'data')}",
+        f"identity_dir = {quoted(folder / 'identity')}",
+        "",
+        "[listen]",
+        *(f"{key} = {quoted(listen.get(key) or getattr(defaults, key))}" for key in ("grpc", "s3", "admin")),
+        "",
+        "[telemetry]",
+        'log_level = "warning"',
+    ]
+    return "\n".join(lines) + "\n"
+
+
+def _write_env(folder: Path, settings: Settings) -> None:
+    """Follows the settings at each start. The file stays as it is once the owner has taken the first key away."""
+    try:
+        key = json.loads((folder / OPERATOR / "s3.json").read_text())
+    except (OSError, ValueError):
+        return
+    variables = s3_variables({**key, "endpoint": endpoint(settings)}) | {CONTEXT_VARIABLE: str(folder / OPERATOR)}
+    write_private(folder / ENV, "".join(f"{line}\n" for line in shell_lines(variables)).encode())
+
+
+def endpoint(settings: Settings) -> str:
+    """Returns the URL of S3."""
+    return f"{'https' if settings.tls.s3_certificate else 'http'}://{settings.listen.s3}"
