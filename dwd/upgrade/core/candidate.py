@@ -1,0 +1,85 @@
+"""The pre-flight checks of the new release: it is the next one, every node has it, and it can run there."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from dwd.base.installation import Fitness, Installation
+from dwd.base.releases import SERIES, Release, Series
+from dwd.base.units import first_few
+from dwd.upgrade.core.preflight import Check, Daemon, failed, passed
+from dwd.upgrade.core.values import Finding
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Site:
+    """What a switcher found on one node. None means that it could not look, or could not ask."""
+
+    node: str
+    installation: Installation | None = None
+    fitness: Fitness | None = None
+    silence: str = ""
+    """Why a call of the switcher failed."""
+
+
+def versions(target: Release, daemons: Sequence[Daemon], finalized: Series, sites: Sequence[Site]) -> Finding:
+    """`finalized` is the series of the cluster's active version."""
+    running = {Release.parse(one.release) for one in daemons if one.release}
+    earlier = sorted(running - {target})
+    if not earlier:
+        hint = "see `dwctl upgrade status`"
+        return failed(Check.VERSIONS, [f"every node that answers runs {target} already"], hint)
+    if earlier[-1] > target:
+        hint = "the way back is `dwctl upgrade rollback`"
+        return failed(Check.VERSIONS, [f"{target} is older than {earlier[-1]}, which runs here"], hint)
+    if len(earlier) > 1:
+        hint = f"bring every node to {earlier[-1]} first, so that there is one release to go back to"
+        return failed(Check.VERSIONS, [f"the nodes run {first_few(earlier)}"], hint)
+    source, follows = earlier[0], _follows(target, earlier[0], sites)
+    if finalized.name in {target.series, follows}:
+        return passed(Check.VERSIONS, f"{source} to {target}, in a cluster that is finalised at {finalized.name}")
+    if follows == source.series:
+        fault = f"{target} runs clusters of {follows}, and this one is finalised at {finalized.name}"
+        return failed(Check.VERSIONS, [fault], "finish the last upgrade: `dwctl upgrade finalize`")
+    between = follows or f"the release after {source.series}"
+    fault = f"{source} to {target} skips a version"
+    return failed(Check.VERSIONS, [fault], f"upgrade to {between} first, and finalise it (docs/versions.md)")
+
+
+def _follows(target: Release, source: Release, sites: Sequence[Site]) -> str:
+    """Returns the series before the target's. Where no binary can be asked, the numbers have to tell."""
+    told = (one.fitness.series for one in sites if one.fitness)
+    if known := next((one for one in (*SERIES, *told) if one.name == target.series), None):
+        return known.follows
+    successors = {(source.major, source.minor + 1), (source.major + 1, 0)}
+    return source.series if (target.major, target.minor) in successors else ""
+
+
+def installed(target: Release, sites: Sequence[Site]) -> Finding:
+    """A node that was switched by hand must still have the earlier release, or it has no way back."""
+    if silent := [f"{one.node}: {one.silence}" for one in sites if one.silence and not one.installation]:
+        return failed(Check.INSTALLED, silent, "run each daemon under `dwd slot run`, or choose another --method")
+    seen = {one.node: one.installation for one in sites if one.installation}
+    for release in (target, *sorted({one.active for one in seen.values()} - {target})):
+        if lacking := [node for node, one in seen.items() if release not in one.installed]:
+            fault = f"{release} is not installed on {first_few(lacking)}"
+            return failed(Check.INSTALLED, [fault], "install it there: `dwd slot install`")
+    if len(seen) < len(sites):
+        return passed(Check.INSTALLED, f"not checked: this method brings {target} when it switches")
+    return passed(Check.INSTALLED, f"every node has {target}, and the release to go back to")
+
+
+def configuration(target: Release, sites: Sequence[Site]) -> Finding:
+    if faults := list(_faults(sites)):
+        return failed(Check.CONFIGURATION, faults, f"mend it there; `dwd check-config` of {target} tells more")
+    if unasked := [one.node for one in sites if one.fitness is None]:
+        return passed(Check.CONFIGURATION, f"not checked: {target} could not be asked on {first_few(unasked)}")
+    return passed(Check.CONFIGURATION, f"{target} accepts the settings, ports and data of every node")
+
+
+def _faults(sites: Sequence[Site]) -> Iterator[str]:
+    for one in sites:
+        if one.silence:
+            yield f"{one.node} could not be asked: {one.silence}"
+        yield from (f"{one.node}: {fault}" for fault in (one.fitness.faults if one.fitness else ()))

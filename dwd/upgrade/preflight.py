@@ -1,0 +1,132 @@
+"""Gathers what the pre-flight checks go by, from all sources at once. It changes nothing.
+
+A source that fails or is late fails its own checks only. So an operator sees every blocker in one look.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Sequence
+from functools import partial
+from typing import Protocol
+
+from dwd.base.errors import DwError
+from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.releases import Release, series_at
+from dwd.base.units import natural
+from dwd.diagnosis.core.machine import Disk
+from dwd.dr.backup.status import status_of
+from dwd.dr.catalogue.entries import policies
+from dwd.dr.parts import DrParts
+from dwd.fleet.gather import Survey
+from dwd.meta.core.control.rows import NodeRow
+from dwd.runtime.abreast import abreast
+from dwd.slo.ledger import Ledger
+from dwd.survival.assessor import Assessor
+from dwd.upgrade.core import candidate
+from dwd.upgrade.core import preflight as checks
+from dwd.upgrade.core.candidate import Site
+from dwd.upgrade.core.preflight import Check, Credential, Daemon
+from dwd.upgrade.core.values import Finding, Order
+from dwd.upgrade.ports import Switcher
+
+SOURCE_SECONDS = 30.0
+RELEASE_SECONDS = 150.0
+"""The new release opens an image of each node's data in this time."""
+ASKED_AT_ONCE = 64
+
+
+class Vitals(Protocol):
+    """What only the daemons can tell. Every call has a deadline, and raises DwError."""
+
+    async def status(self) -> tuple[list[Daemon], list[Credential]]: ...
+
+    async def disks(self, node: NodeId) -> tuple[Disk, ...]: ...
+
+
+class Preflight:
+    """It holds no state."""
+
+    def __init__(self, *, survey: Survey, dr: DrParts, vitals: Vitals) -> None:
+        self._survey, self._meta, self._dr, self._vitals = survey, survey.meta, dr, vitals
+
+    async def findings(self, order: Order, switcher: Switcher) -> tuple[Finding, ...]:
+        """Returns one finding for each check. Raises InvalidArgument, and Unavailable without a copy of control."""
+        target = Release.parse(order.target)
+        checks.check_waivers(order.waived)
+        rows = sorted(self._meta.view.topology().nodes, key=lambda row: natural(row.name))
+        parts = await asyncio.gather(
+            _within(SOURCE_SECONDS, self._daemons(), Check.NODES, Check.CERTIFICATES),
+            _within(SOURCE_SECONDS, self._losses(), Check.QUORUM, Check.SURVIVAL),
+            _within(SOURCE_SECONDS, self._disks(rows), Check.DISK),
+            _within(SOURCE_SECONDS, self._backups(), Check.BACKUPS),
+            _within(SOURCE_SECONDS, self._budgets(), Check.ERROR_BUDGET),
+        )
+        # Last and alone: trying a binary loads the machines, and would make sound nodes look slow to the other checks.
+        release = self._release(target, rows, switcher)
+        tried = await _within(RELEASE_SECONDS, release, Check.VERSIONS, Check.INSTALLED, Check.CONFIGURATION)
+        found = {one.check: one for part in (*parts, tried, [checks.jobs(self._meta.view.live_jobs())]) for one in part}
+        return tuple(found[check] for check in Check)
+
+    async def _daemons(self) -> list[Finding]:
+        daemons, credentials = await self._vitals.status()
+        return [checks.nodes(daemons), checks.certificates(credentials)]
+
+    async def _losses(self) -> list[Finding]:
+        assessor, aside = Assessor(self._survey), self._survey.aside
+        picture = await assessor.picture()
+        verdicts = [one for page in self._meta.view.bucket_pages() for one in await assessor.verdicts(page)]
+        return [await aside(partial(checks.quorum, picture)), await aside(partial(checks.survival, picture, verdicts))]
+
+    async def _disks(self, rows: Sequence[NodeRow]) -> list[Finding]:
+        found: dict[str, tuple[Disk, ...]] = dict.fromkeys((row.name for row in rows), ())
+
+        async def ask(row: NodeRow) -> None:
+            found[row.name] = await self._vitals.disks(row.node)
+
+        await abreast(rows, ask, at_once=ASKED_AT_ONCE)
+        return [checks.disk(found)]
+
+    async def _backups(self) -> list[Finding]:
+        found = [await status_of(self._dr, kept.name, kept.value) async for kept in policies(self._dr).each()]
+        return [checks.backups({one.name: one.rpo_seconds for one in found})]
+
+    async def _budgets(self) -> list[Finding]:
+        return [checks.error_budget(await Ledger(self._meta, self._survey.clock).current())]
+
+    async def _release(self, target: Release, rows: Sequence[NodeRow], switcher: Switcher) -> list[Finding]:
+        daemons, _ = await self._vitals.status()
+        found: dict[str, Site] = {}
+
+        async def visit(row: NodeRow) -> None:
+            found[row.name] = await _site(row, target, switcher)
+
+        await abreast(rows, visit, at_once=ASKED_AT_ONCE)
+        sites = [found[row.name] for row in rows]
+        return [
+            candidate.versions(target, daemons, series_at(self._meta.version(CONTROL_GROUP)), sites),
+            candidate.installed(target, sites),
+            candidate.configuration(target, sites),
+        ]
+
+
+async def _site(row: NodeRow, target: Release, switcher: Switcher) -> Site:
+    installation = None
+    try:
+        installation = await switcher.look(row)
+        if installation is not None and target not in installation.installed:
+            return Site(node=row.name, installation=installation)
+        return Site(node=row.name, installation=installation, fitness=await switcher.examine(row, target))
+    except DwError as error:
+        return Site(node=row.name, installation=installation, silence=error.message)
+
+
+async def _within(seconds: float, judging: Awaitable[list[Finding]], *judged: Check) -> list[Finding]:
+    try:
+        async with asyncio.timeout(seconds):
+            return await judging
+    except TimeoutError:
+        why = f"no answer within {seconds:.0f} s"
+    except DwError as error:
+        why = error.message
+    return [checks.unknown(check, why) for check in judged]

@@ -1,0 +1,1 @@
+"""What upgrades ask other nodes over gRPC."""
