@@ -1,0 +1,129 @@
+"""Builds the wheels that upgrades are proved with: the tagged release, this tree, and patched copies of this tree.
+
+    python -m perf.upgrade.wheels [RELEASE ...]
+
+A wheel is kept in dist/proof under the hash of all that went into it, so it is built again only after a change.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from dwd.base.releases import THIS as THIS_RELEASE
+
+ROOT = Path(__file__).resolve().parents[2]
+CACHE = ROOT / "dist" / "proof"
+PATCHES = Path(__file__).with_name("patches")
+NOT_PACKED = ("docs/", "perf/", "tests/")
+
+TAGGED, TAGGED_COMMIT = "1.0.0", "7b550ad2"
+THIS = str(THIS_RELEASE)
+NEXT = "2.0.0"
+SLOW, LEAKING, CRASHING, FAILING = (f"{THIS_RELEASE.series}.{THIS_RELEASE.patch + step}" for step in range(1, 5))
+PATCHED = {SLOW: "slow", LEAKING: "leaking", CRASHING: "crashing", FAILING: "failing"}
+"""The releases that were never made, with the names of their patches."""
+POISON = "poison"
+"""A daemon of CRASHING ends when it is asked for an object of this name."""
+
+
+class NotBuilt(Exception):
+    """The source of a release cannot be had, or does not build."""
+
+
+def wheel(release: str) -> Path:
+    """Returns the wheel of a release that this module names. Raises NotBuilt."""
+    if release == TAGGED:
+        commit = tagged_commit()
+        return _cached(release, commit, partial(export_commit, commit))
+    names = _files_of_tree()
+    digest = hashlib.sha256()
+    for path in [*(ROOT / name for name in names), *([patch_of(release)] if release != THIS else [])]:
+        digest.update(f"{path.relative_to(ROOT)}\0{path.stat().st_size}\0".encode() + path.read_bytes())
+    return _cached(release, digest.hexdigest(), partial(_export_tree, names, release))
+
+
+def patch_of(release: str) -> Path:
+    return PATCHES / f"{PATCHED[release]}.patch"
+
+
+def tagged_commit() -> str:
+    """Returns the commit of the tag. A clone may have come without tags. Raises NotBuilt in a shallow one."""
+    for name in (f"v{TAGGED}", TAGGED_COMMIT):
+        found = subprocess.run(
+            ["git", "rev-parse", "--verify", "--quiet", f"{name}^{{commit}}"],
+            cwd=ROOT,
+            capture_output=True,
+            check=False,
+        )
+        if found.returncode == 0:
+            return found.stdout.decode().strip()
+    raise NotBuilt(f"this clone lacks v{TAGGED}; fetch it: git fetch --unshallow --tags")
+
+
+def export_commit(commit: str, target: Path) -> None:
+    """Writes the source of a commit into a directory."""
+    archive = _run("git", "archive", commit, ".", *(f":!{folder}" for folder in NOT_PACKED), cwd=ROOT)
+    _run("tar", "-x", cwd=target, stdin=archive)
+
+
+def apply_patch(release: str, source: Path, *options: str) -> None:
+    """Applies the patch of a release to a tree. Raises NotBuilt when the tree has moved away from the patch."""
+    try:
+        _run("git", "apply", *options, str(patch_of(release)), cwd=source)
+    except NotBuilt as error:
+        raise NotBuilt(f"{patch_of(release).relative_to(ROOT)} no longer fits this tree: {error}") from None
+
+
+def _files_of_tree() -> list[str]:
+    listed = _run("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", cwd=ROOT).decode()
+    return sorted({name for name in listed.split("\0") if not name.startswith(NOT_PACKED) and (ROOT / name).is_file()})
+
+
+def _export_tree(names: list[str], release: str, target: Path) -> None:
+    for name in names:
+        (target / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, target / name)
+    if release == THIS:
+        return
+    apply_patch(release, target)
+    version = target / "dwd" / "base" / "version.py"
+    version.write_text(version.read_text().replace(f'"{THIS}"', f'"{release}"'))
+    if ".proto" in patch_of(release).read_text():
+        _run(sys.executable, "tools/protos.py", cwd=target)
+
+
+def _cached(release: str, digest: str, export: Callable[[Path], None]) -> Path:
+    kept = CACHE / f"{release}-{digest[:16]}"
+    if not kept.exists():
+        CACHE.mkdir(parents=True, exist_ok=True)
+        # The source lies outside of the repository, whose ignored files git and hatchling would leave out.
+        with tempfile.TemporaryDirectory() as source, tempfile.TemporaryDirectory(dir=CACHE) as scratch:
+            export(Path(source))
+            built = Path(scratch) / "built"
+            _run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(built), cwd=Path(source))
+            if not kept.exists():
+                built.rename(kept)
+        for stale in set(CACHE.glob(f"{release}-*")) - {kept}:
+            shutil.rmtree(stale, ignore_errors=True)
+    return next(kept.glob(f"dwd-{release}-*.whl"))
+
+
+def _run(*command: str, cwd: Path, stdin: bytes = b"") -> bytes:
+    environment = {**os.environ, "PYTHONPATH": str(cwd)}
+    done = subprocess.run(command, cwd=cwd, input=stdin, env=environment, capture_output=True, check=False)
+    if done.returncode:
+        raise NotBuilt(f"`{' '.join(command)}` failed:\n{done.stderr.decode(errors='replace')}")
+    return done.stdout
+
+
+if __name__ == "__main__":
+    for asked in sys.argv[1:] or (TAGGED, THIS, *PATCHED):
+        print(wheel(asked).relative_to(ROOT))
