@@ -18,6 +18,8 @@ class Installation:
     """How often the daemon ended unasked since the last switch."""
     went_back: str = ""
     """Why the node returned to the earlier release by itself since the last switch. Empty if it did not."""
+    switched_unix_ms: int = 0
+    """When the active release was chosen, by anybody. It changes with every switch, and with no restart."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -45,3 +45,7 @@ def alert(name: str) -> str:
 
 def view(name: str) -> str:
     return f"view/{name}"
+
+
+def upgrade(number: int) -> str:
+    return f"upgrade/{number}"

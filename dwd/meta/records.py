@@ -13,7 +13,8 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, InvariantViolation
 from dwd.base.json_form import from_json, to_json
 from dwd.meta.core.control.commands import ControlCommand
-from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord, SetRecords
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
@@ -96,14 +97,17 @@ class Records(Generic[V]):
         *,
         expected: int | None = None,
         secret: bytes | None = None,
+        event: RecordEvent | None = None,
         fence: Fence | None = None,
     ) -> int:
         """Returns the new revision. Without `secret` the record keeps the one it has. Raises Conflict
         meta.record_changed unless the record has the `expected` revision, which is ABSENT for a new one.
+        The `event` enters the history with the change, or not at all.
         """
         path = self._folder + name
         sealed = self._keyring().seal(secret, context=path.encode()) if secret else secret
-        command = SetRecord(path=path, body=to_json(value), expected=expected, sealed=sealed)
+        change = SetRecord(path=path, body=to_json(value), expected=expected, sealed=sealed)
+        command = change if event is None else SetRecords(records=(change,), events=(event,))
         return (await self._meta.control(command, deadline=self._deadline(), fence=fence)).index
 
     async def update(self, name: str, change: Callable[[V | None], V], *, fence: Fence | None = None) -> V:

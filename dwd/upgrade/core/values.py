@@ -5,10 +5,16 @@ Hazard: these are records (`dwd.meta.records`), which daemons of two releases re
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+from dwd.base.releases import Release
+
 SOAK_SECONDS = 600
+LEAVE_SECONDS = 5
+ROLL, ROLLBACK, FINALIZE = "upgrade.roll", "upgrade.rollback", "upgrade.finalize"
+"""The kinds of the jobs that work on an upgrade."""
 
 
 class Method(StrEnum):
@@ -53,6 +59,10 @@ class Order:
     auto_finalize_seconds: int | None = None
     waived: tuple[str, ...] = ()
     """The names of the pre-flight checks that may fail."""
+    at_once: int | None = None
+    """At most so many nodes are away together. The survival goals may allow fewer."""
+    leave_seconds: int = LEAVE_SECONDS
+    """How long load balancers get to notice that a node is about to stop."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +75,15 @@ class Finding:
     text: str
     hint: str = ""
     waivable: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Straggler:
+    """The last node of a rollback to a release that cannot run the job. It switches itself once the job is over."""
+
+    node: str
+    switched_unix_ms: int | None = None
+    """As its supervisor told it then. Any later switch ends the order, so that it cannot undo an operator's."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,3 +103,73 @@ class Upgrade:
     """When it entered its phase."""
     reason: str = ""
     """Why it stopped or went back."""
+    canary: str = ""
+    soaked: str = ""
+    """What the soak showed. It is empty until the canary has passed."""
+    going_back: bool = False
+    """A rollback has begun. If the upgrade is stopped, resuming goes on with that."""
+    judged_since: int = 0
+    """The SLOs are judged from this minute on, in Unix seconds."""
+    straggler: Straggler | None = None
+    auto_finalize_job: int = 0
+
+    @property
+    def is_patch(self) -> bool:
+        """A patch changes no version, so there is nothing to finalise."""
+        return Release.parse(self.source).series == Release.parse(self.order.target).series
+
+    @property
+    def is_open(self) -> bool:
+        """No other upgrade begins while this one is open."""
+        return self.phase not in {Phase.FINALIZED, Phase.ROLLED_BACK} and not (
+            self.phase is Phase.UPGRADED and self.is_patch
+        )
+
+    @property
+    def finalize_unix_ms(self) -> int | None:
+        """When it is due to be finalised by itself, if it is."""
+        seconds = self.order.auto_finalize_seconds
+        due = self.phase is Phase.UPGRADED and self.is_open and not self.auto_finalize_job
+        return self.phase_unix_ms + 1000 * seconds if due and seconds is not None else None
+
+
+class Stage(StrEnum):
+    """How far one node is. The stages follow each other in this order, unless the node fails."""
+
+    LEAVING = "leaving"
+    """It hands over what it leads, and leaves the load balancers."""
+    SWITCHING = "switching"
+    """It drains its connections, stops, and starts with the other release."""
+    CATCHING_UP = "catching up"
+    HEALING = "healing"
+    """It serves again, and gets the fragments that it missed."""
+    DONE = "done"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Passage:
+    """One node's change of release. An upgrade keeps the latest of each node in each direction."""
+
+    node: str
+    """Its name."""
+    release: str
+    """What it changes to."""
+    back: bool = False
+    stage: Stage = Stage.LEAVING
+    began_unix_ms: int = 0
+    stage_unix_ms: int = 0
+    """When it entered its stage."""
+    took_ms: Mapping[str, int] = field(default_factory=dict)
+    """How long each stage took that is over, by its name."""
+    reason: str = ""
+    """Why it failed."""
+
+    @property
+    def under_way(self) -> bool:
+        return self.stage not in {Stage.DONE, Stage.FAILED}
+
+    def at(self, stage: Stage, now_ms: int, reason: str = "") -> Passage:
+        """Returns the passage as it enters the stage."""
+        took = {**self.took_ms, self.stage.value: max(0, now_ms - self.stage_unix_ms)}
+        return replace(self, stage=stage, stage_unix_ms=now_ms, took_ms=took, reason=reason)

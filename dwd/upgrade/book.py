@@ -1,0 +1,166 @@
+"""Keeps the upgrades of a cluster, and what happened to each node, as records of control.
+
+    upgrade.run/NUMBER                   an `Upgrade`
+    upgrade.node/NUMBER/WAY/NODE         a `Passage`; WAY is "forth" or "back"
+
+Invariant: only the newest upgrade can be open. Each takes the next number, and control refuses a number that is taken.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import assert_never
+
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, NotFound
+from dwd.base.units import format_time
+from dwd.jobs.kinds import RunningJob
+from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.fencing import Fence
+from dwd.meta.records import RecordCopy, RecordKeeper, Records, numbered, until_uncontended
+from dwd.upgrade.core.values import Passage, Phase, Stage, Upgrade
+
+UPGRADES, PASSAGES = "upgrade.run", "upgrade.node"
+KEPT_MAX = 20
+
+
+class UpgradeBook:
+    """It holds no state. Its coroutines are linearizable, and raise what proposing and asking raise."""
+
+    def __init__(self, meta: RecordKeeper, clock: Clock) -> None:
+        self._clock = clock
+        self._upgrades = Records(UPGRADES, Upgrade, meta=meta, clock=clock)
+        self._passages = Records(PASSAGES, Passage, meta=meta, clock=clock)
+
+    async def history(self) -> list[Upgrade]:
+        """Returns the upgrades that are kept, the oldest first."""
+        return [kept.value async for kept in self._upgrades.each()]
+
+    async def newest(self) -> Upgrade | None:
+        return next(reversed(await self.history()), None)
+
+    async def require_newest(self) -> Upgrade:
+        """Raises NotFound where the cluster was never upgraded."""
+        if (upgrade := await self.newest()) is None:
+            raise NotFound("upgrade.none", "no upgrade was started here", hint="`dwctl upgrade plan RELEASE` shows one")
+        return upgrade
+
+    async def passages(self, number: int) -> list[Passage]:
+        """Returns those of an upgrade in the order in which they began."""
+        return _in_order([kept.value async for kept in self._passages.each(f"{numbered(number)}/")])
+
+    def known(self, copy: RecordCopy) -> list[Upgrade]:
+        """Does as `history`, from this node's copy of control. It needs no quorum, and may be behind."""
+        return [kept.value for kept in self._upgrades.known(copy)]
+
+    def known_passages(self, copy: RecordCopy, number: int) -> list[Passage]:
+        """Does as `passages`, from this node's copy of control."""
+        return _in_order([kept.value for kept in self._passages.known(copy, f"{numbered(number)}/")])
+
+    async def open(self, job: RunningJob, upgrade: Upgrade) -> None:
+        """Adds the upgrade under the next number, unless the job has done so. Raises Conflict while another is open."""
+
+        async def attempt() -> None:
+            newest = await self.newest()
+            if newest is not None and newest.job == job.id:
+                return
+            require_closed(newest)
+            now_ms, number = self._clock.unix_ms(), newest.number + 1 if newest else 1
+            new = replace(upgrade, number=number, job=job.id, started_unix_ms=now_ms, phase_unix_ms=now_ms)
+            await self._upgrades.put(numbered(number), new, expected=ABSENT, event=_event(new), fence=job.fence)
+
+        await until_uncontended(UPGRADES, attempt)
+        await self._upgrades.trim(KEPT_MAX, details=self._passages, fence=job.fence)
+
+    async def change(self, number: int, change: Callable[[Upgrade], Upgrade], *, fence: Fence | None) -> Upgrade:
+        """Keeps what `change` makes of the upgrade, which may raise to refuse. A new phase gets its time and event.
+
+        Raises Conflict unless the upgrade is the newest.
+        """
+
+        async def attempt() -> Upgrade:
+            every = [kept async for kept in self._upgrades.each()]
+            if not every or every[-1].value.number != number:
+                raise Conflict("upgrade.superseded", f"upgrade {number} is over", hint="see `dwctl upgrade history`")
+            old, event = every[-1], None
+            new = change(old.value)
+            if new.phase is not old.value.phase:
+                new = replace(new, phase_unix_ms=self._clock.unix_ms())
+                event = _event(new)
+            if new != old.value:
+                await self._upgrades.put(old.name, new, expected=old.revision, event=event, fence=fence)
+            return new
+
+        return await until_uncontended(UPGRADES, attempt)
+
+    async def note(self, job: RunningJob, number: int, passage: Passage) -> None:
+        """Keeps the passage in place of the node's last one in that direction."""
+        name = f"{numbered(number)}/{'back' if passage.back else 'forth'}/{passage.node}"
+        await self._passages.put(name, passage, event=_node_event(number, passage), fence=job.fence)
+
+
+def require_closed(upgrade: Upgrade | None) -> None:
+    """Raises Conflict for an upgrade that is open."""
+    if upgrade is None or not upgrade.is_open:
+        return
+    began = f"{upgrade.by} started an upgrade to {upgrade.order.target} at {format_time(upgrade.started_unix_ms)}"
+    way_out = {Phase.UPGRADED: "finalize", Phase.STOPPED: "resume"}.get(upgrade.phase)
+    hint = f"`dwctl upgrade {way_out}` or `dwctl upgrade rollback` ends it" if way_out else "see `dwctl upgrade status`"
+    raise Conflict("upgrade.under_way", f"{began}, and its phase is {upgrade.phase.value!r}", hint=hint)
+
+
+def _in_order(passages: list[Passage]) -> list[Passage]:
+    return sorted(passages, key=lambda one: (one.back, one.began_unix_ms, one.node))
+
+
+def _event(upgrade: Upgrade) -> RecordEvent:
+    about, (kind, text) = subjects.upgrade(upgrade.number), _told(upgrade)
+    troubled = upgrade.phase in {Phase.STOPPED, Phase.ROLLING_BACK}
+    return RecordEvent(
+        kind=f"upgrade.{kind}",
+        text=f"The upgrade from {upgrade.source} to {upgrade.order.target} {text}",
+        about=(about,),
+        severity=Severity.WARNING if troubled else Severity.INFO,
+        key=f"{about}/{kind}/{upgrade.phase_unix_ms}",
+        causes=(Cause(about=about, kinds=("upgrade.node_failed",), within_ms=60_000),) if troubled else (),
+    )
+
+
+def _told(upgrade: Upgrade) -> tuple[str, str]:
+    """Returns the kind of the event of entering the phase, and the end of its sentence."""
+    match upgrade.phase:
+        case Phase.CANARY:
+            return "canary", f"tries {upgrade.canary} first"
+        case Phase.ROLLING:
+            return "rolling", "goes from node to node"
+        case Phase.STOPPED:
+            return "stopped", f"has stopped: {upgrade.reason}"
+        case Phase.UPGRADED:
+            return "upgraded", "has reached every node"
+        case Phase.FINALIZING:
+            return "finalizing", "is being finalised"
+        case Phase.FINALIZED:
+            return "finalized", "is finalised"
+        case Phase.ROLLING_BACK:
+            return "rolling_back", f"is being rolled back: {upgrade.reason}"
+        case Phase.ROLLED_BACK:
+            return "rolled_back", "was rolled back"
+        case _:
+            assert_never(upgrade.phase)
+
+
+def _node_event(number: int, passage: Passage) -> RecordEvent | None:
+    if passage.under_way:
+        return None
+    failed, about = passage.stage is Stage.FAILED, subjects.upgrade(number)
+    outcome = f"failed on its way to {passage.release}: {passage.reason}" if failed else f"runs {passage.release}"
+    return RecordEvent(
+        kind="upgrade.node_failed" if failed else "upgrade.node_switched",
+        text=f"{passage.node} {outcome}",
+        about=(subjects.node(passage.node), about),
+        severity=Severity.WARNING if failed else Severity.INFO,
+        key=f"{about}/{passage.node}/{passage.stage_unix_ms}",
+    )

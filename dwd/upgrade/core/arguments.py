@@ -1,0 +1,75 @@
+"""An order as the arguments of the job "upgrade.roll". What is left out has its default.
+
+target          the release, like 1.1.0
+method          slots, hook or kubernetes
+canary          the name of a node
+soak            seconds
+on_failure      stop or rollback
+auto_finalize   seconds after the last node
+waive           names of pre-flight checks, with commas between them
+at_once         nodes
+leave           seconds
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import TypeVar
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.releases import Release
+from dwd.base.units import DAY_SECONDS
+from dwd.upgrade.core.values import LEAVE_SECONDS, SOAK_SECONDS, Method, OnFailure, Order
+
+E = TypeVar("E", bound=StrEnum)
+
+AT_ONCE_MAX = 16
+_RANGES = {
+    "soak": (0, 7 * DAY_SECONDS),
+    "auto_finalize": (0, 90 * DAY_SECONDS),
+    "at_once": (1, AT_ONCE_MAX),
+    "leave": (0, 300),
+}
+_NAMES = ("target", "method", "canary", "on_failure", "waive", *_RANGES)
+
+
+def order_of(arguments: Mapping[str, str], *, method: Method = Method.SLOTS) -> Order:
+    """`method` holds where the arguments name none. Raises InvalidArgument."""
+    if unknown := sorted(arguments.keys() - set(_NAMES)):
+        raise bad_arguments(f"an upgrade takes no {unknown[0][:40]!r}", f"it takes {', '.join(_NAMES)}")
+    if "target" not in arguments:
+        raise bad_arguments("an upgrade needs a target", "name the release, like 1.1.0")
+    numbers = {name: _number(name, arguments[name]) for name in _RANGES if name in arguments}
+    return Order(
+        target=str(Release.parse(arguments["target"])),
+        method=_choice("method", arguments, method),
+        canary=arguments.get("canary", ""),
+        soak_seconds=numbers.get("soak", SOAK_SECONDS),
+        on_failure=_choice("on_failure", arguments, OnFailure.STOP),
+        auto_finalize_seconds=numbers.get("auto_finalize"),
+        waived=tuple(sorted(set(arguments.get("waive", "").replace(",", " ").split()))),
+        at_once=numbers.get("at_once"),
+        leave_seconds=numbers.get("leave", LEAVE_SECONDS),
+    )
+
+
+def bad_arguments(message: str, hint: str) -> InvalidArgument:
+    return InvalidArgument("upgrade.arguments", message, hint=hint)
+
+
+def _number(name: str, text: str) -> int:
+    least, most = _RANGES[name]
+    if not re.fullmatch(r"[0-9]{1,9}", text) or not least <= int(text) <= most:
+        unit = "nodes" if name == "at_once" else "seconds"
+        raise bad_arguments(f"{name} is out of range", f"give {least} to {most} {unit}")
+    return int(text)
+
+
+def _choice(name: str, arguments: Mapping[str, str], default: E) -> E:
+    choices = type(default)
+    try:
+        return choices(arguments.get(name, default))
+    except ValueError:
+        raise bad_arguments(f"there is no such {name}", f"choose one of {', '.join(choices)}") from None
