@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Protocol
 
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.releases import Release, series_at
 from dwd.base.units import natural
@@ -27,12 +28,13 @@ from dwd.upgrade.core import candidate
 from dwd.upgrade.core import preflight as checks
 from dwd.upgrade.core.candidate import Site
 from dwd.upgrade.core.preflight import Check, Credential, Daemon
-from dwd.upgrade.core.values import Finding, Order
+from dwd.upgrade.core.values import Finding, Method, Order
 from dwd.upgrade.ports import Switcher
 
 SOURCE_SECONDS = 30.0
 RELEASE_SECONDS = 150.0
 """The new release opens an image of each node's data in this time."""
+AGAIN_SECONDS = 2.0
 ASKED_AT_ONCE = 64
 
 
@@ -63,7 +65,7 @@ class Preflight:
             _within(SOURCE_SECONDS, self._budgets(), Check.ERROR_BUDGET),
         )
         # Last and alone: trying a binary loads the machines, and would make sound nodes look slow to the other checks.
-        release = self._release(target, rows, switcher)
+        release = self._release(target, rows, switcher, fetches=order.method is Method.KUBERNETES)
         tried = await _within(RELEASE_SECONDS, release, Check.VERSIONS, Check.INSTALLED, Check.CONFIGURATION)
         found = {one.check: one for part in (*parts, tried, [checks.jobs(self._meta.view.live_jobs())]) for one in part}
         return tuple(found[check] for check in Check)
@@ -94,12 +96,15 @@ class Preflight:
     async def _budgets(self) -> list[Finding]:
         return [checks.error_budget(await Ledger(self._meta, self._survey.clock).current())]
 
-    async def _release(self, target: Release, rows: Sequence[NodeRow], switcher: Switcher) -> list[Finding]:
+    async def _release(
+        self, target: Release, rows: Sequence[NodeRow], switcher: Switcher, *, fetches: bool
+    ) -> list[Finding]:
+        """A platform `fetches` a release when it is needed, so nothing has to be installed."""
         daemons, _ = await self._vitals.status()
         found: dict[str, Site] = {}
 
         async def visit(row: NodeRow) -> None:
-            found[row.name] = await _site(row, target, switcher)
+            found[row.name] = await (_fetching_site if fetches else _site)(row, target, switcher)
 
         await abreast(rows, visit, at_once=ASKED_AT_ONCE)
         sites = [found[row.name] for row in rows]
@@ -119,6 +124,22 @@ async def _site(row: NodeRow, target: Release, switcher: Switcher) -> Site:
         return Site(node=row.name, installation=installation, fitness=await switcher.examine(row, target))
     except DwError as error:
         return Site(node=row.name, installation=installation, silence=error.message)
+
+
+async def _fetching_site(row: NodeRow, target: Release, switcher: Switcher) -> Site:
+    """Asks again for as long as the release is being fetched, and then says what was still in the way."""
+    silence = "it gave no answer"
+    with suppress(TimeoutError):
+        async with asyncio.timeout(RELEASE_SECONDS - SOURCE_SECONDS):
+            while True:
+                try:
+                    return Site(node=row.name, fitness=await switcher.examine(row, target))
+                except DwError as error:
+                    silence = error.message
+                    if not isinstance(error, Unavailable):
+                        break
+                await asyncio.sleep(AGAIN_SECONDS)
+    return Site(node=row.name, silence=silence)
 
 
 async def _within(seconds: float, judging: Awaitable[list[Finding]], *judged: Check) -> list[Finding]:

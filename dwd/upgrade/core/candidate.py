@@ -59,7 +59,7 @@ def _follows(target: Release, source: Release, sites: Sequence[Site]) -> str:
 def installed(target: Release, sites: Sequence[Site]) -> Finding:
     """A node that was switched by hand must still have the earlier release, or it has no way back."""
     if silent := [f"{one.node}: {one.silence}" for one in sites if one.silence and not one.installation]:
-        return failed(Check.INSTALLED, silent, "run each daemon under `dwd slot run`, or choose another --method")
+        return failed(Check.INSTALLED, silent, "slots need `dwd slot run` on every node; see also --method")
     seen = {one.node: one.installation for one in sites if one.installation}
     for release in (target, *sorted({one.active for one in seen.values()} - {target})):
         if lacking := [node for node, one in seen.items() if release not in one.installed]:
