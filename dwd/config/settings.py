@@ -29,6 +29,7 @@ from dwd.config.sections import (
     Tls,
 )
 from dwd.config.sql_section import Sql
+from dwd.config.stop_section import Stop
 from dwd.config.values import Address
 
 DEVICES_MAX = 64
@@ -57,6 +58,7 @@ class Settings(Section):
     telemetry: Telemetry = Field(default_factory=Telemetry)
     advisories: Advisories = Field(default_factory=Advisories)
     limits: Limits = Field(default_factory=Limits)
+    stop: Stop = Field(default_factory=Stop)
 
     @property
     def devices(self) -> tuple[Device, ...]:

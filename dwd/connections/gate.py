@@ -40,6 +40,7 @@ _CUT = counter(
 )
 
 TIMED_OUT, CROWDED_OUT, TOO_MANY_BYTES, TOO_LARGE = "head-deadline", "limit", "head-bytes", "head-size"
+STOPPING = "stopping"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +70,7 @@ class Place:
         self.address = address
         self.cut = cut
         self.since = since
-        """When its unfinished head began."""
+        """When its unfinished head began, or else when it began to rest."""
         self.busy = False
         self.finished = False
         """A head was finished on it, ever."""
@@ -152,6 +153,18 @@ class Gate:
                 return
             self._cut(oldest, TIMED_OUT)
 
+    def cut_quiet(self, seconds: float) -> None:
+        """Cuts the connections that have waited for so long, and have not begun a request."""
+        latest = self._clock.monotonic() - seconds
+        waiting = [place for one in self._addresses.values() for place in (*one.fresh.values(), *one.resting.values())]
+        for place in waiting:
+            if place.since <= latest and not place.held:
+                self._cut(place, STOPPING)
+
+    def has_resting(self) -> bool:
+        """Returns whether a connection is between two requests."""
+        return any(one.resting for one in self._addresses.values())
+
     def received(self, place: Place, size: int) -> None:
         if not place.busy and id(place) not in self._heads:
             place.since = self._clock.monotonic()
@@ -175,8 +188,8 @@ class Gate:
     def ended(self, place: Place) -> None:
         place.busy = False
         self._addresses[place.address].resting[id(place)] = place
+        place.since = self._clock.monotonic()
         if place.held:
-            place.since = self._clock.monotonic()
             self._heads[id(place)] = place
 
     def leave(self, place: Place) -> None:

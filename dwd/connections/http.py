@@ -62,6 +62,10 @@ class HttpServer(web.Server):
         self._malformed = malformed
         self._limits = limits
 
+    def has_unsent_bytes(self) -> bool:
+        """Returns whether the end of some answer still waits in this process for a slow client."""
+        return any(one.transport is not None and one.transport.get_write_buffer_size() for one in self.connections)
+
     def protocol(self, place: Place) -> GuardedProtocol:
         limits = self._limits
         return _Protocol(

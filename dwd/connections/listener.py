@@ -120,36 +120,47 @@ class Listener:
                 self._sockets.remove(made)
                 asyncio.get_running_loop().remove_reader(made)
 
-    async def close(self) -> None:
-        """Accept nothing more; connections that are there go on."""
-        loop = asyncio.get_running_loop()
+    def stop_accepting(self) -> None:
+        """Closes the port. Connections in the backlog are accepted first, since the kernel would reset them."""
         for made in self._sockets:
-            loop.remove_reader(made)
-            made.close()
-        self._sockets.clear()
+            for _ in range(self._backlog):
+                if not self._accept(made):
+                    break
+        self._close_sockets()
+
+    async def close(self) -> None:
+        """Accept nothing more, and give up handshakes; connections that are there go on."""
+        self._close_sockets()
         for unwatch in self._unwatch:
             unwatch()
         if self._sweep is not None:
             self._sweep.cancel()
         await self._tasks.close()
 
+    def _close_sockets(self) -> None:
+        for made in self._sockets:
+            asyncio.get_running_loop().remove_reader(made)
+            made.close()
+        self._sockets.clear()
+
     def _sweep_later(self) -> None:
         self._gate.sweep()
         self._sweep = asyncio.get_running_loop().call_later(SWEEP_SECONDS, self._sweep_later)
 
-    def _accept(self, listening: socket.socket) -> None:
+    def _accept(self, listening: socket.socket) -> bool:
         """Accept one connection a turn of the loop: it costs some 0.2 ms until it is there, and requests take a dozen
-        turns.
+        turns. Returns whether there was one.
         """
         try:
             accepted, address = listening.accept()
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
-            return
+            return False
         except OSError as error:
             if meaning(error.errno) is not Meaning.SHORT or not self._turn_away(listening):
                 self._pause(listening, error)
-        else:
-            self._admit(accepted, str(address[0]))
+            return False
+        self._admit(accepted, str(address[0]))
+        return True
 
     def _admit(self, accepted: socket.socket, address: str) -> None:
         accepted.setblocking(False)

@@ -157,7 +157,6 @@ BY_CODE = {
     "s3.unexpected_content": S3Error("UnexpectedContent", 400),
     "s3.slow_down": S3Error("SlowDown", 503),
     "s3.failed_over": S3Error("ServiceUnavailable", 503),
-    "s3.stopping": S3Error("ServiceUnavailable", 503),
 }
 
 BY_KIND: tuple[tuple[type[DwError], S3Error], ...] = (

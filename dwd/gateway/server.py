@@ -23,6 +23,7 @@ from aiohttp import web
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, Unauthenticated, Unavailable
+from dwd.connections.draining import drain
 from dwd.connections.gate import Gate, grouped
 from dwd.connections.http import HttpLimits, HttpServer, can_be_kept, joined_headers, sender_of
 from dwd.connections.listener import Listener
@@ -60,7 +61,6 @@ from dwd.slo.core.meter import SloMeter
 from dwd.validation.rates import Rates
 
 HASH_THREADS = 2
-STOP_SECONDS = 10.0
 LAST_LOGS_SECONDS = 2.0
 _NO_REPLY = Reply()
 
@@ -93,12 +93,11 @@ class S3Server:
         places = self._options.requests_max
         self._places = ByteBudget(clock, places, name="requests in progress", waiting_max=places // 2)
         self._unwatch = telemetry.IN_FLIGHT.watch(lambda: self.active)
-        self._stopping = False
         self._main_server = main_server
         self.keeps_connections = True
         """While this is false each answer ends its connection, so that the client comes back to another process."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
-        """Says whether the node is failed over."""
+        """Says whether the node is failed over, or stopping."""
         self.meter = SloMeter()
         """Counts the requests against the SLOs."""
         self._http: HttpServer | None = None
@@ -151,14 +150,12 @@ class S3Server:
         self._listener = listener
         return listener
 
-    async def stop(self, grace_seconds: float = STOP_SECONDS) -> None:
-        """Take no more connections and requests, let those in progress end within `grace_seconds`, then cut them."""
-        self._stopping, self.keeps_connections = True, False
-        if self._listener is not None:
-            await self._listener.close()
-        if self._http is not None:
-            self._http.pre_shutdown()
-            await self._http.shutdown(grace_seconds)
+    async def stop(self, grace_seconds: float) -> None:
+        """Drains the connections, and cuts those that are left after `grace_seconds`."""
+        self.keeps_connections, clock = False, self._clock
+        if self._listener is not None and self._http is not None:
+            cut_at = clock.monotonic() + grace_seconds
+            await drain(self._listener, self._gate, self._http, clock, is_late=lambda: clock.monotonic() >= cut_at)
         if self._main_server is None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(LAST_LOGS_SECONDS):
@@ -231,8 +228,6 @@ class S3Server:
             return self._refuse(DwError("gateway.failed", "internal error"), request.raw_path, record)
 
     def _admit(self) -> None:
-        if self._stopping:
-            raise Unavailable("s3.stopping", "This node is shutting down. Please try another one.")
         if self.admission() is Admission.CLOSED:
             raise Unavailable("s3.failed_over", "This node is out of service. Please try another one.")
 

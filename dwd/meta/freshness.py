@@ -32,6 +32,8 @@ AGAIN_SECONDS = 0.05
 """Between two attempts at a confirmation that somebody waits for, or that is the first of all."""
 WAIT_SECONDS = 1.0
 """How long a caller waits for a copy that is too old: after a pause of this process it is confirmed within that."""
+START_SECONDS = 5.0
+"""So long after the doors open, callers wait for the first confirmation: the other nodes have yet to call back."""
 HINT = "ask another node, and `dwctl why cluster`; with a majority of voters gone for good: dwctl cluster recover plan"
 
 
@@ -43,7 +45,11 @@ class Freshness:
         self._clock = clock
         self._confirmed: tuple[float, int] | None = None
         """When the newest confirmation began: monotonic seconds, Unix milliseconds."""
-        self._waited_in_vain = float("-inf")
+        self._waited_in_vain = self._patient_until = float("-inf")
+
+    def doors_open(self) -> None:
+        """Has the first requests after a start wait for the node to reach its cluster, instead of being refused."""
+        self._patient_until = self._clock.monotonic() + START_SECONDS
 
     async def run(self) -> None:
         """Keep the copy confirmed until cancelled. A node that starts is of no use before: it asks again soon."""
@@ -68,6 +74,8 @@ class Freshness:
         deadline = now + WAIT_SECONDS
         if now - self._waited_in_vain < CONFIRM_SECONDS:
             deadline = now
+        if self._confirmed is None:
+            deadline = max(deadline, self._patient_until)
         while not self.is_fresh() and self._host.serves(CONTROL_GROUP):
             left = deadline - self._clock.monotonic()
             if left <= 0:

@@ -68,7 +68,7 @@ class Router:
 
     def leave(self, seconds: float) -> None:
         """The node stops: from then on nobody waits for a leader that may never come."""
-        self._leaves_at = self._clock.monotonic() + seconds
+        self._leaves_at = min(self._leaves_at, self._clock.monotonic() + seconds)
 
     def close(self) -> None:
         for stop in self._watched.values():

@@ -21,6 +21,7 @@ from dwd.node.background import Background
 from dwd.node.bootstrap import found_groups, propose_cluster, raise_versions
 from dwd.node.collector import MetricsPush, tracing_to_collector
 from dwd.node.essentials import Essentials, essentials_of
+from dwd.node.farewell import Farewell
 from dwd.node.history import NodeHistory
 from dwd.node.initialise import load_bootstrap
 from dwd.node.listeners import Listeners
@@ -58,6 +59,7 @@ class Daemon:
         self._notifier = notifier
         self._stack = AsyncExitStack()
         self._listeners: Listeners | None = None
+        self._farewell: Farewell | None = None
         self.failure: BaseException | None = None
 
     async def start(self) -> None:
@@ -76,11 +78,11 @@ class Daemon:
         history = await stack.enter_async_context(NodeHistory.open(essentials, network, metadata))
         collector = await stack.enter_async_context(tracing_to_collector(self._settings, metadata.client.view))
         background = await stack.enter_async_context(Background.open(essentials, network, storage, metadata))
+        farewell = Farewell(essentials, metadata, background.survival.door, tasks)
         listeners = await stack.enter_async_context(
-            Listeners.open(essentials, network, metadata, background, history, lag)
+            Listeners.open(essentials, network, metadata, background, history, lag, farewell)
         )
         self._listeners = listeners
-        stack.callback(metadata.leave)
         bootstrap = load_bootstrap(essentials.paths, essentials.identity)
         if bootstrap is not None:
             await found_groups(metadata.host, essentials.identity, bootstrap, essentials.rng)
@@ -99,13 +101,16 @@ class Daemon:
         background.start(listeners.addresses)
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
             background.workers.add(MetricsPush(collector, self._settings, essentials.clock))
+        self._farewell = farewell
         _ = tasks.spawn(self._report_ready(essentials, listeners), name="readiness")
         if self._notifier.ping_seconds:
             _ = tasks.spawn(self._ping(), name="watchdog")
 
     async def stop(self) -> None:
-        """Stop everything that was started, last first."""
-        await self._stack.aclose()
+        """Takes leave of clients and peers, and then stops everything that was started, last first."""
+        async with self._stack:
+            if self._farewell is not None:
+                await self._farewell.begin(failed=self.failure is not None)
 
     def listening(self) -> dict[str, str]:
         """Return what to log: where this node listens, and who it is."""

@@ -33,6 +33,7 @@ from dwd.node.console import mount_console
 from dwd.node.custody import keeping
 from dwd.node.doors import witnessing
 from dwd.node.essentials import Essentials
+from dwd.node.farewell import Farewell
 from dwd.node.gateway_options import gateway_options
 from dwd.node.gateway_workers.outside.crew import Crew
 from dwd.node.gateway_workers.outside.desk import Desk
@@ -77,6 +78,7 @@ class Listeners:
         background: Background,
         history: NodeHistory,
         lag: LoopLag,
+        farewell: Farewell,
     ) -> AsyncIterator[Listeners]:
         """Bind all listeners. Raises Unavailable when a port is taken."""
         settings = essentials.settings
@@ -110,7 +112,9 @@ class Listeners:
                 stack.push_async_callback(tokens.stop)
                 await tokens.start()
             admin_port = await rest.start()
-            stack.push_async_callback(rest.stop)
+            stack.callback(metadata.leave)
+            stack.push_async_callback(lambda: rest.stop(farewell.seconds_left()))
+            stack.push_async_callback(lambda: s3.stop(farewell.seconds_left()))
             s3_port = await _start_s3(background, s3, options, crew, health, stack)
             await stack.enter_async_context(assessing(admin_context.compliance, background, services, s3_port))
             yield cls(
@@ -150,7 +154,7 @@ async def _start_s3(
     essentials = background.essentials
     workers = essentials.settings.gateway.workers
     sockets = await s3_sockets(options, copies=workers or 1)
-    stack.push_async_callback(s3.stop)
+    background.metadata.client.freshness.doors_open()
     if workers:
         health.add_started("gateway workers", crew.why_not_started)
         fragments = FragmentServer(background.storage.fragments, essentials.clock)
@@ -180,7 +184,7 @@ def _certificates(background: Background) -> tuple[ReloadingTls | None, Reloadin
 
 
 def _heed(door: Door, rest: RestServer, s3: S3Server, crew: Crew) -> None:
-    """Lets the listeners turn clients away while this node is failed over."""
+    """Lets the listeners turn clients away while this node is failed over or stopping."""
     rest.admission = s3.admission = door.admission
     door.count(lambda: len(rest.clients) + s3.active + sum(worker.requests for worker in crew.status()))
 

@@ -53,10 +53,10 @@ class Metadata:
     def trail_reader(self) -> TrailReader:
         return self.trail_parts.reader
 
-    def leave(self) -> None:
-        """Begin to stop: whoever waits for a quorum that is gone is not waited for long."""
-        self.client.leave(LEAVE_SECONDS)
-        asyncio.get_running_loop().call_later(LEAVE_SECONDS, self.host.fail_waiting)
+    def leave(self, seconds: float = LEAVE_SECONDS) -> None:
+        """Begin to stop: whoever waits for a quorum that is gone is waited for only so long."""
+        self.client.leave(seconds)
+        asyncio.get_running_loop().call_later(seconds, self.host.fail_waiting)
 
     @classmethod
     @asynccontextmanager

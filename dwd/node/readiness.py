@@ -11,6 +11,7 @@ from dwd.base.ids import NodeId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
 from dwd.node.background import Background
+from dwd.node.catching_up import CatchingUp
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.observability.health import Health
@@ -44,6 +45,9 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
     health.add_ready("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
     health.add_ready("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
     health.add_ready("failover", background.survival.door.why_not_ready)
+    catching_up = CatchingUp(metadata.host, background.essentials.clock)
+    _ = background.tasks.spawn(catching_up.run(metadata.client.freshness.is_fresh), name="catching up")
+    health.add_ready("replicas", catching_up.why_not)
     return health
 
 

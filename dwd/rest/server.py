@@ -17,6 +17,7 @@ from aiohttp import web
 from dwd.base.admission import Admission
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, Unavailable
+from dwd.connections.draining import drain
 from dwd.connections.gate import Gate
 from dwd.connections.http import HttpLimits, HttpServer, Sender, can_be_kept, joined_headers, sender_of
 from dwd.connections.listener import Listener
@@ -54,6 +55,7 @@ from dwd.validation.rates import Rates
 
 HASH_THREADS = 1
 STOP_SECONDS = 2.0
+"""A stop waits no longer for what is not a blob: it may be a stream without an end."""
 ID_HEADER = "X-Request-Id"
 _LIMITS = HttpLimits(header_lines_max=128)
 _CLASSES: Classes = {
@@ -127,15 +129,17 @@ class RestServer:
         return self.port
 
     async def stop(self, grace_seconds: float = STOP_SECONDS) -> None:
-        """Take no more connections and requests, let those in progress end within `grace_seconds`, then cut them."""
-        self._stopping = True
-        if self._listener is not None:
-            await self._listener.close()
+        """Drains the connections. Requests for blobs are cut after `grace_seconds`, the others sooner."""
+        self._stopping, began = True, self._clock.monotonic()
+
+        def is_late() -> bool:
+            patience = grace_seconds if self.clients else min(grace_seconds, STOP_SECONDS)
+            return self._clock.monotonic() - began >= patience
+
         for mount in self.mounts.values():
             await mount.close()
-        if self._http is not None:
-            self._http.pre_shutdown()
-            await self._http.shutdown(grace_seconds)
+        if self._listener is not None and self._http is not None:
+            await drain(self._listener, self._gate, self._http, self._clock, is_late=is_late)
         if self._means.executor is not None:
             self._means.executor.shutdown(wait=False, cancel_futures=True)
 
@@ -276,8 +280,6 @@ class RestServer:
         """Probes and metrics are always answered: who looks why a node is busy must not be turned away."""
         if not endpoint.operation.roles:
             return
-        if self._stopping:
-            raise Unavailable("rest.stopping", "this node is shutting down", hint="ask another node")
         if endpoint.operation.tag == BLOBS:
             if self.admission() is Admission.CLOSED:
                 raise Unavailable("rest.failed_over", "this node is out of service", hint="ask another node")

@@ -1,4 +1,4 @@
-"""Tells the listeners of this node whether it is failed over, and counts the clients' requests that are left."""
+"""Tells the listeners of this node whether it is failed over or stopping, and counts the requests that are left."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ class Door:
         self._node, self._topology = node, topology
         self._seen: Topology | None = None
         self._admission = Admission.OPEN
+        self._stopping: Admission | None = None
         self._counters: list[Callable[[], int]] = []
 
     def admission(self) -> Admission:
@@ -28,10 +29,16 @@ class Door:
                 Admission.OPEN if own is None else Admission.CLOSED if own.notice.closed else Admission.CLOSING
             )
             self._seen = topology
-        return self._admission
+        return self._admission if self._admission is Admission.CLOSED else self._stopping or self._admission
+
+    def stop(self, admission: Admission) -> None:
+        """Says how clients are met from now on, since the daemon is stopping."""
+        self._stopping = admission
 
     def why_not_ready(self) -> str:
-        """Is the check of readiness by which load balancers learn of a failover."""
+        """Is the check of readiness by which load balancers learn of a failover or a stop."""
+        if self._stopping is not None:
+            return "this node is stopping"
         if self.admission() is Admission.OPEN:
             return ""
         return "this node is failed over; `dwctl failover node NODE --return` takes it back"

@@ -198,15 +198,20 @@ class Host(HostView):
         if self._probe is not None:
             _ = self._tasks.spawn(self._probe.run(), name="clocks")
 
+    async def depart(self) -> None:
+        """Hands leaderships over, within `hand_over_seconds`, and takes none from now on. The replicas go on."""
+        if self._options.hand_over_seconds and not (self._fatal or self._engine.departing):
+            self._engine.departing = True
+            await hand_over_all(self._engine, self._transfer, self._clock, seconds=self._options.hand_over_seconds)
+
     async def stop(self, *, hand_over: bool = True) -> None:
-        """Leaderships are handed over, within `hand_over_seconds`; then waiting proposals and reads are failed.
+        """Departs, unless that was done; then waiting proposals and reads are failed.
         Closes transport and machines, not the log. Safe to call twice.
 
         The way to others is closed first: a node on its way down must not say that its replicas are missing.
         """
-        if hand_over and self._options.hand_over_seconds and not (self._fatal or self._engine.departing):
-            self._engine.departing = True
-            await hand_over_all(self._engine, self._transfer, self._clock, seconds=self._options.hand_over_seconds)
+        if hand_over:
+            await self.depart()
         self._stopped = True
         self._slow_disk.close()
         await self._transport.close()

@@ -60,7 +60,7 @@ async def serving(clinic: Clinic, root: Path, *, tls: bool = True, plain_too: bo
         with witnessing(clinic.seam, clinic.trail, clinic.meta.view, clinic.clock):
             yield
     finally:
-        await server.stop()
+        await server.stop(0.1)
 
 
 def checks_of(clinic: Clinic) -> tuple[AccessChecks, DataChecks, TrailChecks]:

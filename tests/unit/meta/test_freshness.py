@@ -192,3 +192,16 @@ async def test_copy_of_a_node_that_starts_is_confirmed_as_soon_as_there_is_a_lea
         task = group.create_task(copy.run())
         await until(copy.is_fresh)
         task.cancel()
+
+
+async def test_first_callers_wait_for_the_cluster_when_the_doors_have_just_opened(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(freshness, "WAIT_SECONDS", 0.0)
+    async with running(tmp_path, 1) as nodes:
+        (node,) = nodes.values()
+        started = Freshness(node.host, CLOCK)
+        with pytest.raises(Unavailable):
+            await started.ensure()
+        started.doors_open()
+        await started.ensure()

@@ -17,7 +17,8 @@ from dwd.failover.local.door import Door
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.routing import Operation
 from dwd.gateway.server import S3Server
-from dwd.meta.client import LEAVE_SECONDS, MetaClient
+from dwd.meta.client import MetaClient
+from dwd.meta.quorum_watch import until_quorum_is_lost
 from dwd.meta.store.guest import GuestDatabases
 from dwd.node.collector import tracing_to_collector
 from dwd.node.control_topology import ControlTopology
@@ -162,6 +163,10 @@ class Gateway:
         self._server.meter.follow(news.objectives)
 
     async def _drain(self, _call: Called) -> bytes:
-        self._meta.leave(LEAVE_SECONDS)
-        await self._server.stop()
+        _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
+        await self._server.stop(self._basics.settings.stop.drain_seconds)
         return b""
+
+    async def _leave_without_quorum(self) -> None:
+        await until_quorum_is_lost(self._meta, self._basics.clock)
+        self._meta.leave(0.0)

@@ -23,7 +23,7 @@ from dwd.observability.increments import Absorber
 from dwd.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.tasks import Tasks
 
-DRAIN_SECONDS = 25.0
+LAST_PULSE_SECONDS = 5.0
 EXIT_SECONDS = 2.0
 PULSES_IN_A_ROW_MAX = 32
 
@@ -32,8 +32,16 @@ class Child:
     """`active` and `leaving` are as of the last pulse."""
 
     def __init__(
-        self, process: subprocess.Popen[bytes], line: Line, desk: Desk, metrics: Absorber, clock: Clock
+        self,
+        process: subprocess.Popen[bytes],
+        line: Line,
+        desk: Desk,
+        metrics: Absorber,
+        clock: Clock,
+        *,
+        drain_seconds: float,
     ) -> None:
+        self._drain_seconds = drain_seconds
         self._process, self._line, self._desk, self._metrics, self._clock = process, line, desk, metrics, clock
         self._told: News | None = None
         self.pid, self.gone = process.pid, line.over
@@ -57,8 +65,8 @@ class Child:
     async def drain(self) -> None:
         """Lets the requests in progress end, takes the last findings, and lets the process end by itself."""
         with suppress(DwError, TimeoutError):
-            async with asyncio.timeout(DRAIN_SECONDS):
-                _ = await self._line.call(Verb.DRAIN)
+            async with asyncio.timeout(self._drain_seconds + LAST_PULSE_SECONDS):
+                _ = await self._line.call(Verb.DRAIN, deadline=self._clock.monotonic() + self._drain_seconds)
                 await self.pulse()
             _ = self.gone.cancel()
             _ = await _exit_code(self._process)
@@ -91,7 +99,9 @@ async def started(
         metrics = Absorber(gateway_worker=orders.number)
         stack.callback(metrics.close)
         _ = tasks.spawn(answer_calls(calls, desk.handlers(tasks), clock, tasks), name="calls")
-        yield Child(process, Line(pulses, clock, tasks), desk, metrics, clock)
+        yield Child(
+            process, Line(pulses, clock, tasks), desk, metrics, clock, drain_seconds=orders.settings.stop.drain_seconds
+        )
 
 
 async def _pair(stack: AsyncExitStack) -> tuple[SocketCarrier, socket.socket]:

@@ -1,0 +1,53 @@
+"""Ends the connections of an HTTP listener so that no request fails.
+
+HTTP/1.1 can only tell a client to leave in an answer. Closing a connection that rests races with its next request,
+and the client cannot know whether that was carried out. So a connection is closed only once it has been quiet for a
+while. A client at work sends its next request before that, and is told `Connection: close`.
+
+Hazard: a request that leaves just as a quiet connection is closed is lost, as at any keep-alive timeout.
+Source: RFC 9112 sections 9.5 and 9.6.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.connections.gate import Gate
+from dwd.connections.http import HttpServer
+from dwd.connections.listener import Listener
+
+QUIET_SECONDS = 0.5
+LOOK_SECONDS = 0.01
+CUT_SECONDS = 0.1
+"""How long a request that is cut gets to clean up."""
+
+_log = structlog.get_logger("dwd.connections")
+
+
+async def drain(listener: Listener, gate: Gate, http: HttpServer, clock: Clock, *, is_late: Callable[[], bool]) -> None:
+    """Cuts what is left once it `is_late`. The caller ends every answer with `Connection: close`.
+
+    The port stays open until the connections that rest are gone, because their clients connect anew at once.
+    """
+
+    async def wait_while(holds: Callable[[], bool]) -> None:
+        while True:
+            if not http.has_unsent_bytes():
+                gate.cut_quiet(QUIET_SECONDS)
+            if not holds() or is_late():
+                return
+            await asyncio.sleep(LOOK_SECONDS)
+
+    all_quiet_at = clock.monotonic() + QUIET_SECONDS
+    await wait_while(lambda: gate.has_resting() and clock.monotonic() < all_quiet_at)
+    listener.stop_accepting()
+    await wait_while(lambda: gate.count > 0)
+    if gate.count:
+        _log.warning("connections are cut at the stop", listener=gate.name, count=gate.count)
+    await listener.close()
+    http.pre_shutdown()
+    await http.shutdown(CUT_SECONDS)

@@ -1,0 +1,49 @@
+"""What a node does before it stops serving, so that no request fails.
+
+    /health/ready fails -> leaderships are handed over, and load balancers notice -> connections drain -> all else stops
+
+Requests find their leaders elsewhere by the time the listeners close. The node votes and serves fragments to the end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from dwd.base.admission import Admission
+from dwd.failover.local.door import Door
+from dwd.meta.quorum_watch import until_quorum_is_lost
+from dwd.node.essentials import Essentials
+from dwd.node.metadata import Metadata
+from dwd.runtime.tasks import Tasks
+
+FAILED_DRAIN_SECONDS = 2.0
+"""A node that has failed refuses new requests, and gives those in progress only so long."""
+
+
+class Farewell:
+    """`begin` is called first when the node stops. The listeners then share the time that is left."""
+
+    def __init__(self, essentials: Essentials, metadata: Metadata, door: Door, tasks: Tasks) -> None:
+        self._times, self._clock = essentials.settings.stop, essentials.clock
+        self._metadata, self._door, self._tasks = metadata, door, tasks
+        self._cut_at = float("-inf")
+
+    async def begin(self, *, failed: bool) -> None:
+        """Returns when the listeners may close."""
+        if failed:
+            self._door.stop(Admission.CLOSED)
+            self._metadata.leave()
+            self._cut_at = self._clock.monotonic() + FAILED_DRAIN_SECONDS
+            return
+        self._door.stop(Admission.CLOSING)
+        _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
+        _ = await asyncio.gather(self._metadata.host.depart(), asyncio.sleep(self._times.notice_seconds))
+        self._cut_at = self._clock.monotonic() + self._times.drain_seconds
+
+    def seconds_left(self) -> float:
+        """Returns how long requests in progress may still take."""
+        return max(0.0, self._cut_at - self._clock.monotonic())
+
+    async def _leave_without_quorum(self) -> None:
+        await until_quorum_is_lost(self._metadata.client, self._clock)
+        self._metadata.leave(0.0)
