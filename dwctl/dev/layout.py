@@ -265,7 +265,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "customer_keys_over_http = true",
         "signature_v2 = true",
         "",
-        *(["[sql]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
+        *(["[postgres]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
         *_tls_lines(folder, node),
         "[blocks]",
         "layout_settle_seconds = 0.5",
@@ -284,7 +284,7 @@ def _tls_lines(folder: DevFolder, node: DevNode) -> list[str]:
     if not folder.s3_certificate.exists():
         return []
     certificate, key = (json.dumps(str(path.resolve())) for path in (folder.s3_certificate, folder.s3_key))
-    sql = [f"sql_certificate = {certificate}", f"sql_key = {key}"] if node.sql else []
+    sql = [f"postgres_certificate = {certificate}", f"postgres_key = {key}"] if node.sql else []
     return ["[tls]", f"s3_certificate = {certificate}", f"s3_key = {key}", "s3_plain_too = true", *sql, ""]
 
 

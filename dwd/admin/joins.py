@@ -14,6 +14,7 @@ from dwd.admin.context import AdminContext
 from dwd.admin.newcomer import Newcomer
 from dwd.base.errors import InvalidArgument, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, hex_id
+from dwd.base.releases import THIS_SERIES, series_at
 from dwd.meta.core.control.commands import AddNode, CreateJoinToken, UseJoinToken
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeAddresses
@@ -93,14 +94,21 @@ async def join(context: AdminContext, token_id: str, newcomer: Newcomer) -> Welc
 
 
 def _require_version(context: AdminContext, newcomer: Newcomer) -> None:
-    """Raises VersionRefused: what it was given of a group would fail there again and again."""
+    """Raises VersionRefused unless the cluster lies in the newcomer's window."""
     active = max(context.meta.version(group) for group in (CONTROL_GROUP, *context.meta.shards()))
     if newcomer.version_newest < active:
         raise VersionRefused(
             "join.version_older",
             f"a group of this cluster has the active version {active}, the dwd that wants to join knows versions up to"
             f" {newcomer.version_newest}",
-            hint="install the dwd of the cluster's nodes (`dwctl cluster status` shows them), then join again",
+            hint=f"the cluster is finalised at dwd {series_at(active).name}: install that, then join again",
+        )
+    if newcomer.version_newest > THIS_SERIES.version > active:
+        raise VersionRefused(
+            "release.skipped",
+            f"the cluster is finalised at dwd {series_at(active).name}, and the dwd that wants to join is later than"
+            f" {THIS_SERIES.name}",
+            hint=f"no series can be skipped: join with dwd {THIS_SERIES.name}, or run `dwctl upgrade finalize` first",
         )
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import InvalidArgument, VersionRefused
 from dwd.base.version import VERSION
 
 _RELEASE = re.compile(r"(0|[1-9][0-9]{0,3})\.(0|[1-9][0-9]{0,3})\.(0|[1-9][0-9]{0,3})", re.ASCII)
@@ -58,8 +58,33 @@ SERIES = (
 
 THIS = Release.parse(VERSION)
 THIS_SERIES = next(series for series in SERIES if series.name == THIS.series)
+PREVIOUS_SERIES = next(series for series in SERIES if series.name == THIS_SERIES.follows)
+"""This binary's window is that series and its own."""
 
 
 def series_at(version: int) -> Series:
     """Returns the series that a cluster with this active version is finalised at."""
     return next((series for series in reversed(SERIES) if series.version <= version), SERIES[0])
+
+
+def require_in_window(version: int, what: str, *, series: str = "") -> None:
+    """Raises VersionRefused unless this binary runs clusters of that active version.
+
+    `what` has the version, like "the cluster". `series` is its name, which a later binary may have left.
+    """
+    window = f"dwd {THIS} runs only clusters of {PREVIOUS_SERIES.name} and {THIS_SERIES.name}"
+    if version > THIS_SERIES.version:
+        later = f"dwd {series}" if series else "a later dwd"
+        raise VersionRefused(
+            "release.finalized",
+            f"{what} is finalised at {later} (active version {version}), and {window}",
+            hint=f"run {later}; `dwctl upgrade rollback` says whether there is a way back",
+        )
+    found = series_at(version)
+    if found not in {PREVIOUS_SERIES, THIS_SERIES}:
+        step = next(one.name for one in SERIES if one.follows == found.name)
+        raise VersionRefused(
+            "release.skipped",
+            f"{what} is finalised at dwd {found.name} (active version {version}), and {window}",
+            hint=f"no series can be skipped: upgrade to {step}, and run `dwctl upgrade finalize` first",
+        )

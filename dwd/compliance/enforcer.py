@@ -138,7 +138,7 @@ def _require_safe_way(request: Request, guard: Guard) -> None:
         raise refusal(CheckId.ANONYMOUS, None, "requests without credentials are refused", hint=hint)
     if request.tls_version not in TLS_VERSIONS and not request.proxied and request.door is not Door.RUNBOOK:
         if request.door is Door.POSTGRES:
-            hint = "set sslmode=verify-full; the node needs [tls] sql_certificate"
+            hint = "set sslmode=verify-full; the node needs [tls] postgres_certificate"
             raise refusal(CheckId.TLS, guard[CheckId.TLS], "a connection without TLS is refused", hint=hint)
         hint = "use https://; a node serves it once [tls] in its settings names a certificate"
         raise refusal(CheckId.TLS, guard[CheckId.TLS], "plain HTTP is refused", hint=hint)

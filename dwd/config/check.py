@@ -100,7 +100,7 @@ def _certificates(settings: Settings, clock: Clock) -> Iterator[Fault]:
     for listener, certificate, key in (
         ("s3", tls.s3_certificate, tls.s3_key),
         ("admin", tls.admin_certificate, tls.admin_key),
-        ("sql", tls.sql_certificate, tls.sql_key),
+        ("postgres", tls.postgres_certificate, tls.postgres_key),
     ):
         if certificate is None or key is None:
             continue

@@ -54,7 +54,7 @@ def shares(settings: Settings, limit: int) -> Shares:
         "s3": bounds.s3_connections_max,
         "grpc": bounds.grpc_connections_max,
         "admin": bounds.admin_connections_max,
-        **({"sql": settings.sql.connections_max} if settings.sql.enabled else {}),
+        **({"sql": settings.postgres.connections_max} if settings.postgres.enabled else {}),
     }
     store = (
         settings.raft.open_databases * WRITER_FILES

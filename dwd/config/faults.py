@@ -19,6 +19,11 @@ class Fault:
     rule: str = "fit"
     allowed: str = "a value that fits the other settings and this machine"
 
+    @property
+    def told(self) -> dict[str, str]:
+        """The fault as commands print it in JSON."""
+        return {"path": self.path, "message": self.message, "hint": self.hint}
+
     def __str__(self) -> str:
         place = f"{self.path}: " if self.path else ""
         return f"{place}{self.message}" + (f" ({self.hint})" if self.hint else "")

@@ -20,6 +20,7 @@ from pydantic import BaseModel, ValidationError
 from dwd.base.errors import NotFound, StorageFailed
 from dwd.config.accepted import broken_rule
 from dwd.config.faults import Fault, refuse
+from dwd.config.former_names import FormerName, modernize_file, modernize_variables
 from dwd.config.settings import Settings, relations
 
 ENV_PREFIX = "DWD_"
@@ -39,10 +40,20 @@ def load(path: Path | None, env: Mapping[str, str]) -> Settings:
 
     Raises InvalidArgument with all faults in its message, NotFound or StorageFailed for the file itself.
     """
+    return load_with_former_names(path, env)[0]
+
+
+def load_with_former_names(
+    path: Path | None, env: Mapping[str, str], *, however_old: bool = False
+) -> tuple[Settings, list[FormerName]]:
+    """Does what `load` does, and also returns what was set under a former name. Migrating takes them `however_old`."""
     source = str(path) if path is not None else "the environment"
     tree, faults = ({}, []) if path is None else _parse(path)
+    variables = dict(env)
+    former = [*modernize_file(tree), *modernize_variables(variables, ENV_PREFIX)]
+    faults += [one.fault for one in former if one.doubled or not (one.works or however_old)]
     origins: dict[str, str] = {}
-    faults += _override(tree, env, origins)
+    faults += _override(tree, variables, origins)
     faults += _unknown(tree, Settings, ())
     settings, refused = _validate(tree, origins)
     faults += refused
@@ -52,7 +63,7 @@ def load(path: Path | None, env: Mapping[str, str]) -> Settings:
             faults.append(_from(fault, origins))
     if faults:
         raise refuse(source, faults)
-    return settings
+    return settings, former
 
 
 def fault_of(section: str, key: str, text: str) -> Fault | None:

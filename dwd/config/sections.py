@@ -124,8 +124,8 @@ class Tls(Section):
     )
     admin_certificate: Path | None = Field(default=None, description="Certificate chain for the admin listener.")
     admin_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
-    sql_certificate: Path | None = Field(default=None, description="Certificate chain for the listener of [sql].")
-    sql_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
+    postgres_certificate: Path | None = Field(default=None, description="Certificate chain for [postgres] listen.")
+    postgres_key: Path | None = Field(default=None, description="Its private key; readable by dwd only.")
 
 
 class Crypto(Section):

@@ -11,6 +11,7 @@ from dwd.base.units import MIB, format_bytes
 from dwd.config.advisories_section import Advisories
 from dwd.config.api_sections import S3, Console, Gateway, Rest
 from dwd.config.faults import Fault
+from dwd.config.postgres_section import Postgres
 from dwd.config.rpc_section import Rpc
 from dwd.config.sections import (
     Blocks,
@@ -28,7 +29,6 @@ from dwd.config.sections import (
     Telemetry,
     Tls,
 )
-from dwd.config.sql_section import Sql
 from dwd.config.stop_section import Stop
 from dwd.config.values import Address
 
@@ -50,7 +50,7 @@ class Settings(Section):
     gateway: Gateway = Field(default_factory=Gateway)
     rest: Rest = Field(default_factory=Rest)
     console: Console = Field(default_factory=Console)
-    sql: Sql = Field(default_factory=Sql)
+    postgres: Postgres = Field(default_factory=Postgres)
     raft: Raft = Field(default_factory=Raft)
     blocks: Blocks = Field(default_factory=Blocks)
     repair: Repair = Field(default_factory=Repair)
@@ -74,7 +74,7 @@ class Settings(Section):
     def bound(self) -> dict[str, Address]:
         """The addresses that the daemon listens on, by the paths of their settings."""
         named = {f"listen.{name}": address for name, address in self.listen if address and name != "advertise"}
-        return {**named, "sql.listen": self.sql.listen} if self.sql.enabled else named
+        return {**named, "postgres.listen": self.postgres.listen} if self.postgres.enabled else named
 
 
 def relations(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
@@ -147,14 +147,16 @@ def _directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
 
 
 def _certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
-    sql = settings.sql
-    if sql.enabled and not (sql.listen.is_loopback or sql.tls_proxy or settings.tls.sql_certificate):
+    postgres = settings.postgres
+    if postgres.enabled and not (
+        postgres.listen.is_loopback or postgres.tls_proxy or settings.tls.postgres_certificate
+    ):
         yield _fault(
-            ("tls.sql_certificate", "sql.listen", "sql.enabled"),
-            f"is needed because other machines reach {sql.listen}",
-            hint="where something in front of dwd does TLS, set [sql] tls_proxy",
+            ("tls.postgres_certificate", "postgres.listen", "postgres.enabled"),
+            f"is needed because other machines reach {postgres.listen}",
+            hint="where something in front of dwd does TLS, set [postgres] tls_proxy",
         )
-    for listener in ("s3", "admin", "sql"):
+    for listener in ("s3", "admin", "postgres"):
         names = (f"{listener}_certificate", f"{listener}_key")
         given = [getattr(settings.tls, name) is not None for name in names]
         if given[0] != given[1]:

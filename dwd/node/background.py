@@ -84,6 +84,7 @@ WOKEN_BY_CONTROL = (
     "audit.found",
     "node.announce",
     "node.certificate",
+    "node.window",
     "objects.notify",
     "blocks.walk",
     "blocks.layout",

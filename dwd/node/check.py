@@ -15,6 +15,8 @@ from dwd.node.paths import Paths, check_owner, paths_of
 from dwd.runtime.files import Files
 from dwd.runtime.processes import listening_ports, lock_holder
 from dwd.security import identity
+from dwd.upgrade.offline.catalogue import OFFLINE
+from dwd.upgrade.offline.ledger import Ledger
 
 
 def faults_of(settings: Settings, files: Files, *, clock: Clock) -> list[Fault]:
@@ -35,8 +37,8 @@ def _own_ports(settings: Settings, paths: Paths) -> Container[int]:
 
 
 def _data(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]:
-    """Find data of another node or cluster, or of nobody: what `dwd run` would refuse. A broken identity is told
-    already.
+    """Find data of another node, cluster or release, or of nobody: what `dwd run` would refuse. A broken identity is
+    told already.
     """
     try:
         if not identity.exists(paths.identity) or not paths.data.is_dir():
@@ -46,5 +48,6 @@ def _data(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]:
         return
     try:
         check_owner(files, paths, cluster=who.cluster_id, node=who.node_id)
+        Ledger(files, paths.migrations).require_known(OFFLINE)
     except DwError as error:
         yield Fault(path="node.data_dir", message=error.message, hint=error.hint)

@@ -18,6 +18,7 @@ import typer
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit, exit_code, report
 from dwd.base.version import VERSION
+from dwd.node.cli_formats import about, migrate, trial
 from dwd.node.cli_io import ConfigOption, JsonFlag, say
 from dwd.node.cli_quickstart import quickstart
 from dwd.runtime.importing import importing
@@ -34,6 +35,9 @@ app = typer.Typer(
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 app.command()(quickstart)
+app.command()(about)
+app.command()(trial)
+app.command()(migrate)
 
 
 @app.callback()
@@ -149,10 +153,11 @@ def join(
 def run(config: ConfigOption = None) -> None:
     """Run the daemon in the foreground until SIGTERM or SIGINT."""
     with importing():
-        from dwd.config.load import load
+        from dwd.config.load import load_with_former_names
         from dwd.node.main import run_daemon
 
-    sys.exit(run_daemon(load(config, os.environ)))
+    settings, former = load_with_former_names(config, os.environ)
+    sys.exit(run_daemon(settings, former=former))
 
 
 @app.command("recover-identity")
@@ -175,7 +180,8 @@ def recover(
 
     from dwd.base.ids import hex_id
     from dwd.config.load import load
-    from dwd.node.recover_identity import become_owner, recover_identity
+    from dwd.node.ownership import become_owner
+    from dwd.node.recover_identity import recover_identity
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
 
@@ -229,16 +235,19 @@ def operator_issue(
 def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     """Say everything that is wrong with the settings and with what they point at; exit 2 if anything is."""
     from dwd.config.descriptors import described, shares
-    from dwd.config.load import load
+    from dwd.config.load import load_with_former_names
     from dwd.node.check import faults_of
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
 
-    settings = load(config, os.environ)
+    settings, former = load_with_former_names(config, os.environ)
     faults = faults_of(settings, OsFiles(), clock=SystemClock())
+    warnings = [name.fault for name in former]
     if as_json:
-        say(json.dumps({"faults": [{"path": f.path, "message": f.message, "hint": f.hint} for f in faults]}))
+        say(json.dumps({"faults": [one.told for one in faults], "warnings": [one.told for one in warnings]}))
     else:
+        for warning in warnings:
+            say(f"warning: {warning}")
         for fault in faults:
             say(str(fault))
         about = config or "no file given: the defaults and DWD_ variables"

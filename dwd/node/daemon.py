@@ -27,9 +27,11 @@ from dwd.node.initialise import load_bootstrap
 from dwd.node.listeners import Listeners
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
+from dwd.node.offline import migrated
 from dwd.node.ports import Ports
 from dwd.node.recoveries import audit as audit_recovery
 from dwd.node.storage import Storage
+from dwd.node.window import watching_window
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.notify import Notifier
 from dwd.runtime.tasks import Tasks
@@ -72,8 +74,10 @@ class Daemon:
         _ = tasks.spawn(lag.run(), name="loop lag")
         network = await stack.enter_async_context(Network.open(essentials))
         await network.require_alone()
+        await stack.enter_async_context(migrated(essentials))
         storage = await stack.enter_async_context(Storage.open(essentials))
         metadata = await stack.enter_async_context(Metadata.open(essentials, network, storage.log))
+        window = await stack.enter_async_context(watching_window(essentials, metadata))
         audit_recovery(essentials.files, essentials.paths, essentials.identity.credential, metadata.trail)
         history = await stack.enter_async_context(NodeHistory.open(essentials, network, metadata))
         collector = await stack.enter_async_context(tracing_to_collector(self._settings, metadata.client.view))
@@ -98,6 +102,7 @@ class Daemon:
             await raise_versions(metadata.client, bootstrap, essentials.clock)
             await metadata.trail_parts.founder.work()
         background.workers.add(history.worker)
+        background.workers.add(window)
         background.start(listeners.addresses)
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
             background.workers.add(MetricsPush(collector, self._settings, essentials.clock))

@@ -14,7 +14,8 @@ from dwd.node.essentials import Essentials
 
 def installation_of(essentials: Essentials) -> Installation:
     settings = essentials.settings
-    sql = _listener("sql", settings.sql.listen, settings.tls.sql_certificate, proxied=settings.sql.tls_proxy)
+    door = settings.postgres
+    postgres = _listener("postgres", door.listen, settings.tls.postgres_certificate, proxied=door.tls_proxy)
     return Installation(
         name=settings.node.name,
         data=settings.node.data_dir,
@@ -22,7 +23,7 @@ def installation_of(essentials: Essentials) -> Installation:
         listeners=(
             _listener("s3", settings.listen.s3, settings.tls.s3_certificate),
             _listener("admin", settings.listen.admin, settings.tls.admin_certificate, proxied=settings.rest.tls_proxy),
-            *([sql] if settings.sql.enabled else []),
+            *([postgres] if door.enabled else []),
         ),
         loopback=settings.advertise.is_loopback,
         descriptors_needed=essentials.descriptors.needed,

@@ -255,7 +255,7 @@ def _at(address: Address, port: int) -> str:
 def _postgres_door(
     background: Background, context: AdminContext, queries: Queries
 ) -> AbstractAsyncContextManager[None]:
-    if not background.essentials.settings.sql.enabled:
+    if not background.essentials.settings.postgres.enabled:
         return nullcontext()
     from dwd.node.postgres import serving_postgres  # noqa: PLC0415 - most daemons start without it
 

@@ -6,7 +6,7 @@ import asyncio
 import gc
 import os
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import structlog
 import uvloop
@@ -14,6 +14,7 @@ import uvloop
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit
 from dwd.config.descriptors import shares
+from dwd.config.former_names import FormerName
 from dwd.config.settings import Settings
 from dwd.node.daemon import Daemon
 from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
@@ -29,12 +30,20 @@ DEFAULT_THREADS = 8
 """The number of threads for work that has no pool of its own."""
 
 
-def run_daemon(settings: Settings, ports: Ports | None = None, *, on_ready: Callable[[], None] = lambda: None) -> int:
+def run_daemon(
+    settings: Settings,
+    ports: Ports | None = None,
+    *,
+    on_ready: Callable[[], None] = lambda: None,
+    former: Sequence[FormerName] = (),
+) -> int:
     """Run a node until it is told to stop, on `ports` instead of the real ones if any are given.
 
     Returns 0 after an orderly stop, 1 when the node had to stop by itself. Raises DwError when it could not start.
     """
     _say_descriptors(settings, prepare_process(settings))
+    for name in former:
+        _log.warning("a setting has a former name", setting=name.found, now=name.now, hint=name.fault.hint)
     STARTS.add(1)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         return runner.run(_serve(settings, ports or Ports(), on_ready))

@@ -13,11 +13,13 @@ identity_dir/  identity.json, certificates, keys (dwd.security.identity)
                removed.json        the cluster removed this node (dwd.node.removal)
                recovered.json      what `dwd recover-identity` did (dwd.node.recoveries)
                starts.json         which copy of each directory is the newest (dwd.node.starts)
-data_dir/      node.json           whose data this is, written once
+data_dir/      node.json           whose data this is, and its active version (dwd.node.data_marker)
                lock                flocked by the running daemon
                started             the token of the last start
                recovery.json       which recovery epoch the data is of (dwd.raft.quorum_loss.epochs)
                outage.json         this node has sent the alert that control has no quorum (dwd.alerting)
+               migrations/         the offline migrations that were applied here (dwd.upgrade.offline.ledger)
+               images/             what a trial or a dry run works on (dwd.upgrade.offline.images)
                log/ groups/ snapshots/
                metrics.sqlite      the history of this node's metrics (dwd.observability.history)
                last-scan.json      this node's last scan for vulnerabilities (dwd.advisories.watch)
@@ -30,17 +32,16 @@ data_dir/      node.json           whose data this is, written once
 from __future__ import annotations
 
 import fcntl
-import json
 import os
 from dataclasses import dataclass
 from pathlib import Path
 
-from dwd.base.errors import Conflict, Corrupt, StorageFailed, VersionRefused
+from dwd.base.errors import Conflict, StorageFailed, VersionRefused
 from dwd.base.ids import ClusterId, NodeId, hex_id
+from dwd.base.releases import PREVIOUS_SERIES, require_in_window
 from dwd.config.settings import Settings
+from dwd.node.data_marker import read_marker, write_marker
 from dwd.runtime.files import Files
-
-FORMAT = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,6 +98,14 @@ class Paths:
     @property
     def sql(self) -> Path:
         return self.data / "sql"
+
+    @property
+    def migrations(self) -> Path:
+        return self.data / "migrations"
+
+    @property
+    def images(self) -> Path:
+        return self.data / "images"
 
     @property
     def removed(self) -> Path:
@@ -165,7 +174,7 @@ class DataClaim:
 def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) -> DataClaim:
     """Lock the data directory and check whose it is, marking an empty one as this node's.
 
-    Raises Conflict (a second daemon), VersionRefused (another cluster's, another node's or a later format's data),
+    Raises Conflict (a second daemon), VersionRefused (another's data, or data outside this binary's window),
     StorageFailed (not there, not writable, or not empty and not ours).
     """
     files.make_directory(paths.data)
@@ -185,8 +194,7 @@ def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) 
     try:
         fresh = not check_owner(files, paths, cluster=cluster, node=node)
         if fresh:
-            content = {"format": FORMAT, "cluster_id": cluster, "node_id": hex_id(node)}
-            files.write_durably(paths.owner, json.dumps(content).encode() + b"\n")
+            write_marker(files, paths.owner, cluster=cluster, node=hex_id(node), version=PREVIOUS_SERIES.version)
     except BaseException:
         os.close(descriptor)
         raise
@@ -196,7 +204,7 @@ def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) 
 def check_owner(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) -> bool:
     """Whether the data directory is marked as this node's; False when nobody's data are there. Changes nothing.
 
-    Raises VersionRefused (another's data, a later format), StorageFailed (strange files), Corrupt (a damaged mark).
+    Raises VersionRefused (another's data, or outside the window), StorageFailed (strange files), Corrupt.
     """
     if not files.exists(paths.owner):
         strangers = sorted(set(files.list(paths.data)) - {paths.lock.name, "devices"})
@@ -207,18 +215,13 @@ def check_owner(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId)
                 hint="point node.data_dir at an empty directory, or at this node's data",
             )
         return False
-    try:
-        found = json.loads(files.read(paths.owner))
-        form, of_cluster, of_node = found["format"], found["cluster_id"], found["node_id"]
-    except (ValueError, KeyError, TypeError) as error:
-        raise Corrupt("node.data_marker", f"{paths.owner} cannot be read") from error
-    if form != FORMAT:
-        raise VersionRefused("node.data_format", f"{paths.data} has format {form}, this dwd reads {FORMAT}")
-    if of_cluster != cluster or of_node != hex_id(node):
+    found = read_marker(files, paths.owner)
+    if found.cluster != cluster or found.node != hex_id(node):
         raise VersionRefused(
             "node.wrong_data",
-            f"{paths.data} belongs to node {of_node} of cluster {of_cluster}, "
+            f"{paths.data} belongs to node {found.node} of cluster {found.cluster}, "
             f"the identity here is node {hex_id(node)} of cluster {cluster}",
             hint="point node.data_dir and node.identity_dir at the same node",
         )
+    require_in_window(found.version, f"the data in {paths.data}", series=found.series)
     return True

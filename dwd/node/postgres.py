@@ -70,8 +70,8 @@ class KeysAndTokens:
 async def serving_postgres(background: Background, context: AdminContext, queries: Queries) -> AsyncIterator[None]:
     """Listens until the block ends. Raises Unavailable when the port is taken."""
     essentials, meta, clock = background.essentials, context.meta, context.clock
-    section, files = essentials.settings.sql, essentials.settings.tls
-    if (tls := tls_for("sql", files.sql_certificate, files.sql_key)) is not None:
+    section, files = essentials.settings.postgres, essentials.settings.tls
+    if (tls := tls_for("sql", files.postgres_certificate, files.postgres_key)) is not None:
         background.workers.add(tls)
     credentials = ControlCredentials(meta.view, meta.freshness, essentials.keyring)
     means = Means(

@@ -17,7 +17,6 @@ import getpass
 import os
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 from dwd.base.clock import Clock
 from dwd.base.errors import (
@@ -25,7 +24,6 @@ from dwd.base.errors import (
     Corrupt,
     DwError,
     NotFound,
-    PermissionDenied,
     SafetyRefused,
 )
 from dwd.base.ids import stamp_ms
@@ -59,27 +57,6 @@ class RecoveredIdentity:
     identity: Identity
     recovery: Recovery
     checked: tuple[str, ...]
-
-
-def become_owner(directory: Path) -> None:
-    """Go on as the user whom the identity belongs to, when started as root: the daemon must be able to read what is
-    written. Raises PermissionDenied for anybody else.
-    """
-    try:
-        owner = directory.stat()
-    except OSError as error:
-        raise NotFound("identity.missing", f"cannot use {directory}: {error.strerror}") from error
-    if os.geteuid() == owner.st_uid:
-        return
-    if os.geteuid() != 0:
-        raise PermissionDenied(
-            "recover.not_owner",
-            f"{directory} belongs to user {owner.st_uid}, this is user {os.geteuid()}",
-            hint="run it as root, or as the daemon's user: sudo -u dwd dwd recover-identity",
-        )
-    os.setgroups([])
-    os.setegid(owner.st_gid)
-    os.seteuid(owner.st_uid)
 
 
 def recover_identity(

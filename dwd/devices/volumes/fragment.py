@@ -36,7 +36,7 @@ FRAME_FRAGMENT = 1
 FRAME_TOMBSTONE = 2
 PAGE_BYTES = 64 * KIB
 
-_VERSION = 1
+FORMAT = 1
 _FIXED = struct.Struct(">5BBH16sIIIIQ")
 _CRC = struct.Struct(">I")
 _KINDS = (Kind.COPIES, Kind.REED_SOLOMON)
@@ -100,7 +100,7 @@ def encode_head(
     """The bytes before the fragment's own."""
     bucket, name = owner.bucket.encode(), owner.key.encode()
     fixed = _FIXED.pack(
-        _VERSION,
+        FORMAT,
         key.index,
         profile.data,
         profile.parity,
@@ -138,7 +138,7 @@ def decode_head(raw: Buffer) -> FragmentHead:
     if crc32c(raw[: -_CRC.size]) != _CRC.unpack_from(raw, size - _CRC.size)[0]:
         raise Corrupt("blocks.fragment_head", "fragment head fails its checksum")
     version, index, data, parity, kind, _, _, block, whole, crc, length, partition, epoch = _FIXED.unpack_from(raw)
-    if version != _VERSION:
+    if version != FORMAT:
         raise VersionRefused("blocks.fragment_version", f"fragment of version {version}", version=version)
     key = FragmentKey(block, index)
     return FragmentHead(key, _scheme(kind, data, parity), whole, crc, length, partition, epoch, size, raw)

@@ -33,7 +33,8 @@ from dwd.devices.volumes.fragment import FragmentKey
 from dwd.runtime.sqlite_errors import short_of
 from dwd.runtime.system_errors import shortage
 
-SCHEMA_VERSION = 2
+FORMATS = (2,)
+"""A new index begins at the first. Offline migrations bring it to the others (`dwd.upgrade.offline`)."""
 APPLICATION_ID = 0x64776278
 FLUSH_ROWS_MAX = 2_000
 """Rows of one transaction: readers wait for it."""
@@ -298,12 +299,12 @@ class FragmentIndex:
         self._db.execute("PRAGMA synchronous = NORMAL")
         version = next(iter(self._db.execute("PRAGMA user_version").fetchone() or (0,)))
         application = next(iter(self._db.execute("PRAGMA application_id").fetchone() or (0,)))
-        if (version, application) != (SCHEMA_VERSION, APPLICATION_ID):
+        if version not in FORMATS or application != APPLICATION_ID:
             if self._db.execute("SELECT 1 FROM sqlite_schema LIMIT 1").fetchone() is not None:
                 raise IndexDamaged("blocks.index_damaged", f"fragment index of form {version} is made anew")
             with self._db:
                 self._db.execute(_SCHEMA)
-                self._db.execute(f"PRAGMA user_version = {SCHEMA_VERSION}")
+                self._db.pragma("user_version", FORMATS[0])
                 self._db.execute(f"PRAGMA application_id = {APPLICATION_ID}")
         row = self._db.execute("SELECT journal FROM checkpoint").fetchone()
         if row is not None and row[0] != self._journal:

@@ -10,6 +10,7 @@ import typing
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict
+from dwd.base.releases import SERIES
 from dwd.meta.core import once as answers
 from dwd.meta.core.control import api_tokens, documents, operators, quotas, remotes
 from dwd.meta.core.control.api_token_commands import ApiTokenCommand
@@ -99,8 +100,9 @@ def require_version(command: object, active: int, *, once: bool = False) -> None
 
 
 def too_early(what: str, needed: int) -> Conflict:
-    return Conflict(
-        TOO_EARLY,
-        f"{what} needs version {needed} of its group, which is not active yet",
-        hint="it becomes active by itself once every node runs a daemon that knows it; try again then",
-    )
+    """Returns what a feature says behind its gate. Versions of the first series need no finalising."""
+    series = next((one.name for one in SERIES if one.version >= needed), "")
+    hint = f"upgrade every node to {f'dwd {series}' if series else 'a later dwd'}, then run `dwctl upgrade finalize`"
+    if series == SERIES[0].name:
+        hint = "it becomes active by itself once every node runs a daemon that knows it; try again then"
+    return Conflict(TOO_EARLY, f"{what} needs version {needed} of its group, which is not active yet", hint=hint)

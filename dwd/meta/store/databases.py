@@ -95,9 +95,7 @@ class Databases:
 
     def stored(self) -> set[GroupId]:
         """Returns the groups that have files here, whether or not the host knows them. It blocks."""
-        names = self._files.list(self._root) if self._files.exists(self._root) else []
-        found = [match for name in names if (match := _FOLDER.fullmatch(name))]
-        return {GroupId(int(match[1], 16)) for match in found if self._files.list(self._root / match[0])}
+        return stored_groups(self._files, self._root)
 
     def make_child(self, copies: Sequence[Path], resharding: Resharding, child: GroupId) -> SnapshotMeta:
         """For `Host.found`: makes the child's database of copies of its parents, durably. They are used up."""
@@ -181,6 +179,13 @@ class Databases:
     def _changed(self, parts: frozenset[Part]) -> None:
         for callback in self._watchers:
             callback(parts)
+
+
+def stored_groups(files: Files, root: Path) -> set[GroupId]:
+    """Returns the groups that have files below `root`."""
+    names = files.list(root) if files.exists(root) else []
+    found = [match for name in names if (match := _FOLDER.fullmatch(name))]
+    return {GroupId(int(match[1], 16)) for match in found if files.list(root / match[0])}
 
 
 def folder_of(root: Path, group: GroupId) -> Path:

@@ -39,7 +39,8 @@ FILE_SHARE, FULL_SHARE, LOG_SHARE = 0.9, 0.82, 0.015
 FOLDS_A_ROUND = 25
 EVICTIONS_A_ROUND = 25
 APPLICATION_ID = 0x64776448
-SCHEMA_VERSION = 1
+FORMATS = (1,)
+"""A new archive begins at the first. Offline migrations bring it to the others (`dwd.upgrade.offline`)."""
 _SCHEMA = """
 CREATE TABLE journal (at INTEGER NOT NULL, samples BLOB NOT NULL) STRICT;
 CREATE TABLE timeline (one INTEGER PRIMARY KEY, last REAL NOT NULL, ahead REAL NOT NULL) STRICT;
@@ -241,9 +242,9 @@ class Archive:
             with _transaction(db):
                 db.execute(_SCHEMA)
                 db.pragma("application_id", APPLICATION_ID)
-                db.pragma("user_version", SCHEMA_VERSION)
-        elif version != SCHEMA_VERSION:
-            raise _failed(self._path, f"it has format {version}, and this dwd reads {SCHEMA_VERSION}")
+                db.pragma("user_version", FORMATS[0])
+        elif version not in FORMATS:
+            raise _failed(self._path, f"it has format {version}, and this dwd reads up to {FORMATS[-1]}")
 
     def _begin_anew(self, error: Exception) -> None:
         _log.warning("the history of metrics is damaged, and is begun anew", path=str(self._path), error=str(error))

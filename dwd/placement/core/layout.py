@@ -43,7 +43,7 @@ _MAGIC = b"DWLY"
 LAYOUT_BYTES_MAX = COMMAND_BYTES_MAX - 64 * KIB
 """Encoded: a layout rides in one command."""
 
-_VERSION = 2
+FORMAT = 2
 _HEAD = struct.Struct(">4sBQIBH")
 _PLACES = struct.Struct(">H")
 _PLACE = struct.Struct(">Q")
@@ -116,7 +116,7 @@ def encode_layout(layout: Layout) -> bytes:
     places = list(dict.fromkeys((d.node, d.zone, d.rack) for d in layout.devices))
     index = {place: number for number, place in enumerate(places)}
     parts = [
-        _HEAD.pack(_MAGIC, _VERSION, layout.epoch, layout.partitions, layout.width, len(layout.devices)),
+        _HEAD.pack(_MAGIC, FORMAT, layout.epoch, layout.partitions, layout.width, len(layout.devices)),
         _PLACES.pack(len(places)),
     ]
     for node, zone, rack in places:
@@ -142,7 +142,7 @@ def decode_layout(raw: bytes) -> Layout:
     magic, version, epoch, partitions, width, count = _HEAD.unpack_from(raw)
     if magic != _MAGIC:
         raise Corrupt("blocks.layout_corrupt", "not a layout")
-    if version not in {1, _VERSION}:
+    if version not in {1, FORMAT}:
         raise VersionRefused("blocks.layout_version", f"layout of version {version}", version=version)
     try:
         devices, at = (_devices_1 if version == 1 else _devices)(raw, count)

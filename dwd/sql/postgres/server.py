@@ -57,7 +57,7 @@ class PostgresServer:
             return await self._listener.start()
         except OSError as error:
             message = f"cannot listen on {self._options.host}:{self._options.port}: {error.strerror}"
-            raise Unavailable("sql.cannot_listen", message, hint="choose another [sql] listen") from error
+            raise Unavailable("sql.cannot_listen", message, hint="choose another [postgres] listen") from error
 
     async def stop(self) -> None:
         await self._listener.close()

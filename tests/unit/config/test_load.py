@@ -125,8 +125,11 @@ def test_fault_says_where_and_what_when_a_value_is_wrong(write, text, fault) -> 
         ("[listen]\nadvertise = 'n1.example:0'\n", "listen.advertise: must name a port"),
         ("[listen]\ns3 = '127.0.0.1:7400'\n", "listen.s3: 127.0.0.1:7400 is taken by listen.grpc"),
         ("[listen]\nadmin = '0.0.0.0:7480'\n", "listen.admin: 0.0.0.0:7480 is taken by listen.s3"),
-        ("[sql]\nenabled = true\nlisten = '127.0.0.1:7480'\n", "sql.listen: 127.0.0.1:7480 is taken by listen.s3"),
-        ("[sql]\nenabled = true\nlisten = '0.0.0.0:7432'\n", "tls.sql_certificate: is needed because other"),
+        (
+            "[postgres]\nenabled = true\nlisten = '127.0.0.1:7480'\n",
+            "postgres.listen: 127.0.0.1:7480 is taken by listen.s3",
+        ),
+        ("[postgres]\nenabled = true\nlisten = '0.0.0.0:7432'\n", "tls.postgres_certificate: is needed because other"),
         ("[node]\ndata_dir = 'data'\n", "node.data_dir: data must be an absolute path"),
         ("[node]\nidentity_dir = '/var/lib/dwd/data/id'\n", "node.identity_dir: /var/lib/dwd/data/id lies in data_dir"),
         (

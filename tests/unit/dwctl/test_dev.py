@@ -274,4 +274,4 @@ def test_door_for_postgresql_opens_only_while_the_cluster_is_down_and_stays_open
     open_sql(folder, load_plan(folder))
     plan = load_plan(folder)
     write_config(folder, plan, plan.nodes[1])
-    assert str(load(folder.config("n2"), {}).bound["sql.listen"]) == plan.nodes[1].sql
+    assert str(load(folder.config("n2"), {}).bound["postgres.listen"]) == plan.nodes[1].sql

@@ -17,8 +17,9 @@ from dwd.meta.core.control.commands import AddNode, InitialiseCluster, RemoveNod
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.rows import Domain, NodeAddresses, NodeStanding
 from dwd.node import recover_identity as module
+from dwd.node.ownership import become_owner
 from dwd.node.paths import Paths, claim_data
-from dwd.node.recover_identity import RecoveredIdentity, become_owner, recover_identity
+from dwd.node.recover_identity import RecoveredIdentity, recover_identity
 from dwd.node.recoveries import KEPT_MAX, Recovery, audit, record, recovered_since, recoveries
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private

@@ -23,7 +23,7 @@ from dwd.base.ids import BLOCK_ID_BYTES, BlockId
 
 VERSION = 12
 """The version of a shard from which on an extent may be less than its block."""
-_RANGES = 2
+FORMAT = 2
 _EXTENT = struct.Struct(f">{BLOCK_ID_BYTES}sII")
 
 
@@ -38,7 +38,7 @@ class Extent(NamedTuple):
 def encode(extents: Sequence[Extent]) -> bytes:
     """Returns the shortest form that can hold the extents."""
     if any(extent.length for extent in extents):
-        return bytes([_RANGES]) + b"".join(_EXTENT.pack(*extent) for extent in extents)
+        return bytes([FORMAT]) + b"".join(_EXTENT.pack(*extent) for extent in extents)
     return b"".join(extent.block for extent in extents)
 
 
@@ -52,9 +52,9 @@ def decode(encoded: bytes) -> list[Extent]:
     size = len(encoded)
     if size % BLOCK_ID_BYTES == 0:
         return [Extent(BlockId(encoded[at : at + BLOCK_ID_BYTES])) for at in range(0, size, BLOCK_ID_BYTES)]
-    if size % 2 and encoded[0] > _RANGES:
+    if size % 2 and encoded[0] > FORMAT:
         raise VersionRefused("meta.extents_form", f"extents have the form {encoded[0]}", hint="run a newer daemon")
-    if encoded[0] != _RANGES or size % _EXTENT.size != 1:
+    if encoded[0] != FORMAT or size % _EXTENT.size != 1:
         raise Corrupt("meta.extents_malformed", "a list of extents is cut short")
     return [Extent(*fields) for fields in _EXTENT.iter_unpack(encoded[1:])]
 

@@ -8,13 +8,13 @@ from dwd.config.sections import Section
 from dwd.config.values import Address
 
 
-class Sql(Section):
+class Postgres(Section):
     """The door for clients of PostgreSQL, such as psql and Grafana. `dwctl sql` and REST work without it."""
 
     enabled: bool = Field(default=False, description="Whether this node opens the door.")
     listen: Address = Field(
         default=Address(host="127.0.0.1", port=7432),
-        description="Any other address than loopback needs [tls] sql_certificate, or tls_proxy.",
+        description="Any other address than loopback needs [tls] postgres_certificate, or tls_proxy.",
     )
     tls_proxy: bool = Field(
         default=False,

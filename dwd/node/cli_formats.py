@@ -1,0 +1,133 @@
+"""The commands that ask a binary about releases and formats: about, trial, migrate."""
+
+from __future__ import annotations
+
+import json
+import os
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwd.base.exits import Exit, exit_code
+from dwd.base.migrations import Scope
+from dwd.node.cli_io import ConfigOption, JsonFlag, say
+from dwd.runtime.importing import importing
+
+if TYPE_CHECKING:
+    from dwd.upgrade.offline.migrator import Run
+
+
+def about(as_json: JsonFlag = False) -> None:
+    """Say which release this is, which clusters it runs, and which formats and migrations it has."""
+    with importing():
+        from dwd.base.releases import PREVIOUS_SERIES, THIS, THIS_SERIES
+        from dwd.node.formats import FORMATS, MIGRATIONS
+        from dwd.rpc.wire_versions import WIRE
+
+    facts = {
+        "release": str(THIS),
+        "series": THIS_SERIES.name,
+        "follows": THIS_SERIES.follows,
+        "version": THIS_SERIES.version,
+        "wire": asdict(WIRE),
+        "formats": [asdict(one) for one in FORMATS],
+        "migrations": [asdict(one) for one in MIGRATIONS],
+    }
+    window = " and ".join(f"{one.name} (active version {one.version})" for one in (PREVIOUS_SERIES, THIS_SERIES))
+    lines = [
+        f"dwd {THIS}",
+        f"  runs clusters of  {window}",
+        f"  wire versions     {WIRE}",
+        "migrations",
+        *(
+            f"  {one.number:>4}  {one.name}: {one.kind}, at version {one.version}"
+            + (f"; irreversible. {one.irreversible}" if one.irreversible else "")
+            for one in MIGRATIONS
+        ),
+        "formats",
+        *(f"  {one.version:>4}  {one.name}" for one in FORMATS),
+    ]
+    say(json.dumps(facts) if as_json else "\n".join(lines))
+
+
+def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
+    """Open an image of this node's data with this binary; exit 2 if it cannot. It changes nothing and calls nobody.
+
+    The daemon may go on running. Run it as root or as the daemon's user.
+    """
+    with importing():
+        from dwd.base.version import VERSION
+        from dwd.config.load import load
+        from dwd.node.ownership import become_owner
+        from dwd.node.trial import Trial
+        from dwd.observability import logs
+        from dwd.runtime.clock import SystemClock, SystemRng
+        from dwd.runtime.os_files import OsFiles
+
+    settings = load(config, os.environ)
+    logs.configure(level=logs.Level.ERROR, node=settings.node.name, as_json=None)
+    become_owner(settings.node.identity_dir)
+    verdict = Trial(settings, OsFiles(), SystemClock(), SystemRng()).run()
+    lines = [
+        *map(str, verdict.faults),
+        *(f"note: {note}" for note in verdict.notes),
+        "tried " + ", ".join(f"{what}: {count}" for what, count in verdict.tried.items()),
+        f"dwd {VERSION} {'cannot' if verdict.faults else 'can'} run on the data of {settings.node.name}",
+    ]
+    facts = {"faults": [fault.told for fault in verdict.faults], "notes": verdict.notes, "tried": verdict.tried}
+    say(json.dumps(facts) if as_json else "\n".join(lines))
+    if verdict.faults:
+        raise typer.Exit(Exit.USAGE)
+
+
+def migrate(
+    config: ConfigOption = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Count and time on images, with what finalising will bring.")
+    ] = False,
+    as_json: JsonFlag = False,
+) -> None:
+    """Bring the settings file, device indexes and metrics archive to the formats of the cluster's active version.
+
+    That is forward after finalising, and backward after a rollback. Repeating it is safe.
+
+    A daemon does the same for its stores when it starts and stops. Only this command rewrites the settings file.
+    """
+    with importing():
+        from dwd.node.migrate import migrate_node
+
+    done = migrate_node(config, os.environ, dry_run=dry_run)
+    lines = [_line(run, done.version, dry_run=dry_run) for run in done.runs] or ["there is nothing to migrate"]
+    facts = {
+        "version": done.version,
+        "dry_run": dry_run,
+        "runs": [_told(run) for run in done.runs],
+        "notes": done.notes,
+        "applied": [asdict(row) for row in done.applied],
+    }
+    say(json.dumps(facts) if as_json else "\n".join([*lines, *(f"note: {note}" for note in done.notes)]))
+    if error := next((run.error for run in done.runs if run.error), None):
+        raise typer.Exit(exit_code(error))
+
+
+def _line(run: Run, version: int, *, dry_run: bool) -> str:
+    head = f"{run.migration} {run.direction} on {run.target}"
+    if run.error is not None:
+        return f"{head}: failed: {run.error}" + (f"\n  next: {run.error.hint}" if run.error.hint else "")
+    waits = run.direction == "forward" and run.migration.version > version
+    outcome = "waits for `dwctl upgrade finalize`" if waits else "due" if dry_run else "done"
+    unit = "lines" if Scope.CONFIGURATION in run.migration.scopes else "rows"
+    return f"{head}: {outcome} ({unit}: {run.rows:,}; {run.seconds:.2f} s)"
+
+
+def _told(run: Run) -> dict[str, object]:
+    error = run.error and {"code": run.error.code, "message": run.error.message, "hint": run.error.hint}
+    return {
+        "migration": asdict(run.migration),
+        "direction": run.direction,
+        "target": str(run.target),
+        "rows": run.rows,
+        "seconds": round(run.seconds, 3),
+        "error": error,
+    }

@@ -1,0 +1,55 @@
+"""node.json: whose data a directory holds, and which active version that data has reached.
+
+    {"format": 1, "cluster_id": ..., "node_id": ..., "version": 17, "series": "1.0"}
+
+A binary reads it before it opens anything else. dwd 1.0 knows no `version`, but it refuses any other format than 1 and
+prints that. So data that is too new for it has the format "2 (finalised at dwd 1.1)", which tells the operator why.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.releases import SERIES, series_at
+from dwd.runtime.files import Files
+
+FORMAT = 2
+_FIRST = SERIES[0]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataMarker:
+    cluster: str
+    node: str
+    version: int
+    series: str
+    """The name of that version's series, for a binary that is too old to know it."""
+
+
+def read_marker(files: Files, path: Path) -> DataMarker:
+    """Raises Corrupt, VersionRefused (a later format), StorageFailed."""
+    try:
+        found = json.loads(files.read(path))
+        form = int(str(found["format"]).partition(" ")[0])
+        if form > FORMAT:
+            message = f"{path.parent} has format {found['format']}, this dwd reads up to {FORMAT}"
+            raise VersionRefused("node.data_format", message, hint="run the newer dwd that wrote it")
+        return DataMarker(
+            cluster=found["cluster_id"],
+            node=found["node_id"],
+            version=int(found.get("version", _FIRST.version)),
+            series=str(found.get("series", _FIRST.name)),
+        )
+    except (ValueError, KeyError, TypeError) as error:
+        raise Corrupt("node.data_marker", f"{path} cannot be read") from error
+
+
+def write_marker(files: Files, path: Path, *, cluster: str, node: str, version: int) -> None:
+    """It is durable when this returns. Raises StorageFailed."""
+    series = series_at(version).name
+    form = f"{FORMAT} (finalised at dwd {series})" if version > _FIRST.version else 1
+    content = {"format": form, "cluster_id": cluster, "node_id": node, "version": version, "series": series}
+    files.write_durably(path, json.dumps(content).encode() + b"\n")

@@ -1,0 +1,65 @@
+"""Every format that has a version, with the newest that this binary reads. `dwd about` and docs/versions.md show it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.audit import spool
+from dwd.base import evidence_packages, header_format
+from dwd.base.audit import acts
+from dwd.base.audit import records as audit_records
+from dwd.devices import marker, scrubber
+from dwd.devices.volumes import fragment, index
+from dwd.dr.repository.core import keys as repository
+from dwd.healing import ledger
+from dwd.journal import segments
+from dwd.meta.core.shard import extents
+from dwd.meta.store import database
+from dwd.node import data_marker, removal
+from dwd.objects.core import records as object_records
+from dwd.observability.history import archive, packing
+from dwd.placement.core import layout
+from dwd.raft.log import records as log_records
+from dwd.raft.quorum_loss import epochs
+from dwd.security import boxes, data_keys, identity, sealing
+from dwd.upgrade.offline.catalogue import OFFLINE
+
+_DATA, _IDENTITY, _DEVICE, _GROUPS, _OUTSIDE = "data_dir", "identity_dir", "devices", "groups", "outside the cluster"
+
+
+@dataclass(frozen=True, slots=True)
+class Format:
+    name: str
+    place: str
+    version: int
+
+
+FORMATS = (
+    Format("data marker", _DATA, data_marker.FORMAT),
+    Format("journal segment", f"{_DATA}, {_DEVICE}", segments.FORMAT_VERSION),
+    Format("Raft log record", _DATA, log_records.RECORDS_VERSION),
+    Format("group database", _DATA, database.SCHEMA_VERSION),
+    Format("recovery epoch", _DATA, epochs.FORMAT),
+    Format("ledger of repairs", _DATA, ledger.SCHEMA_VERSION),
+    Format("archive of metrics", _DATA, archive.FORMATS[-1]),
+    Format("chunk of metrics", _DATA, packing.FORMAT[0]),
+    Format("spool of acts", _DATA, spool.FORMAT),
+    Format("identity", _IDENTITY, identity.FORMAT),
+    Format("sealed box", _IDENTITY, sealing.FORMAT),
+    Format("note of removal", _IDENTITY, removal.FORMAT),
+    Format("device marker", _DEVICE, marker.FORMAT),
+    Format("device index", _DEVICE, index.FORMATS[-1]),
+    Format("fragment", _DEVICE, fragment.FORMAT),
+    Format("scrub position", _DEVICE, scrubber.FORMAT),
+    Format("layout", _GROUPS, layout.FORMAT),
+    Format("object headers", _GROUPS, header_format.FORMAT_WITH_MORE[0]),
+    Format("object extents", _GROUPS, extents.FORMAT),
+    Format("sealed block", _DEVICE, object_records.FORMAT),
+    Format("object sealing", _GROUPS, data_keys.FORMAT),
+    Format("keyring and its boxes", f"{_IDENTITY}, {_GROUPS}", boxes.FORMAT),
+    Format("audit act", _GROUPS, acts.VERSION),
+    Format("audit record", f"{_GROUPS}, {_OUTSIDE}", audit_records.VERSION),
+    Format("backup repository", _OUTSIDE, repository.FORMAT),
+    Format("evidence package", _OUTSIDE, evidence_packages.FORMAT),
+)
+MIGRATIONS = OFFLINE.descriptions

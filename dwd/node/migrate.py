@@ -1,0 +1,73 @@
+"""`dwd migrate`: a node's offline migrations by hand, with those of its settings file."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.errors import Conflict, NotFound
+from dwd.base.ids import ClusterId, NodeId, parse_hex_id
+from dwd.base.releases import require_in_window
+from dwd.config.load import load_with_former_names
+from dwd.config.settings import Settings
+from dwd.node.data_marker import DataMarker, read_marker
+from dwd.node.offline import migrator_of, stores_of
+from dwd.node.ownership import become_owner, caller
+from dwd.node.paths import claim_data, paths_of
+from dwd.runtime.clock import SystemClock
+from dwd.runtime.os_files import OsFiles
+from dwd.upgrade.offline.images import imaging
+from dwd.upgrade.offline.ledger import Applied
+from dwd.upgrade.offline.migrator import Direction, Migrator, Run
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Migrated:
+    version: int
+    """The active version that the node's data has reached."""
+    runs: list[Run]
+    notes: list[str]
+    applied: list[Applied]
+    """The ledger afterwards."""
+
+
+def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) -> Migrated:
+    """Raises what loading the settings raises, NotFound (no data yet), VersionRefused, PermissionDenied."""
+    settings, former = load_with_former_names(config, env, however_old=True)
+    files, paths = OsFiles(), paths_of(settings)
+    if not files.exists(paths.owner):
+        message = f"{paths.data} holds no data, so the cluster's active version is not known here"
+        raise NotFound("migration.no_data", message, hint="`dwd check-config` names what to change in the settings")
+    marker = read_marker(files, paths.owner)
+    require_in_window(marker.version, f"the data in {paths.data}", series=marker.series)
+    migrator = migrator_of(settings, files, SystemClock(), by=caller(env))
+    migrator.ledger.require_known(migrator.catalogue)
+    notes = [
+        str(name.fault) for name in former if name.found.isupper() or (name.version > marker.version and not dry_run)
+    ]
+    # The settings file is usually root's, and all else has to stay the daemon's.
+    runs = [] if config is None else migrator.rename(config.resolve(), marker.version, dry_run=dry_run)
+    become_owner(paths.identity)
+    if dry_run:
+        with imaging(paths.images) as images:
+            runs += migrator.rehearse(stores_of(settings), marker.version, images)
+    else:
+        migrator.record(runs)
+        try:
+            runs += _migrate_stores(settings, migrator, marker)
+        except Conflict:
+            if any(migrator.catalogue.of(store.scope) for store in stores_of(settings)):
+                notes.append("the daemon runs, so its stores were left alone: it migrates them when it restarts")
+    return Migrated(version=marker.version, runs=runs, notes=notes, applied=migrator.ledger.rows())
+
+
+def _migrate_stores(settings: Settings, migrator: Migrator, marker: DataMarker) -> list[Run]:
+    """The claim on the data is the lease: it keeps daemons and other migrations out, and ends with this process."""
+    paths, stores = paths_of(settings), stores_of(settings)
+    claim = claim_data(migrator.files, paths, cluster=ClusterId(marker.cluster), node=NodeId(parse_hex_id(marker.node)))
+    try:
+        version = read_marker(migrator.files, paths.owner).version
+        return [run for direction in Direction for run in migrator.migrate(stores, version, direction)]
+    finally:
+        claim.release()

@@ -1,0 +1,64 @@
+"""Runs a node's offline migrations around its daemon: forward before anything is opened, backward once all is closed.
+
+So the binary that knows a migration also takes it back, before a rollback starts the earlier one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.migrations import Scope
+from dwd.config.settings import Settings
+from dwd.devices.device_index import INDEX
+from dwd.node.data_marker import read_marker
+from dwd.node.essentials import Essentials
+from dwd.node.paths import paths_of
+from dwd.runtime.files import Files
+from dwd.upgrade.offline.catalogue import OFFLINE
+from dwd.upgrade.offline.ledger import Ledger
+from dwd.upgrade.offline.migrator import Direction, Migrator, Store
+
+_log = structlog.get_logger("dwd.node")
+
+
+def stores_of(settings: Settings) -> tuple[Store, ...]:
+    indexes = (Store(scope=Scope.DEVICE_INDEX, path=device.path / INDEX) for device in settings.devices)
+    return (*indexes, Store(scope=Scope.ARCHIVE, path=paths_of(settings).metric_history))
+
+
+def migrator_of(settings: Settings, files: Files, clock: Clock, *, by: str, vfs: str = "") -> Migrator:
+    ledger = Ledger(files, paths_of(settings).migrations)
+    return Migrator(catalogue=OFFLINE, ledger=ledger, files=files, vfs=vfs, clock=clock, by=by)
+
+
+@asynccontextmanager
+async def migrated(essentials: Essentials) -> AsyncIterator[None]:
+    """Raises VersionRefused where the ledger has what this binary has not. A migration that fails is only logged."""
+    settings, files = essentials.settings, essentials.files
+    migrator = migrator_of(settings, files, essentials.clock, by="daemon", vfs=essentials.vfs)
+    migrator.ledger.require_known(migrator.catalogue)
+
+    def migrate(direction: Direction) -> None:
+        try:
+            runs = migrator.migrate(stores_of(settings), read_marker(files, essentials.paths.owner).version, direction)
+        except DwError as error:
+            _log.error("offline migrations failed", direction=direction, code=error.code, error=error.message)
+            return
+        for run in runs:
+            log = _log.bind(migration=run.migration.name, direction=direction, target=str(run.target))
+            if run.error is None:
+                log.info("migrated", rows=run.rows, seconds=round(run.seconds, 3))
+            else:
+                log.error("a migration failed", code=run.error.code, error=run.error.message, hint=run.error.hint)
+
+    await asyncio.to_thread(migrate, Direction.FORWARD)
+    try:
+        yield
+    finally:
+        await asyncio.to_thread(migrate, Direction.BACKWARD)

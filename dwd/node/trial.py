@@ -1,0 +1,204 @@
+"""`dwd trial`: whether this binary can open a node's data. It works on images, offline, beside the daemon that runs.
+
+It opens every replica, recovers the log, and applies what is committed there. Of each device it opens the index, and
+reads some fragments by it. Then it rehearses the offline migrations. What is too large for an image is looked at in
+place, by reading only, and the verdict says so.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, StorageFailed
+from dwd.base.ids import ClusterId, GroupId
+from dwd.config.faults import Fault
+from dwd.config.settings import Settings
+from dwd.devices.device_index import INDEX
+from dwd.devices.marker import MARKER, read_marker
+from dwd.devices.volumes.fragment import decode_head
+from dwd.devices.volumes.index import FragmentIndex, IndexDamaged
+from dwd.devices.volumes.recovery import first_sequence, volume_name
+from dwd.journal.segments import HEADER_BYTES
+from dwd.meta.codec import decode_envelope
+from dwd.meta.core.versions import KNOWN
+from dwd.meta.store import database
+from dwd.meta.store.databases import folder_of, stored_groups
+from dwd.meta.store.generations import DATABASE, Generations
+from dwd.meta.store.machine import SqliteMachine
+from dwd.node import data_marker
+from dwd.node.offline import migrator_of, stores_of
+from dwd.node.paths import check_owner, paths_of
+from dwd.raft.core.types import EntryKind
+from dwd.raft.log.bounds import SEGMENT_BYTES
+from dwd.raft.log.opening import open_log
+from dwd.raft.ports import Doubt, RecoveredLog
+from dwd.raft.quorum_loss.epochs import Epochs
+from dwd.runtime.files import Files
+from dwd.security import identity as identities
+from dwd.security.keyring import open_keyring
+from dwd.upgrade.offline.images import TOO_LARGE, Images, imaging
+
+ENTRIES_MAX = 10_000
+"""Of each group, from where its database stands."""
+VOLUMES_MAX = 8
+"""The newest of each device."""
+FRAGMENTS_A_VOLUME = 16
+_DATA = "node.data_dir"
+_COUNTED = ("groups", "entries", "devices", "fragments")
+
+
+@dataclass(slots=True, kw_only=True)
+class Verdict:
+    """`notes` say what was not tried, or would mend itself."""
+
+    faults: list[Fault] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    tried: dict[str, int] = field(default_factory=lambda: dict.fromkeys(_COUNTED, 0))
+
+
+class Trial:
+    """One run. It blocks."""
+
+    def __init__(self, settings: Settings, files: Files, clock: Clock, rng: Rng) -> None:
+        self._settings = settings
+        self._paths = paths_of(settings)
+        self._files = files
+        self._clock = clock
+        self._rng = rng
+        self._migrator = migrator_of(settings, files, clock, by="trial")
+        self._verdict = Verdict()
+
+    def run(self) -> Verdict:
+        """Raises Busy while another trial runs, and whatever is wrong with the node's identity."""
+        paths, files = self._paths, self._files
+        who = identities.load(paths.identity, clock=self._clock)
+        with self._trying("node.identity_dir", "the keyring"):
+            open_keyring(who.sealing, files.read(paths.keyring))
+        version = None
+        with self._trying(_DATA):
+            if files.exists(paths.data) and check_owner(files, paths, cluster=who.cluster_id, node=who.node_id):
+                self._migrator.ledger.require_known(self._migrator.catalogue)
+                Epochs(files, paths.recovery, self._clock).require_unfenced()
+                version = data_marker.read_marker(files, paths.owner).version
+            else:
+                self._verdict.notes.append(f"{paths.data} holds no data yet")
+        if version is not None:
+            # Each part gets the whole budget for copies, and gives it back.
+            with imaging(paths.images) as images:
+                self._try_groups(images, who.cluster_id)
+            with imaging(paths.images) as images:
+                for number, device in enumerate(self._settings.devices):
+                    with self._trying(f"device[{number}].path", str(device.path)):
+                        self._try_device(images, number, device.path, who.cluster_id)
+            with imaging(paths.images) as images:
+                for run in self._migrator.rehearse(stores_of(self._settings), version, images):
+                    with self._trying(_DATA, str(run.migration)):
+                        if run.error is not None:
+                            raise run.error
+        return self._verdict
+
+    def _try_groups(self, images: Images, cluster: ClusterId) -> None:
+        """The log is taken last, so that it reaches as far as every database."""
+        taken = list[GroupId]()
+        for group in sorted(stored_groups(self._files, self._paths.groups)):
+            with self._trying(_DATA, f"group {group}"):
+                taken += [group] if self._take_group(images, cluster, group) else []
+        logs: Mapping[GroupId, RecoveredLog] = {}
+        with self._trying(_DATA, "the log"):
+            logs = self._recover_log(images)
+        for group in taken:
+            with self._trying(_DATA, f"group {group}"):
+                folder = folder_of(images.directory, group)
+                with closing(SqliteMachine(folder, cluster=cluster, group=group, files=self._files)) as machine:
+                    if group in logs:
+                        self._replay(machine, logs[group])
+                self._verdict.tried["groups"] += 1
+
+    def _take_group(self, images: Images, cluster: ClusterId, group: GroupId) -> bool:
+        """Returns whether there is an image. The daemon may give a replica up, or replace it, at any time."""
+        generations = Generations(folder_of(self._paths.groups, group), self._files)
+        live = generations.live()
+        if live is None or generations.quarantined() is not None:
+            return False
+        folder = folder_of(images.directory, group)
+        try:
+            image = images.of_database(live, f"{folder.name}/{live.parent.name}/{DATABASE}")
+        except NoSpace:
+            with database.translated("looking"), closing(database.connect_reader(live, vfs="", guest=True)) as reader:
+                database.check_identity(reader, cluster=cluster, group=group, versions=KNOWN, pages=False)
+            raise
+        except StorageFailed:
+            if generations.live() == live:
+                raise
+        else:
+            if generations.live() == live:
+                Generations(folder, self._files).point_to(image)
+                return True
+        self._verdict.notes.append(f"group {group} was replaced meanwhile")
+        return False
+
+    def _recover_log(self, images: Images) -> Mapping[GroupId, RecoveredLog]:
+        """The image of a log that grows may end torn. That costs the trial some entries, and is no fault."""
+        for name in self._files.list(self._paths.log) if self._files.exists(self._paths.log) else ():
+            try:
+                images.of_file(self._paths.log / name, f"log/{name}")
+            except StorageFailed:
+                if self._files.exists(self._paths.log / name):
+                    raise
+        opened = open_log(self._files, images.directory / "log", self._rng, SEGMENT_BYTES)
+        opened.appender.close()
+        return opened.logs
+
+    def _replay(self, machine: SqliteMachine, log: RecoveredLog) -> None:
+        applied = machine.position().index
+        entries = [entry for entry in log.entries if entry.index > applied][:ENTRIES_MAX]
+        if log.witness or log.doubt is Doubt.CORRUPT or not entries or entries[0].index != applied + 1:
+            return
+        for entry in entries:
+            if entry.kind is EntryKind.COMMAND:
+                decode_envelope(entry.payload)
+        if committed := [entry for entry in entries if entry.index <= log.hard_state.commit]:
+            machine.apply(committed)
+        self._verdict.tried["entries"] += len(entries)
+
+    def _try_device(self, images: Images, number: int, path: Path, cluster: ClusterId) -> None:
+        if not self._files.exists(path / MARKER):
+            self._verdict.notes.append(f"{path} holds no device")
+            return
+        journal = read_marker(self._files, path, cluster).journal
+        if self._files.exists(path / INDEX):
+            image = images.of_database(path / INDEX, f"device-{number}/{INDEX}")
+            try:
+                with closing(FragmentIndex(str(image), journal)) as index:
+                    for segment in sorted(index.uses())[-VOLUMES_MAX:]:
+                        self._read_volume(path / "volumes" / volume_name(segment), segment, journal, index)
+            except IndexDamaged as error:
+                self._verdict.notes.append(f"the index of {path} would be made anew at the start: {error.message}")
+        self._verdict.tried["devices"] += 1
+
+    def _read_volume(self, path: Path, segment: int, journal: bytes, index: FragmentIndex) -> None:
+        """Only an unknown format is a fault. Compaction removes volumes, and damage is the scrubber's affair."""
+        places = index.lying(segment, 0, FRAGMENTS_A_VOLUME)
+        with suppress(StorageFailed), closing(self._files.open(path, writable=False)) as volume:
+            first_sequence(volume.read_at(0, HEADER_BYTES), journal=journal, segment=segment)
+            for _, place in places:
+                with suppress(Corrupt):
+                    decode_head(volume.read_at(place.offset, place.head))
+                    self._verdict.tried["fragments"] += 1
+
+    @contextmanager
+    def _trying(self, setting: str, what: str = "") -> Iterator[None]:
+        try:
+            yield
+        except Busy:
+            raise
+        except DwError as error:
+            if error.code == TOO_LARGE:
+                self._verdict.notes.append(f"{what} was not tried in full: {error.message}")
+            else:
+                message = f"{what}: {error.message}" if what else error.message
+                self._verdict.faults.append(Fault(path=setting, message=message, hint=error.hint))

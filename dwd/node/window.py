@@ -1,0 +1,101 @@
+"""Keeps a node inside its binary's window while it runs, and marks its data for the binary that starts next."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+
+import structlog
+
+from dwd.base.errors import DwError, NotFound, VersionRefused
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.releases import PREVIOUS_SERIES, require_in_window
+from dwd.meta.client import MetaClient
+from dwd.meta.local import Consensus
+from dwd.node.data_marker import read_marker, write_marker
+from dwd.node.essentials import Essentials
+from dwd.node.metadata import Metadata
+from dwd.node.paths import Paths
+from dwd.runtime.files import Files
+from dwd.runtime.worker import Progress
+
+_OUTRUN = "meta.version_newer"
+_log = structlog.get_logger("dwd.node")
+
+
+class WindowWorker:
+    """It looks only at memory until a version changes. `on_outside` ends the node."""
+
+    name = "node.window"
+    idle_seconds = 5.0
+
+    def __init__(
+        self,
+        *,
+        host: Consensus,
+        meta: MetaClient,
+        files: Files,
+        paths: Paths,
+        on_outside: Callable[[VersionRefused], None],
+    ) -> None:
+        self._host = host
+        self._meta = meta
+        self._files = files
+        self._path = paths.owner
+        self._on_outside = on_outside
+        self._marker = read_marker(files, self._path)
+        self._marked = self._marker.version
+        self._writing = threading.Lock()  # a write that was cancelled may still run when the node stops
+
+    async def work(self) -> Progress:
+        try:
+            self._require_inside()
+        except VersionRefused as refusal:
+            self._on_outside(refusal)
+        else:
+            await self.mark()
+        return Progress.IDLE
+
+    async def mark(self) -> None:
+        """Writes down the highest active version of the groups here. Raises StorageFailed."""
+        version = max(map(self._meta.version, filter(self._host.serves, self._host.groups())), default=0)
+        # A new replica climbs through all earlier versions, which says nothing about its cluster.
+        if version != self._marked and version >= PREVIOUS_SERIES.version:
+            await asyncio.to_thread(self._write, version)
+
+    def _write(self, version: int) -> None:
+        with self._writing:
+            write_marker(self._files, self._path, cluster=self._marker.cluster, node=self._marker.node, version=version)
+            self._marked = version
+
+    def _require_inside(self) -> None:
+        """Finds what the marker could not tell: this node was away, or its data is new."""
+        if not self._host.serves(CONTROL_GROUP):
+            with suppress(NotFound):
+                failed = self._host.status(CONTROL_GROUP).failed
+                if isinstance(failed, VersionRefused) and failed.code == _OUTRUN:
+                    raise failed
+        # A founder is alone while its groups climb.
+        elif self._meta.freshness.is_fresh() and len(self._meta.view.topology().nodes) > 1:
+            require_in_window(self._meta.version(CONTROL_GROUP), "the cluster")
+
+
+@asynccontextmanager
+async def watching_window(essentials: Essentials, metadata: Metadata) -> AsyncIterator[WindowWorker]:
+    """Marks the data a last time when the block ends: a rollback starts the earlier binary at once."""
+    worker = WindowWorker(
+        host=metadata.host,
+        meta=metadata.client,
+        files=essentials.files,
+        paths=essentials.paths,
+        on_outside=essentials.on_fatal,
+    )
+    try:
+        yield worker
+    finally:
+        try:
+            await worker.mark()
+        except DwError as error:
+            _log.error("the active version cannot be written down", code=error.code, error=error.message)

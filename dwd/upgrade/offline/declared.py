@@ -1,0 +1,103 @@
+"""How offline migrations are declared. They are data, so their checksums outlast reformatting and new Pythons."""
+
+from __future__ import annotations
+
+from dataclasses import astuple, dataclass
+from typing import LiteralString
+
+from dwd.base.errors import InvariantViolation
+from dwd.base.migrations import Description, Kind, Scope, checksum_of, require_ordered
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Batches:
+    """Goes over a table in the order of one column, which holds numbers or blobs."""
+
+    keys: LiteralString
+    """Selects that column in order: the first ?2 values above ?1."""
+    change: LiteralString
+    """Changes the rows whose values lie above ?1, up to and including ?2."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Way:
+    """The statements that take a database from one format to its neighbor."""
+
+    prepare: tuple[LiteralString, ...] = ()
+    batches: Batches | None = None
+    finish: tuple[LiteralString, ...] = ()
+    verify: LiteralString
+    """Selects whatever is wrong afterwards. One row fails the migration."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Reformatting:
+    """Brings a device's index, or the archive of metrics, from the format before `format` to that one."""
+
+    number: int
+    name: str
+    scope: Scope
+    version: int
+    format: int
+    forward: Way
+    backward: Way | str
+    """The way back, or the reason why there is none."""
+
+    @property
+    def description(self) -> Description:
+        return Description(
+            number=self.number,
+            name=self.name,
+            kind=Kind.OFFLINE,
+            scopes=(self.scope,),
+            version=self.version,
+            checksum=checksum_of(astuple(self)),
+            irreversible=self.backward if isinstance(self.backward, str) else "",
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Renaming:
+    """Gives sections or keys of the settings file new names. A key stays in its section."""
+
+    number: int
+    name: str
+    version: int
+    names: tuple[tuple[str, str], ...]
+    """Pairs of the former and the new name, like ("sql", "postgres") or ("tls.sql_key", "tls.postgres_key")."""
+
+    @property
+    def description(self) -> Description:
+        return Description(
+            number=self.number,
+            name=self.name,
+            kind=Kind.OFFLINE,
+            scopes=(Scope.CONFIGURATION,),
+            version=self.version,
+            checksum=checksum_of(astuple(self)),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Catalogue:
+    """The offline migrations of a binary. Raises InvariantViolation where they are out of order or skip a format."""
+
+    migrations: tuple[Reformatting | Renaming, ...]
+
+    def __post_init__(self) -> None:
+        require_ordered(self.descriptions)
+        for scope in Scope:
+            formats = [one.format for one in self.of(scope)]
+            if formats and formats != list(range(formats[0], formats[0] + len(formats))):
+                raise InvariantViolation(f"the migrations of the {scope} skip a format: {formats}")
+
+    @property
+    def descriptions(self) -> tuple[Description, ...]:
+        return tuple(one.description for one in self.migrations)
+
+    @property
+    def renamings(self) -> tuple[Renaming, ...]:
+        return tuple(one for one in self.migrations if isinstance(one, Renaming))
+
+    def of(self, scope: Scope) -> tuple[Reformatting, ...]:
+        return tuple(one for one in self.migrations if isinstance(one, Reformatting) and one.scope is scope)

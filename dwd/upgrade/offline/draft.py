@@ -1,0 +1,148 @@
+"""Migrates one SQLite file that nothing uses. The work is done on a draft beside it, which takes its place at the end.
+
+    NAME              the store; nothing is written to it
+    NAME.migrating    the draft; its table `migrating` says of what it is a copy, and how far the work is
+
+Invariants: the store is whole in the one format or the other, whatever fails. A batch and its cursor are one
+transaction, so the work goes on after a crash at any row. A draft is begun anew if the store has changed since.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import apsw
+
+from dwd.base.errors import Corrupt, DwError, NoSpace, StorageFailed
+from dwd.base.migrations import Description
+from dwd.base.units import MIB, format_bytes
+from dwd.runtime.files import Files
+from dwd.upgrade.offline.declared import Batches, Way
+
+SUFFIX = ".migrating"
+BATCH_ROWS = 10_000
+SPACE_LEFT_BYTES = 64 * MIB
+"""What a draft must leave free when it is begun."""
+_SIDE_FILES = ("-wal", "-shm", "-journal")
+_UNHARMED = "the store is as it was, and the daemon runs on it"
+
+
+def format_of(path: Path, vfs: str) -> int:
+    """Returns the format of a store, or 0 where it has none. Raises StorageFailed, Corrupt."""
+    with _translated(f"reading {path}"), closing(_connect(path, vfs)) as store:
+        return int(store.pragma("user_version"))
+
+
+class Draft:
+    """Call `write`, and then `publish` or `discard`. They block, and raise NoSpace, StorageFailed and Corrupt."""
+
+    def __init__(self, store: Path, files: Files, vfs: str) -> None:
+        self._store = store
+        self._path = store.with_name(store.name + SUFFIX)
+        self._files = files
+        self._vfs = vfs
+
+    def write(self, migration: Description, way: Way, to_format: int) -> int:
+        """Makes a verified draft of the format asked for, and returns how many rows its batches went over."""
+        with _translated(f"applying {migration} to {self._store}"):
+            origin = f"{migration.checksum} {to_format} {self._settle()}"
+            if not self._is_of(origin):
+                self._begin(origin, way)
+            with closing(_connect(self._path, self._vfs)) as draft:
+                while way.batches is not None and _batch(draft, way.batches):
+                    continue
+                rows: int = draft.execute("SELECT done FROM migrating").get
+                with _transaction(draft):
+                    for statement in way.finish:
+                        draft.execute(statement)
+                    if draft.execute(way.verify).fetchall():
+                        message = f"{migration} left {self._store} with rows that fail its verification"
+                        raise Corrupt("migration.unverified", message, hint=_UNHARMED)
+                    draft.execute("DROP TABLE migrating")
+                    draft.pragma("user_version", to_format)
+                draft.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+        return rows
+
+    def publish(self) -> None:
+        # A write-ahead log that was left beside the store would be replayed into the draft.
+        self._remove(self._store, _SIDE_FILES)
+        with closing(self._files.open(self._path)) as file:
+            file.sync()
+        self._files.sync_directory(self._store.parent)
+        self._files.rename(self._path, self._store)
+        self._files.sync_directory(self._store.parent)
+
+    def discard(self) -> None:
+        self._remove(self._path, (*_SIDE_FILES, ""))
+
+    def _settle(self) -> str:
+        """Moves the store's write-ahead log into its file. Returns a text that changes whenever that file does."""
+        with closing(_connect(self._store, self._vfs)) as store:
+            store.pragma("user_version")
+            store.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+        found = self._store.stat()
+        return f"{found.st_ino} {found.st_size} {found.st_mtime_ns}"
+
+    def _is_of(self, origin: str) -> bool:
+        with suppress(apsw.Error), closing(_connect(self._path, self._vfs)) as draft:
+            return bool(draft.execute("SELECT origin FROM migrating").get == origin)
+        return False
+
+    def _begin(self, origin: str, way: Way) -> None:
+        self.discard()
+        needed, free = self._store.stat().st_size + SPACE_LEFT_BYTES, self._files.free_bytes(self._store.parent)[0]
+        if free < needed:
+            message = f"migrating {self._store} needs {format_bytes(needed)}, and {format_bytes(free)} are free"
+            raise NoSpace("migration.no_space", message, hint=f"make room; {_UNHARMED}")
+        with closing(apsw.Connection(str(self._path), vfs=self._vfs or None)) as draft:
+            with closing(_connect(self._store, self._vfs)) as store, draft.backup("main", store, "main") as backup:
+                backup.step()
+            with _transaction(draft):
+                draft.execute("CREATE TABLE migrating (origin TEXT NOT NULL, after NOT NULL, done INTEGER NOT NULL)")
+                draft.execute("INSERT INTO migrating VALUES (?, ?, 0)", (origin, -math.inf))
+                for statement in way.prepare:
+                    draft.execute(statement)
+
+    def _remove(self, path: Path, suffixes: tuple[str, ...]) -> None:
+        for suffix in suffixes:
+            if self._files.exists(side := path.with_name(path.name + suffix)):
+                self._files.remove(side)
+
+
+def _batch(draft: apsw.Connection, batches: Batches) -> bool:
+    """Changes the next rows. Returns whether there were any."""
+    with _transaction(draft):
+        after = draft.execute("SELECT after FROM migrating").get
+        keys: list[Any] = draft.execute(batches.keys, (after, BATCH_ROWS)).fetchall()
+        if keys:
+            draft.execute(batches.change, (after, keys[-1][0]))
+            draft.execute("UPDATE migrating SET after = ?, done = done + ?", (keys[-1][0], len(keys)))
+    return bool(keys)
+
+
+def _connect(path: Path, vfs: str) -> apsw.Connection:
+    return apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READWRITE, vfs=vfs or None)
+
+
+@contextmanager
+def _transaction(db: apsw.Connection) -> Iterator[None]:
+    """One that fails is rolled back when its connection closes. A rollback here would hide that the disk is full."""
+    db.execute("BEGIN IMMEDIATE")
+    yield
+    db.execute("COMMIT")
+
+
+@contextmanager
+def _translated(doing: str) -> Iterator[None]:
+    try:
+        yield
+    except apsw.FullError as error:
+        raise NoSpace("migration.no_space", f"no space left while {doing}", hint=f"make room; {_UNHARMED}") from error
+    except (apsw.Error, OSError) as error:
+        damaged = isinstance(error, apsw.CorruptError | apsw.NotADBError)
+        kind: type[DwError] = Corrupt if damaged else StorageFailed
+        raise kind("migration.failed", f"{doing} failed: {error}", hint=_UNHARMED) from error

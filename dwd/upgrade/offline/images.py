@@ -1,0 +1,110 @@
+"""Images of a node's files, taken while its daemon may run: what a trial or a dry run works on.
+
+An image shares the blocks of the original where the file system can do that (XFS, Btrfs, ZFS, bcachefs). Elsewhere it
+is a copy, and all copies together have a budget. Nothing here writes to an original.
+Source: ioctl_ficlone(2); https://sqlite.org/wal.html.
+Hazard: closing any descriptor of a file drops the process's locks on it. So the daemon itself must take no image.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO
+
+import apsw
+
+from dwd.base.errors import Busy, NoSpace
+from dwd.base.units import GIB, format_bytes
+from dwd.runtime.private_files import PRIVATE_DIRECTORY
+from dwd.runtime.system_errors import translated
+
+COPY_BYTES_MAX = GIB
+FREE_SHARE = 0.25
+"""Copies take no more than this share of the space that is free."""
+TOO_LARGE = "image.too_large"
+_FICLONE = 0x40049409
+_BUSY_MS = 500
+
+
+class Images:
+    """Made by `imaging`. Its methods block, and raise NoSpace image.too_large and StorageFailed."""
+
+    def __init__(self, directory: Path, budget_bytes: int) -> None:
+        self.directory = directory
+        self._left = budget_bytes
+
+    def of_file(self, original: Path, name: str) -> Path:
+        """Returns the image, which has the relative path `name`."""
+        with _translating(original), original.open("rb") as source:
+            return self._take(source, name)
+
+    def of_database(self, original: Path, name: str) -> Path:
+        """Returns an image of a SQLite database as of one commit.
+
+        A read transaction is held meanwhile. Whatever a checkpoint moves into the file then stays in the write-ahead
+        log as well, and that is taken last. A database that its daemon locks for itself is taken without: its image
+        may be damaged.
+        """
+        with _translating(original), original.open("rb") as source, ExitStack() as stack:
+            with suppress(apsw.Error):
+                reader = stack.enter_context(closing(apsw.Connection(str(original), flags=apsw.SQLITE_OPEN_READONLY)))
+                reader.set_busy_timeout(_BUSY_MS)
+                reader.execute("BEGIN; SELECT count(*) FROM sqlite_schema").fetchall()
+            image = self._take(source, name)
+            with suppress(FileNotFoundError), Path(f"{original}-wal").open("rb") as log:
+                self._take(log, f"{name}-wal")
+            return image
+
+    def _take(self, source: BinaryIO, name: str) -> Path:
+        image = self.directory / name
+        image.parent.mkdir(parents=True, exist_ok=True)
+        with image.open("xb") as target:
+            try:
+                fcntl.ioctl(target, _FICLONE, source.fileno())
+            except OSError:
+                self._copy(source, target)
+        return image
+
+    def _copy(self, source: BinaryIO, target: BinaryIO) -> None:
+        size = os.fstat(source.fileno()).st_size
+        if size > self._left:
+            message = f"{source.name} has {format_bytes(size)}, too much to copy where blocks cannot be shared"
+            raise NoSpace(TOO_LARGE, message)
+        self._left -= size
+        while size and (sent := os.sendfile(target.fileno(), source.fileno(), None, size)):
+            size -= sent
+
+
+@contextmanager
+def imaging(directory: Path) -> Iterator[Images]:
+    """Keeps images in `directory` until the block ends, and clears what a killed process left there.
+
+    Raises Busy while another process uses the directory, and StorageFailed.
+    """
+    with ExitStack() as stack:
+        with _translating(directory):
+            directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
+            lock = stack.enter_context((directory / "lock").open("ab"))
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError as error:
+                raise Busy("image.in_use", "another trial or dry run is under way", hint="try again") from error
+            taken = directory / "taken"
+            shutil.rmtree(taken, ignore_errors=True)
+            taken.mkdir()
+            stack.callback(shutil.rmtree, taken, ignore_errors=True)
+            budget = min(COPY_BYTES_MAX, int(shutil.disk_usage(taken).free * FREE_SHARE))
+        yield Images(taken, budget)
+
+
+@contextmanager
+def _translating(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise translated(error, f"taking an image of {path}") from error

@@ -1,0 +1,62 @@
+"""Renames sections and keys in the text of a settings file. Comments, order and values stay as people wrote them."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Iterable
+from typing import Any
+
+from dwd.base.errors import Conflict, InvalidArgument
+
+OCCURRENCES_MAX = 1_000
+_PROBE = "dwd_renaming_probe"
+
+
+def renamed(text: str, names: Iterable[tuple[str, str]]) -> str:
+    """Returns the text with the first name of each pair replaced by the second.
+
+    Raises InvalidArgument (no TOML), and Conflict where the file has both names of a pair.
+    """
+    for former, new in names:
+        text = _rename(text, former, new)
+    return text
+
+
+def holder_of(tree: dict[str, Any], path: str) -> tuple[dict[str, Any], str]:
+    """Returns the table in which a section or key would stand, and its name there."""
+    section, _, name = path.rpartition(".")
+    holder = tree.get(section) if section else tree
+    return holder if isinstance(holder, dict) else {}, name
+
+
+def _rename(text: str, former: str, new: str) -> str:
+    expected = _parsed(text)
+    holder, word = holder_of(expected, former)
+    if word not in holder:
+        return text
+    new_word = new.rpartition(".")[2]
+    if new_word in holder:
+        raise Conflict("config.both_names", f"the file has both {former} and {new}", hint="keep one of them")
+    holder[new_word] = holder.pop(word)
+    # TOML has many ways to write a key. The parser says which occurrences of the word are this one.
+    found = list(re.finditer(rf"(?<![\w-]){re.escape(word)}(?![\w-])", text))[:OCCURRENCES_MAX]
+    for one in reversed([one for one in found if _is_key(text, one, former)]):
+        text = text[: one.start()] + new_word + text[one.end() :]
+    if _parsed(text) != expected:
+        raise InvalidArgument("config.not_renamed", f"{former} cannot be found as it is written", hint=f"write {new}")
+    return text
+
+
+def _is_key(text: str, found: re.Match[str], path: str) -> bool:
+    try:
+        return _PROBE in holder_of(_parsed(text[: found.start()] + _PROBE + text[found.end() :]), path)[0]
+    except InvalidArgument:
+        return False
+
+
+def _parsed(text: str) -> dict[str, Any]:
+    try:
+        return tomllib.loads(text.removeprefix("\ufeff"))
+    except tomllib.TOMLDecodeError as error:
+        raise InvalidArgument("config.invalid", f"the file is not TOML: {error}", hint="`dwd check-config`") from error
