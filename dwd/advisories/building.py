@@ -10,9 +10,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import yaml
-from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.advisories.core import database
 from dwd.advisories.core.foreign import read
@@ -20,11 +17,11 @@ from dwd.advisories.core.osv import OsvRecord
 from dwd.advisories.core.values import Advisory, tamed
 from dwd.advisories.inventory import PRODUCTS
 from dwd.advisories.online.nvd import Nvd
-from dwd.advisories.scanning import text_of
 from dwd.base.advisories import OSV_DUMP_URL
-from dwd.base.errors import AlreadyExists, Corrupt, InvalidArgument, Unavailable
+from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
 from dwd.base.units import MIB
 from dwd.runtime.private_files import write_private
+from dwd.security.signing_keys import read_signing_key, write_signing_key
 
 RECORD_BYTES_MAX = 4 * MIB
 RECORDS_MAX = 500_000
@@ -39,17 +36,13 @@ class Built:
 
 
 def write_key(path: Path) -> str:
-    """Writes a new signing key, and returns its public key. Raises AlreadyExists, StorageFailed."""
-    if path.is_symlink() or path.exists():
-        raise AlreadyExists("advisories.key_exists", f"{path} exists", hint="name another file")
-    key, form = Ed25519PrivateKey.generate(), serialization.PrivateFormat.PKCS8
-    write_private(path, key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption()))
-    return key.public_key().public_bytes_raw().hex()
+    """Writes a key that `build` can sign with, and returns its public key. Raises AlreadyExists, StorageFailed."""
+    return write_signing_key(path)
 
 
 async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_unix_ms: int) -> Built:
     """Replaces `out` only with a whole database. Raises InvalidArgument, Unavailable, StorageFailed."""
-    key = _key(key_file)
+    key = read_signing_key(key_file, keygen="dwctl security advisories keygen")
     advisories, as_of_unix_ms = await asyncio.to_thread(_read_dump, dump, now_unix_ms)
     products = list(PRODUCTS.values()) if nvd else []
     try:
@@ -61,17 +54,6 @@ async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_u
     write_private(out, content, mode=0o644)
     public = key.public_key().public_bytes_raw().hex()
     return Built(count=len(advisories), as_of_unix_ms=as_of_unix_ms, public_key=public)
-
-
-def _key(path: Path) -> Ed25519PrivateKey:
-    try:
-        key = serialization.load_pem_private_key(text_of(path).encode(), password=None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
-        key = None
-    if not isinstance(key, Ed25519PrivateKey):
-        hint = "make one: `dwctl security advisories keygen FILE`"
-        raise InvalidArgument("advisories.bad_key", f"{path} holds no Ed25519 key that can be read", hint=hint)
-    return key
 
 
 def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:

@@ -1,0 +1,36 @@
+"""Ed25519 keys in files, with which people sign what they publish: artefacts, and databases of advisories."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from dwd.base.errors import AlreadyExists, InvalidArgument
+from dwd.runtime.private_files import write_private
+
+KEY_BYTES_MAX = 4_096
+
+
+def write_signing_key(path: Path) -> str:
+    """Writes a new key, and returns its public key in hex. Raises AlreadyExists, StorageFailed."""
+    if path.is_symlink() or path.exists():
+        raise AlreadyExists("security.key_exists", f"{path} exists", hint="name another file")
+    key, form = Ed25519PrivateKey.generate(), serialization.PrivateFormat.PKCS8
+    write_private(path, key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption()))
+    return key.public_key().public_bytes_raw().hex()
+
+
+def read_signing_key(path: Path, *, keygen: str) -> Ed25519PrivateKey:
+    """Raises InvalidArgument, whose hint names the command `keygen`."""
+    try:
+        with path.open("rb") as stream:
+            key = serialization.load_pem_private_key(stream.read(KEY_BYTES_MAX), password=None)
+    except (OSError, ValueError, TypeError, UnsupportedAlgorithm):
+        key = None
+    if not isinstance(key, Ed25519PrivateKey):
+        hint = f"make one: `{keygen} FILE`"
+        raise InvalidArgument("security.bad_key", f"{path} holds no Ed25519 key that can be read", hint=hint)
+    return key
