@@ -4,19 +4,16 @@ join reply said (kept in peers.json). A newer address that a node told itself co
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Mapping
 from typing import assert_never
 
 from dwd.addresses.core.hints import Hints
 from dwd.admin.access import METHODS, NODE_SERVICES, Access, require_method
-from dwd.base.errors import DwError, NotFound, PermissionDenied
-from dwd.base.ids import NodeId, hex_id, parse_hex_id
+from dwd.base.errors import NotFound, PermissionDenied
+from dwd.base.ids import NodeId, hex_id
 from dwd.meta.core.control.queries import OperatorsAnswer, Topology
 from dwd.meta.core.control.rows import OperatorRow, Role, Standing
-from dwd.node.paths import Paths
 from dwd.node.removal import refuse_removed
-from dwd.runtime.files import Files
 from dwd.security.peers import Peer, PeerKind
 
 NOT_LISTED = Access()
@@ -140,20 +137,3 @@ class Membership:
 
 def _no_copy_yet() -> None:
     """Let everything pass: before this node has opened its metadata nothing is served."""
-
-
-def load_peers(files: Files, paths: Paths) -> dict[NodeId, str]:
-    """Read what peers.json says; nothing when there is none. It is a cache: a damaged one is as good as none."""
-    if not files.exists(paths.peers):
-        return {}
-    try:
-        document = json.loads(files.read(paths.peers))
-        return {NodeId(parse_hex_id(node)): str(address) for node, address in document.items()}
-    except (ValueError, AttributeError, DwError):
-        return {}
-
-
-def save_peers(files: Files, paths: Paths, addresses: Mapping[NodeId, str]) -> None:
-    files.make_directory(paths.identity)
-    content = {hex_id(node): address for node, address in sorted(addresses.items())}
-    files.write_durably(paths.peers, json.dumps(content, indent=2).encode() + b"\n")

@@ -17,8 +17,7 @@ from dwd.base.ids import ID_BITS, NodeId, hex_id, parse_hex_id
 from dwd.config.settings import Settings
 from dwd.meta.core.control.rows import Domain, NodeAddresses
 from dwd.meta.core.versions import NEWEST
-from dwd.node.directory import save_peers
-from dwd.node.paths import Paths, paths_of
+from dwd.node.paths import Paths, paths_of, save_peers
 from dwd.node.removal import require_not_removed
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private

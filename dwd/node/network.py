@@ -15,8 +15,9 @@ from dwd.base.ids import NodeId, hex_id
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
 from dwd.node.certificate import NodeCertificate
-from dwd.node.directory import Membership, load_peers, save_peers
+from dwd.node.directory import Membership
 from dwd.node.essentials import Essentials
+from dwd.node.paths import load_peers, save_peers
 from dwd.observability.metrics import Audience, gauge
 from dwd.rpc.admission import Limits
 from dwd.rpc.bulk.dialer import BulkDialer

@@ -13,6 +13,7 @@ identity_dir/  identity.json, certificates, keys (dwd.security.identity)
                removed.json        the cluster removed this node (dwd.node.removal)
                recovered.json      what `dwd recover-identity` did (dwd.node.recoveries)
                starts.json         which copy of each directory is the newest (dwd.node.starts)
+               slot/               which release this node runs under a supervisor (dwd.slots.link)
 data_dir/      node.json           whose data this is, and its active version (dwd.node.data_marker)
                lock                flocked by the running daemon
                started             the token of the last start
@@ -32,12 +33,14 @@ data_dir/      node.json           whose data this is, and its active version (d
 from __future__ import annotations
 
 import fcntl
+import json
 import os
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from dwd.base.errors import Conflict, StorageFailed, VersionRefused
-from dwd.base.ids import ClusterId, NodeId, hex_id
+from dwd.base.errors import Conflict, DwError, StorageFailed, VersionRefused
+from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.base.releases import PREVIOUS_SERIES, require_in_window
 from dwd.config.settings import Settings
 from dwd.node.data_marker import read_marker, write_marker
@@ -74,6 +77,10 @@ class Paths:
     @property
     def starts(self) -> Path:
         return self.identity / "starts.json"
+
+    @property
+    def slot(self) -> Path:
+        return self.identity / "slot"
 
     @property
     def recovered(self) -> Path:
@@ -225,3 +232,20 @@ def check_owner(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId)
         )
     require_in_window(found.version, f"the data in {paths.data}", series=found.series)
     return True
+
+
+def load_peers(files: Files, paths: Paths) -> dict[NodeId, str]:
+    """Read what peers.json says; nothing when there is none. It is a cache: a damaged one is as good as none."""
+    if not files.exists(paths.peers):
+        return {}
+    try:
+        document = json.loads(files.read(paths.peers))
+        return {NodeId(parse_hex_id(node)): str(address) for node, address in document.items()}
+    except (ValueError, AttributeError, DwError):
+        return {}
+
+
+def save_peers(files: Files, paths: Paths, addresses: Mapping[NodeId, str]) -> None:
+    files.make_directory(paths.identity)
+    content = {hex_id(node): address for node, address in sorted(addresses.items())}
+    files.write_durably(paths.peers, json.dumps(content, indent=2).encode() + b"\n")

@@ -20,9 +20,9 @@ from dwd.base.ids import NodeId, Stamp
 from dwd.blocks.rpc import wire
 from dwd.meta.core.control.queries import OperatorsAnswer, Topology
 from dwd.meta.core.control.rows import OperatorRow, RemovedNodeRow, Role, Standing
-from dwd.node.directory import Membership, load_peers, save_peers
+from dwd.node.directory import Membership
 from dwd.node.jobs import job_kinds
-from dwd.node.paths import Paths
+from dwd.node.paths import Paths, load_peers, save_peers
 from dwd.pb.addresses.v1 import addresses_pb2
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.pb.blocks.v1 import rebuilds_pb2
