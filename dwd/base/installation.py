@@ -6,6 +6,9 @@ from dataclasses import dataclass
 
 from dwd.base.releases import Release, Series
 
+SUPERVISOR_PORT_OFFSET = 2
+"""A supervisor listens so many ports above its node's gRPC listener. The port between them is usually for tokens."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Installation:
@@ -14,6 +17,8 @@ class Installation:
     active: Release
     installed: tuple[Release, ...]
     running: bool
+    """Whether the daemon of the active release runs. During a switch the one before it may still serve."""
+    ready: bool = False
     crashes: int = 0
     """How often the daemon ended unasked since the last switch."""
     went_back: str = ""

@@ -7,6 +7,7 @@ Patches change no format and no version, so they need no finalising. docs/versio
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument, VersionRefused
@@ -37,6 +38,11 @@ class Release:
         if (found := _RELEASE.fullmatch(text)) is None:
             raise InvalidArgument("release.malformed", "that is not a release", hint="write it like 1.1.0")
         return cls(*map(int, found.groups()))
+
+
+def releases_among(names: Iterable[str]) -> tuple[Release, ...]:
+    """Returns the names that are releases, the oldest first."""
+    return tuple(sorted(Release.parse(name) for name in names if _RELEASE.fullmatch(name)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -28,6 +28,7 @@ ENV_CONFIG = "DWD_CONFIG"
 """Names the file itself; not a setting."""
 FILE_BYTES_MAX = 1 << 20
 _ECHO_CHARS_MAX = 80
+_OF_SUPERVISOR = {"node": ("name", "data_dir", "identity_dir"), "listen": ("grpc",), "telemetry": ("log_format",)}
 
 Place = tuple[str | int, ...]
 Tree = dict[str, Any]
@@ -64,6 +65,25 @@ def load_with_former_names(
     if faults:
         raise refuse(source, faults)
     return settings, former
+
+
+def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
+    """Reads what a supervisor needs: where the node lives and listens, and how it logs. The rest stays at its defaults.
+
+    The file may be written for a later release, so only the daemon judges it. Raises as `load` does, for these keys.
+    """
+    whole, faults = ({}, []) if path is None else _parse(path)
+    origins: dict[str, str] = {}
+    _override(whole, env, origins)
+    tree = {
+        section: {key: whole[section][key] for key in keys if key in whole[section]}
+        for section, keys in _OF_SUPERVISOR.items()
+        if isinstance(whole.get(section), dict)
+    }
+    settings, refused = _validate(tree, origins)
+    if faults or refused:
+        raise refuse(str(path or "the environment"), [*faults, *refused])
+    return settings
 
 
 def fault_of(section: str, key: str, text: str) -> Fault | None:

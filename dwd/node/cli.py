@@ -18,6 +18,7 @@ import typer
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit, exit_code, report
 from dwd.base.version import VERSION
+from dwd.node import cli_slot
 from dwd.node.cli_formats import about, migrate, trial
 from dwd.node.cli_io import ConfigOption, JsonFlag, say
 from dwd.node.cli_quickstart import quickstart
@@ -38,6 +39,7 @@ app.command()(quickstart)
 app.command()(about)
 app.command()(trial)
 app.command()(migrate)
+app.add_typer(cli_slot.app)
 
 
 @app.callback()
@@ -150,13 +152,16 @@ def join(
 
 
 @app.command()
-def run(config: ConfigOption = None) -> None:
+def run(config: ConfigOption = None, standby: Annotated[bool, typer.Option("--standby", hidden=True)] = False) -> None:
     """Run the daemon in the foreground until SIGTERM or SIGINT."""
     with importing():
         from dwd.config.load import load_with_former_names
         from dwd.node.main import run_daemon
+        from dwd.node.standby import stand_by
 
     settings, former = load_with_former_names(config, os.environ)
+    if standby:
+        stand_by()
     sys.exit(run_daemon(settings, former=former))
 
 

@@ -1,0 +1,69 @@
+"""`dwd slot activate`: switches this node by hand, through its supervisor if one runs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
+from dwd.base.ids import NodeId, hex_id
+from dwd.base.releases import Release
+from dwd.config.settings import Settings
+from dwd.node.paths import paths_of
+from dwd.rpc.channels import Channels
+from dwd.security import identity as identities
+from dwd.slots.core.tenure import ordered
+from dwd.slots.link import ActiveLink
+from dwd.slots.rpc.client import SupervisorClient
+from dwd.slots.shelf import Shelf
+
+WAIT_SECONDS = 900.0
+"""Longer than a supervisor usually gives a new release, so that its verdict is heard."""
+POLL_SECONDS = 0.2
+
+
+class _NoDirectory:
+    """This command calls one address, and looks no node up."""
+
+    def address(self, node_id: NodeId) -> str:
+        raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")
+
+
+async def activate(
+    settings: Settings, shelf: Shelf, release: Release, *, force: bool, clock: Clock, report: Callable[[str], None]
+) -> bool:
+    """Makes a release the active one. Returns whether it serves; with no supervisor running only the link changes.
+
+    Raises NotFound, SafetyRefused (it finds faults and `force` is not set), Unavailable (the node gave it up).
+    """
+    paths = paths_of(settings)
+    link = ActiveLink(paths.slot, shelf)
+    with suppress(Conflict), link.claimed():
+        link.write(ordered(link.read(), str(shelf.slot(release).release), clock.unix_ms()))
+        return False
+    identity = identities.load(paths.identity, clock=clock)
+    channels = Channels(identity.credential, _NoDirectory())
+    client = SupervisorClient(channels, identity.node_id, str(settings.listen.grpc))
+    if not force and (await client.look()).active != release:
+        report(f"asking {release} whether it can run here")
+        if faults := (await client.examine(release)).faults:
+            listed = "".join(f"\n  {fault}" for fault in faults)
+            raise SafetyRefused("slot.unfit", f"{release} cannot run here:{listed}", hint="mend that, or give --force")
+    await client.switch(release)
+    report(f"waiting until {release} serves")
+    await _wait_ready(client, release, clock)
+    return True
+
+
+async def _wait_ready(client: SupervisorClient, release: Release, clock: Clock) -> None:
+    hint = "see the daemon's log, and `dwd slot list`"
+    deadline = clock.monotonic() + WAIT_SECONDS
+    while (found := await client.look()).active == release and not found.ready:
+        if clock.monotonic() > deadline:
+            raise Unavailable("slot.not_ready", f"{release} is active, but it does not serve yet", hint=hint)
+        await asyncio.sleep(POLL_SECONDS)
+    if found.active != release:
+        why = found.went_back or "somebody else ordered that"
+        raise Unavailable("slot.went_back", f"the node runs {found.active}: {why}", hint=hint)

@@ -1,0 +1,214 @@
+"""`dwd slot`: releases side by side on this machine, and the supervisor that runs one of them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwd.node.cli_io import ConfigOption, JsonFlag, say
+from dwd.runtime.importing import importing
+
+if TYPE_CHECKING:
+    from dwd.slots.installing import Shelved
+    from dwd.slots.link import ActiveLink
+
+SLOTS = Path("/opt/dwd/slots")
+
+app = typer.Typer(name="slot", help="Keep releases side by side, and switch between them.", no_args_is_help=True)
+SlotsOption = Annotated[Path, typer.Option("--slots", help="The directory of slots.")]
+ReleaseArgument = Annotated[str, typer.Argument(help="Like 1.1.0.")]
+
+
+@app.command(epilog="Example: dwd slot keygen release.key")
+def keygen(
+    file: Annotated[Path, typer.Argument(help="Where the private key goes.")], as_json: JsonFlag = False
+) -> None:
+    """Make a key to sign artefacts with. Its public key goes to FILE.pub."""
+    from dwd.runtime.private_files import write_private
+    from dwd.security.signing_keys import write_signing_key
+
+    key, public = write_signing_key(file), Path(f"{file}.pub")
+    write_private(public, f"{key}\n".encode(), mode=0o644)
+    said = f"keep {file} secret\nnext, on every node: dwd slot trust {public.name}"
+    say(json.dumps({"public_key": key, "file": str(public)}) if as_json else said)
+
+
+@app.command(epilog="Example: dwd slot pack wheels --key release.key --out dwd-1.1.0.slot")
+def pack(
+    wheels: Annotated[list[Path], typer.Argument(help="The wheels of dwd and its dependencies, or their directories.")],
+    key: Annotated[Path, typer.Option(help="The private key to sign with.")],
+    out: Annotated[Path, typer.Option("--out", "-o", help="The artefact to write.")],
+    as_json: JsonFlag = False,
+) -> None:
+    """Pack a release and its libraries into one signed file."""
+    from dwd.base.units import counted
+    from dwd.security.signing_keys import read_signing_key
+    from dwd.slots import artefact
+
+    manifest = artefact.pack(wheels, out, read_signing_key(key, keygen="dwd slot keygen").sign)
+    facts = {"release": manifest.release, "wheels": len(manifest.wheels), "file": str(out)}
+    said = f"{out} holds {manifest.release} in {counted(len(manifest.wheels), 'wheel')}"
+    say(json.dumps(facts) if as_json else f"{said}\nnext, on every node: dwd slot install {out.name}")
+
+
+@app.command(epilog="Example: dwd slot trust release.key.pub")
+def trust(
+    file: Annotated[Path, typer.Argument(help="A public key, from `dwd slot keygen`.")],
+    slots: SlotsOption = SLOTS,
+    as_json: JsonFlag = False,
+) -> None:
+    """Allow artefacts that this key has signed to be installed here. Run it as root."""
+    from dwd.slots.shelf import Shelf
+
+    changed = Shelf(slots).trust(file)
+    said = f"{file.stem} is trusted {'now' if changed else 'already'}"
+    say(json.dumps({"key": file.stem, "changed": changed}) if as_json else said)
+
+
+@app.command(epilog="Example: dwd slot install dwd-1.1.0.slot")
+def install(
+    artefact: Annotated[Path, typer.Argument(help="From `dwd slot pack`, and signed by a trusted key.")],
+    slots: SlotsOption = SLOTS,
+    libraries: Annotated[
+        Path | None, typer.Option(help="Borrow missing dependencies from this environment. They are not signed.")
+    ] = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Install a release beside the others. Run it as root. It starts nothing, and repeating it is safe."""
+    from dwd.slots import installing
+    from dwd.slots.shelf import Shelf
+
+    _tell_shelved(installing.install(Shelf(slots), artefact, libraries=libraries), as_json=as_json)
+
+
+@app.command(epilog="Example: dwd slot adopt /opt/dwd")
+def adopt(
+    environment: Annotated[Path, typer.Argument(help="A virtual environment with dwd in it.")],
+    slots: SlotsOption = SLOTS,
+    as_json: JsonFlag = False,
+) -> None:
+    """Make a slot of an installation that is there already, by a link. Run it as root."""
+    from dwd.slots import installing
+    from dwd.slots.shelf import Shelf
+
+    _tell_shelved(installing.adopt(Shelf(slots), environment), as_json=as_json)
+
+
+def _tell_shelved(done: Shelved, *, as_json: bool) -> None:
+    facts = {"release": str(done.slot.release), "path": str(done.slot.path), "changed": done.changed}
+    said = f"{done.slot.release} is {'now' if done.changed else 'already'} in {done.slot.path}"
+    say(json.dumps(facts) if as_json else said)
+
+
+@app.command("list", epilog="Example: dwd slot list --config /etc/dwd/dwd.toml")
+def list_slots(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: JsonFlag = False) -> None:
+    """Show the installed releases, which of them is active, and how it has fared."""
+    from dwd.config.load import load_leniently
+    from dwd.node.slot_listing import listing_of
+    from dwd.slots.shelf import Shelf
+
+    listing = listing_of(load_leniently(config, os.environ), Shelf(slots))
+    say(json.dumps(listing.document()) if as_json else listing.text())
+
+
+@app.command(epilog="Example: dwd slot activate 1.1.0 --config /etc/dwd/dwd.toml")
+def activate(
+    release: ReleaseArgument,
+    config: ConfigOption = None,
+    slots: SlotsOption = SLOTS,
+    force: Annotated[bool, typer.Option("--force", help="Do not ask the release whether it can run here.")] = False,
+    as_json: JsonFlag = False,
+) -> None:
+    """Switch this node to a release, and wait until it serves. Run it as root or as the daemon's user.
+
+    It does not look at the other nodes. `dwctl upgrade start` switches a whole cluster safely.
+    """
+    from dwd.base.releases import Release
+    from dwd.config.load import load_leniently
+    from dwd.node import activation
+    from dwd.node.ownership import become_owner
+    from dwd.runtime.clock import SystemClock
+    from dwd.slots.shelf import Shelf
+
+    wanted, settings = Release.parse(release), load_leniently(config, os.environ)
+    become_owner(settings.node.identity_dir)
+    report = (lambda _: None) if as_json else say
+    serves = asyncio.run(
+        activation.activate(settings, Shelf(slots), wanted, force=force, clock=SystemClock(), report=report)
+    )
+    said = f"{wanted} serves" if serves else f"{wanted} is active, and no supervisor runs\nnext: dwd slot run"
+    say(json.dumps({"active": str(wanted), "serves": serves}) if as_json else said)
+
+
+@app.command(epilog="Example: dwd slot remove 1.0.0 --config /etc/dwd/dwd.toml")
+def remove(
+    release: ReleaseArgument,
+    config: ConfigOption = None,
+    slots: SlotsOption = SLOTS,
+    force: Annotated[bool, typer.Option("--force", help="Remove it although it is the way back.")] = False,
+    as_json: JsonFlag = False,
+) -> None:
+    """Remove a release that is neither active nor in use. Run it as root."""
+    from dwd.base.releases import Release
+    from dwd.slots import pruning
+
+    wanted, link = Release.parse(release), _link(config, slots)
+    pruning.remove(link.shelf, link.read(), wanted, force=force)
+    say(json.dumps({"removed": [str(wanted)]}) if as_json else f"removed {wanted}")
+
+
+@app.command(epilog="Example: dwd slot prune --config /etc/dwd/dwd.toml")
+def prune(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: JsonFlag = False) -> None:
+    """Remove the releases that are older than the active one and than the way back. Run it as root."""
+    from dwd.slots import pruning
+
+    link = _link(config, slots)
+    removed = [str(release) for release in pruning.prune(link.shelf, link.read())]
+    say(json.dumps({"removed": removed}) if as_json else f"removed {', '.join(removed) or 'nothing'}")
+
+
+def _link(config: Path | None, slots: Path) -> ActiveLink:
+    from dwd.config.load import load_leniently
+    from dwd.node.paths import paths_of
+    from dwd.slots.link import ActiveLink
+    from dwd.slots.shelf import Shelf
+
+    return ActiveLink(paths_of(load_leniently(config, os.environ)).slot, Shelf(slots))
+
+
+@app.command(epilog="Example: dwd slot run --config /etc/dwd/dwd.toml")
+def run(
+    config: ConfigOption = None,
+    slots: SlotsOption = SLOTS,
+    initial: Annotated[str, typer.Option(help="The release to run if none is active yet; default: the only one.")] = "",
+    ready_seconds: Annotated[float, typer.Option(min=1, help="A new release must be ready within so long.")] = 300,
+    probation_seconds: Annotated[
+        float, typer.Option(min=0, help="Until a new release has served so long, three crashes undo the switch.")
+    ] = 600,
+    stop_seconds: Annotated[float, typer.Option(min=1, help="A daemon that takes longer to stop is killed.")] = 75,
+) -> None:
+    """Run the active release until SIGTERM or SIGINT. Restart it when it ends, and switch when the cluster says so."""
+    with importing():
+        from dwd.base.releases import Release
+        from dwd.config.load import load_leniently
+        from dwd.node.supervision import supervise
+        from dwd.runtime.clock import SystemClock
+        from dwd.runtime.notify import notifier_from
+        from dwd.slots.shelf import Shelf
+        from dwd.slots.supervisor import Patience
+
+    supervising = supervise(
+        load_leniently(config, os.environ),
+        config,
+        Shelf(slots),
+        initial=Release.parse(initial) if initial else None,
+        patience=Patience(ready_seconds=ready_seconds, probation_seconds=probation_seconds, stop_seconds=stop_seconds),
+        notifier=notifier_from(os.environ),
+        clock=SystemClock(),
+    )
+    asyncio.run(supervising)

@@ -1,0 +1,45 @@
+"""A daemon that has imported its code and read its settings waits here until the one before it has stopped.
+
+Standard input is a socket to the supervisor. The daemon sends one byte, and goes on when it gets one back.
+Supervisors of earlier releases rely on that, and on the option `dwd run --standby`.
+
+Hazard: release 1.0 lacks the option, so its Python runs this file as a script. Import only what 1.0 has.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+
+from dwd.base.errors import DwError
+from dwd.base.exits import Exit, exit_code, report
+from dwd.runtime.importing import importing
+from dwd.runtime.processes import die_with_parent
+
+
+def stand_by() -> None:
+    """Ends the process if the supervisor is gone. A daemon that outlived it would keep the next one from starting."""
+    die_with_parent()
+    os.write(0, b"\n")
+    if not os.read(0, 1):
+        sys.exit(Exit.FAILED)
+
+
+def _run_first_series(config: Path | None) -> int:
+    """Does what `dwd run --standby` does in later releases."""
+    with importing():
+        from dwd.config.load import load
+        from dwd.node.main import run_daemon
+
+    try:
+        settings = load(config, os.environ)
+        stand_by()
+        return run_daemon(settings)
+    except DwError as error:
+        sys.stderr.write(report(error))
+        return exit_code(error)
+
+
+if __name__ == "__main__":
+    sys.exit(_run_first_series(Path(sys.argv[-1]) if "--config" in sys.argv else None))

@@ -1,0 +1,136 @@
+"""Puts the supervisor of a node together: link, listener, signals and systemd."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import sys
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.installation import SUPERVISOR_PORT_OFFSET
+from dwd.base.releases import SERIES, THIS, Release
+from dwd.config.sections import LogFormat
+from dwd.config.settings import Settings
+from dwd.config.values import PORT_MAX
+from dwd.node import standby
+from dwd.node.paths import Paths, load_peers, paths_of
+from dwd.observability import logs
+from dwd.rpc.admission import Limits
+from dwd.rpc.server import RpcServer
+from dwd.runtime.notify import WATCHDOG_SHARE, Notifier
+from dwd.runtime.os_files import OsFiles
+from dwd.security import identity as identities
+from dwd.security.identity import Identity
+from dwd.slots.core.tenure import Tenure, ordered
+from dwd.slots.examining import Examiner
+from dwd.slots.link import ActiveLink
+from dwd.slots.rpc.client import supervisor_address
+from dwd.slots.rpc.servicer import MembersOnly, SupervisorServicer
+from dwd.slots.shelf import Shelf, in_use
+from dwd.slots.supervisor import Patience, Supervisor
+
+LIMITS = Limits(calls_max=64, calls_per_peer_max=16, streams_per_connection=16, connections_max=128)
+RELOAD_SECONDS = 2.0
+"""How soon the supervisor shows a certificate that its daemon has renewed."""
+_log = structlog.get_logger("dwd.slots")
+
+
+async def supervise(
+    settings: Settings,
+    config: Path | None,
+    shelf: Shelf,
+    *,
+    initial: Release | None,
+    patience: Patience,
+    notifier: Notifier,
+    clock: Clock,
+) -> None:
+    """Runs until SIGTERM or SIGINT. Raises DwError where it cannot begin."""
+    wanted = settings.telemetry.log_format
+    logs.configure(node=settings.node.name, as_json=None if wanted is LogFormat.AUTO else wanted is LogFormat.JSON)
+    paths, address = paths_of(settings), supervisor_address(_grpc_address(settings))
+    identity = identities.load(paths.identity, clock=clock, although_expired=True)
+    link = ActiveLink(paths.slot, shelf)
+    with link.claimed(), in_use(Path(sys.prefix)):
+        supervisor = Supervisor(
+            shelf,
+            link,
+            link.read() or _first_tenure(shelf, link, initial, clock),
+            arguments=partial(_daemon_arguments, config),
+            patience=replace(patience, watchdog_seconds=notifier.ping_seconds / WATCHDOG_SHARE),
+            clock=clock,
+            tell=notifier.status,
+        )
+        members = MembersOnly(lambda: {identity.node_id, *load_peers(OsFiles(), paths)})
+        server = RpcServer(address, identity.credential, members, clock=clock, limits=LIMITS)
+        SupervisorServicer(supervisor, Examiner(shelf, config)).register(server)
+        await server.start()
+        try:
+            _log.info("supervising", supervisor=str(THIS), address=address, slots=str(shelf.root))
+            async with asyncio.TaskGroup() as tasks:
+                upkeep = tasks.create_task(_keep_up(server, paths, identity, notifier, clock))
+                running = tasks.create_task(supervisor.run())
+                running.add_done_callback(lambda _: upkeep.cancel())
+                await _until_signalled(notifier)
+                running.cancel()
+        finally:
+            await server.stop(0)
+
+
+async def _until_signalled(notifier: Notifier) -> None:
+    """Later signals change nothing: the daemon keeps its time to drain."""
+    asked = asyncio.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(number, asked.set)
+    notifier.ready("the supervisor takes orders")
+    await asked.wait()
+    notifier.stopping()
+
+
+async def _keep_up(server: RpcServer, paths: Paths, identity: Identity, notifier: Notifier, clock: Clock) -> None:
+    """Pings systemd, and follows the certificate and the authorities that the daemon keeps."""
+    seen: list[int] = []
+    while True:
+        notifier.watchdog()
+        with suppress(OSError, DwError):  # the daemon tells what is wrong with them
+            names = (identities.NODE_FILE, identities.AUTHORITY_FILE)
+            if (stamps := [(paths.identity / name).stat().st_mtime_ns for name in names]) != seen:
+                server.renew(identities.load(paths.identity, clock=clock, cluster_id=identity.cluster_id).credential)
+                seen = stamps
+        await asyncio.sleep(min(RELOAD_SECONDS, notifier.ping_seconds or RELOAD_SECONDS))
+
+
+def _first_tenure(shelf: Shelf, link: ActiveLink, initial: Release | None, clock: Clock) -> Tenure:
+    """Never guesses among several releases: the newest might be an upgrade that nobody has ordered."""
+    installed = shelf.releases()
+    if initial is None and len(installed) != 1:
+        raise InvalidArgument(
+            "slot.none_active",
+            f"no slot is active, and {shelf.root} holds {', '.join(map(str, installed)) or 'none'}",
+            hint="choose one: dwd slot activate RELEASE" if installed else "install one: dwd slot install ARTEFACT",
+        )
+    tenure = ordered(None, str(shelf.slot(initial or installed[0]).release), clock.unix_ms())
+    link.write(tenure)
+    return tenure
+
+
+def _daemon_arguments(config: Path | None, release: Release) -> list[str]:
+    program = [standby.__file__] if release.series == SERIES[0].name else ["-m", "dwd.node.cli", "run"]
+    return [*program, "--standby", *(["--config", str(config)] if config else [])]
+
+
+def _grpc_address(settings: Settings) -> str:
+    if not 0 < settings.listen.grpc.port <= PORT_MAX - SUPERVISOR_PORT_OFFSET:
+        raise InvalidArgument(
+            "slot.no_port",
+            f"the supervisor listens {SUPERVISOR_PORT_OFFSET} ports above listen.grpc, which is {settings.listen.grpc}",
+            hint="give listen.grpc a fixed port, like 7400",
+        )
+    return str(settings.listen.grpc)

@@ -1,0 +1,72 @@
+"""The manifest of an artefact names a release and the hashes of its wheels. The signature covers nothing else.
+
+Invariant: nothing of a manifest is parsed before a trusted key has been found to have signed it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.errors import Corrupt, PermissionDenied, VersionRefused
+from dwd.base.json_form import from_json
+from dwd.base.releases import Release
+from dwd.base.signatures import is_signed
+
+FORMAT = 1
+WHEELS_MAX = 500
+_PURPOSE = b"dwd slot manifest\n"
+"""Keeps a signature that the same key made for something else from counting here."""
+_WHEEL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+!-]{0,240}\.whl")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Wheel:
+    name: str
+    size_bytes: int
+    sha256: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Manifest:
+    format: int = FORMAT
+    release: str
+    wheels: tuple[Wheel, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Head:
+    """What manifests of all formats have."""
+
+    format: int
+
+
+def signed_message(encoded: bytes) -> bytes:
+    return _PURPOSE + encoded
+
+
+def verified(encoded: bytes, signature: bytes, trusted: Mapping[str, bytes]) -> tuple[Manifest, str]:
+    """Returns the manifest and the name of the key that signed it.
+
+    Raises PermissionDenied (no trusted key did), VersionRefused (a later format), Corrupt, InvalidArgument.
+    """
+    message = signed_message(encoded)
+    signer = next((name for name, key in trusted.items() if is_signed(key, signature, message)), None)
+    if signer is None:
+        raise PermissionDenied(
+            "slot.bad_signature",
+            f"no trusted key has signed this artefact; trusted here: {', '.join(trusted) or 'none'}",
+            hint="fetch it anew, or trust its maker's key with `dwd slot trust FILE.pub`",
+        )
+    if (form := from_json(_Head, encoded).format) != FORMAT:
+        raise VersionRefused(
+            "slot.format",
+            f"the artefact has format {form}, and this dwd reads {FORMAT}",
+            hint="install it with the dwd of the newest slot",
+        )
+    manifest = from_json(Manifest, encoded)
+    Release.parse(manifest.release)
+    if not 0 < len(manifest.wheels) <= WHEELS_MAX or not all(_WHEEL_NAME.fullmatch(w.name) for w in manifest.wheels):
+        raise Corrupt("slot.damaged", "the manifest is no list of wheels", hint="pack the artefact anew")
+    return manifest, signer

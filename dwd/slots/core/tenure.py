@@ -1,0 +1,90 @@
+"""How a release has fared on a node since it became active, and when the node gives it up.
+
+    order ----> PROBATION --- served long enough --------------> SETTLED
+                    | cannot load, never ready, or three crashes     ^
+                    v                                                |
+                RETURNED (the release before) --- ready -------------+
+                    | three crashes and never ready                  |
+                    +--- the release that was given up, for good ----+
+
+The last step is for a cluster that was finalised during the probation: the release before then refuses the data.
+
+Hazard: a tenure is a file that supervisors of two releases read. It may only gain fields.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import assert_never
+
+STRIKES_MAX = 3
+PAUSE_SECONDS_FIRST = 0.2
+PAUSE_SECONDS_MAX = 60.0
+
+
+class Standing(StrEnum):
+    PROBATION = "on probation"
+    RETURNED = "returned"
+    SETTLED = "settled"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tenure:
+    release: str
+    previous: str = ""
+    """The release that was active before. It is empty for the first."""
+    standing: Standing = Standing.SETTLED
+    strikes: int = 0
+    """How often this release crashed before it settled."""
+    crashes: int = 0
+    """How often any release crashed since the last order."""
+    went_back: str = ""
+    since_unix_ms: int = 0
+
+
+def ordered(tenure: Tenure | None, release: str, now_unix_ms: int) -> Tenure:
+    """Returns what follows an order to run `release`."""
+    if tenure is None:
+        return Tenure(release=release, since_unix_ms=now_unix_ms)
+    if tenure.release == release:
+        return tenure
+    return Tenure(release=release, previous=tenure.release, standing=Standing.PROBATION, since_unix_ms=now_unix_ms)
+
+
+def crashed(tenure: Tenure, how: str) -> Tenure:
+    """Counts an end that nobody asked for. `how` is like "exit code 1"."""
+    counted = replace(tenure, crashes=tenure.crashes + 1)
+    if tenure.standing is Standing.SETTLED:
+        return counted
+    counted = replace(counted, strikes=tenure.strikes + 1)
+    if counted.strikes < STRIKES_MAX:
+        return counted
+    return given_up(counted, f"ended {counted.strikes} times, last with {how}")
+
+
+def given_up(tenure: Tenure, why: str) -> Tenure:
+    """Returns to the release before, unless this one has settled. `why` is a sentence without its subject."""
+    reason = f"{tenure.release} {why}"
+    back = replace(tenure, release=tenure.previous, previous=tenure.release, strikes=0)
+    match tenure.standing:
+        case Standing.PROBATION:
+            return replace(back, standing=Standing.RETURNED, went_back=reason)
+        case Standing.RETURNED:
+            return replace(back, standing=Standing.SETTLED, went_back=f"{tenure.went_back}; then {reason}")
+        case Standing.SETTLED:
+            return tenure
+        case _:
+            assert_never(tenure.standing)
+
+
+def served(tenure: Tenure, seconds: float, *, probation_seconds: float) -> Tenure:
+    """Judges a release whose daemon became ready `seconds` ago."""
+    if tenure.standing is Standing.PROBATION and seconds < probation_seconds:
+        return tenure
+    return replace(tenure, standing=Standing.SETTLED, strikes=0)
+
+
+def longer_pause(seconds: float) -> float:
+    """Returns how long to wait before a start, when the one after a pause of `seconds` soon failed."""
+    return min(max(2 * seconds, PAUSE_SECONDS_FIRST), PAUSE_SECONDS_MAX)

@@ -1,0 +1,141 @@
+"""Makes a virtual environment of wheels, without pip or a network. It is built in one place and used in another.
+
+Source: PEP 405 (pyvenv.cfg), and the PyPA's "Binary distribution format". Only what Python imports is unpacked: a
+slot has no use for the scripts, headers and data of its libraries. Every function may be repeated, and raises OSError.
+"""
+
+from __future__ import annotations
+
+import importlib.metadata
+import platform
+import shutil
+import subprocess
+import sys
+import zipfile
+from collections.abc import Iterable, Sequence
+from pathlib import Path, PurePosixPath
+
+from packaging.requirements import Requirement
+from packaging.tags import sys_tags
+from packaging.utils import canonicalize_name, parse_wheel_filename
+
+from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
+from dwd.base.releases import Release
+
+COMPILE_SECONDS = 1_800.0
+ASK_SECONDS = 120.0
+SAID_CHARACTERS_MAX = 500
+_PACKAGES = f"lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages"
+_SCRIPT = "#!{python} -P\nimport sys\n\nfrom {module} import {function}\n\nsys.exit({function}())\n"
+
+
+def require_fit(wheel_names: Iterable[str]) -> None:
+    """Raises VersionRefused for a wheel that was built for another machine or another Python."""
+    supported = set(sys_tags())
+    for name in wheel_names:
+        if supported.isdisjoint(parse_wheel_filename(name)[3]):
+            raise VersionRefused(
+                "slot.wrong_platform",
+                f"{name} does not run on Python {platform.python_version()} for {platform.machine()}",
+                hint="take the artefact that was packed for this platform",
+            )
+
+
+def libraries_of(environment: Path) -> Path:
+    """Returns where another environment keeps its packages. Raises InvalidArgument."""
+    found = environment.resolve() / _PACKAGES
+    if not found.is_dir():
+        hint = "name a virtual environment of the same Python"
+        raise InvalidArgument("slot.no_libraries", f"there is no {found}", hint=hint)
+    return found
+
+
+def create(root: Path, libraries: Path | None) -> None:
+    """Makes an empty environment of this process's Python. `libraries` are searched after its own packages."""
+    base = Path(sys.executable).resolve()
+    (root / _PACKAGES).mkdir(parents=True, exist_ok=True)
+    (root / "bin").mkdir(exist_ok=True)
+    (root / "pyvenv.cfg").write_text(f"home = {base.parent}\ninclude-system-site-packages = false\n")
+    for link, target in ((root / "bin" / "python", base), (root / "lib64", Path("lib"))):
+        link.unlink(missing_ok=True)
+        link.symlink_to(target)
+    shared = root / _PACKAGES / "libraries.pth"
+    shared.unlink(missing_ok=True)
+    if libraries is not None:
+        shared.write_text(f"{libraries}\n")
+
+
+def unpack(wheel: Path, root: Path) -> None:
+    """Raises Corrupt."""
+    try:
+        with zipfile.ZipFile(wheel) as archive:
+            for entry in archive.infolist():
+                if entry.is_dir() or (place := _place(entry.filename)) is None:
+                    continue
+                target = root / _PACKAGES / place
+                target.parent.mkdir(parents=True, exist_ok=True)
+                with archive.open(entry) as source, target.open("wb") as out:
+                    shutil.copyfileobj(source, out)
+                if entry.external_attr >> 16 & 0o100:
+                    target.chmod(0o755)
+    except zipfile.BadZipFile as error:
+        raise Corrupt("slot.bad_wheel", f"{wheel.name} is no wheel: {error}", hint="pack the artefact anew") from error
+
+
+def _place(name: str) -> PurePosixPath | None:
+    """Returns where an entry of a wheel goes among the packages, or None for one that is left out."""
+    path = PurePosixPath(name)
+    if path.is_absolute() or ".." in path.parts or not path.parts:
+        raise zipfile.BadZipFile(f"{name!r} lies outside it")
+    if not path.parts[0].endswith(".data"):
+        return path
+    return PurePosixPath(*path.parts[2:]) if path.parts[1:2] in {("purelib",), ("platlib",)} else None
+
+
+def finish(root: Path, home: Path, release: Release, libraries: Path | None) -> None:
+    """Readies the environment for its life at `home`, and tries it. Raises InvalidArgument for one that cannot run."""
+    own = _own_distribution([root / _PACKAGES, *filter(None, [libraries])])
+    for entry in own.entry_points.select(group="console_scripts"):
+        script = root / "bin" / entry.name
+        script.write_text(_SCRIPT.format(python=home / "bin" / "python", module=entry.module, function=entry.attr))
+        script.chmod(0o755)
+    # The daemon may not write here, and would compile at every start. Some libraries hold files that do not compile.
+    _python(root, ["-m", "compileall", "-qq", str(root / _PACKAGES)], COMPILE_SECONDS)
+    if (told := release_of(root)) != release:
+        raise InvalidArgument("slot.broken", f"the wheel of {release} holds {told}", hint="pack the artefact anew")
+
+
+def _own_distribution(searched: Sequence[Path]) -> importlib.metadata.Distribution:
+    """Returns that of dwd, once all that it requires is found. A daemon imports some libraries only after days."""
+    found = reversed(list(importlib.metadata.distributions(path=list(map(str, searched)))))
+    present = {str(canonicalize_name(one.name)): one for one in found}
+    waiting, seen = [Requirement("dwd")], set()
+    while waiting:
+        wanted = waiting.pop()
+        one = present.get(canonicalize_name(wanted.name))
+        if one is None or not wanted.specifier.contains(one.version, prereleases=True):
+            hint = "pack the wheels of all dependencies, or lend them with --libraries"
+            raise InvalidArgument("slot.incomplete", f"the release needs {wanted}, which is not there", hint=hint)
+        if one.name not in seen:
+            seen.add(one.name)
+            needs = map(Requirement, one.requires or ())
+            waiting += [need for need in needs if need.marker is None or need.marker.evaluate({"extra": ""})]
+    return present["dwd"]
+
+
+def release_of(root: Path) -> Release:
+    """Asks the dwd of an environment which release it is. Raises InvalidArgument."""
+    done = _python(root, ["-m", "dwd.node.cli", "--version"], ASK_SECONDS)
+    if done.returncode != 0:
+        said = done.stderr.strip()[-SAID_CHARACTERS_MAX:]
+        raise InvalidArgument("slot.broken", f"dwd does not run in {root}: {said}", hint="take another build of it")
+    return Release.parse(done.stdout.strip().removeprefix("dwd "))
+
+
+def _python(root: Path, arguments: Sequence[str], seconds: float) -> subprocess.CompletedProcess[str]:
+    command = [str(root / "bin" / "python"), "-I", *arguments]
+    try:
+        return subprocess.run(command, capture_output=True, text=True, check=False, timeout=seconds)  # noqa: S603
+    except (OSError, subprocess.TimeoutExpired) as error:
+        hint = "a slot is a virtual environment with dwd in it"
+        raise InvalidArgument("slot.broken", f"Python does not run in {root}: {error}", hint=hint) from error

@@ -1,0 +1,119 @@
+"""Puts a release on the shelf: from a signed artefact, or by a link to an environment that root has made already.
+
+A slot is built under another name, synced, and renamed. An installation that was killed goes on after the last wheel
+that it had unpacked. One that fails leaves nothing, so that a full disk gets its space back.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.errors import AlreadyExists, DwError
+from dwd.base.json_form import to_json
+from dwd.base.releases import Release
+from dwd.runtime.os_files import OsFiles
+from dwd.slots import environment
+from dwd.slots.artefact import Artefact
+from dwd.slots.shelf import ORIGIN, Origin, Shelf, Slot
+
+PROGRESS = ".progress"
+"""A directory in an unfinished slot. It has a file for each wheel that is unpacked, so that a repetition skips it."""
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Shelved:
+    slot: Slot
+    changed: bool
+    """False where the very same thing was there already."""
+
+
+def install(shelf: Shelf, path: Path, *, libraries: Path | None = None) -> Shelved:
+    """Installs an artefact. `libraries` is an environment that has the dependencies which the artefact lacks.
+
+    Raises AlreadyExists for another build of the release, and whatever `Artefact.open` and `Shelf.changing` raise.
+    """
+    lent = libraries and environment.libraries_of(libraries)
+    with shelf.changing(), Artefact.open(path, shelf.trusted()) as artefact:
+        origin = Origin(manifest=artefact.manifest, signer=artefact.signer, libraries=str(lent or ""))
+        slot = shelf.place(Release.parse(origin.manifest.release))
+        if os.path.lexists(slot.path):
+            if (there := slot.origin()) is None or there.manifest != origin.manifest:
+                raise _taken(slot)
+            return Shelved(slot=slot, changed=False)
+        environment.require_fit(wheel.name for wheel in origin.manifest.wheels)
+        unfinished = shelf.root / f".new-{slot.release}"
+        try:
+            _begin(unfinished, origin)
+            _unpack(artefact, unfinished, lent)
+            environment.finish(unfinished, slot.path, slot.release, lent)
+            shutil.rmtree(unfinished / PROGRESS)
+            _sync_file_system(unfinished)
+        except (DwError, OSError):
+            shutil.rmtree(unfinished, ignore_errors=True)
+            raise
+        unfinished.rename(slot.path)
+        OsFiles().sync_directory(shelf.root)
+    return Shelved(slot=slot, changed=True)
+
+
+def adopt(shelf: Shelf, root: Path) -> Shelved:
+    """Links an environment in. No signature is asked for: who may write the shelf may trust any key as well.
+
+    Raises InvalidArgument, AlreadyExists, and whatever `Shelf.changing` raises.
+    """
+    target = root.resolve()
+    slot = shelf.place(environment.release_of(target))
+    with shelf.changing():
+        if os.path.lexists(slot.path):
+            if slot.path.resolve() != target:
+                raise _taken(slot)
+            return Shelved(slot=slot, changed=False)
+        slot.path.symlink_to(target)
+        OsFiles().sync_directory(shelf.root)
+    return Shelved(slot=slot, changed=True)
+
+
+def _begin(root: Path, origin: Origin) -> None:
+    """Keeps earlier work only if it was for the same wheels, and since the last boot: it was never synced."""
+    begun, described = root / PROGRESS / BOOT_ID.read_text().strip(), to_json(origin)
+    if begun.exists() and (root / ORIGIN).read_bytes() == described:
+        return
+    if root.exists():
+        shutil.rmtree(root)
+    begun.parent.mkdir(parents=True)
+    (root / ORIGIN).write_bytes(described)
+    begun.touch()
+
+
+def _unpack(artefact: Artefact, root: Path, libraries: Path | None) -> None:
+    environment.create(root, libraries)
+    for wheel in artefact.manifest.wheels:
+        copy, done = root / PROGRESS / wheel.name, root / PROGRESS / f"{wheel.name}.done"
+        if not done.exists():
+            artefact.copy(wheel, copy)
+            environment.unpack(copy, root)
+            copy.unlink()
+            done.touch()
+
+
+def _sync_file_system(path: Path) -> None:
+    """One syncfs(2) takes the place of an fsync for each of some 20,000 files."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor) != 0:
+            raise OSError(ctypes.get_errno(), "syncfs failed")
+    finally:
+        os.close(descriptor)
+
+
+def _taken(slot: Slot) -> AlreadyExists:
+    return AlreadyExists(
+        "slot.exists",
+        f"{slot.path} holds another build of {slot.release}",
+        hint=f"remove it first: dwd slot remove {slot.release}",
+    )

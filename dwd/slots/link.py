@@ -1,0 +1,80 @@
+"""Which slot a node runs. This lies beside its identity, where the daemon's user may write and the code does not lie.
+
+    active          a link to the slot
+    RELEASE.json    the tenure of that release (`dwd.slots.core.tenure`); only that of the active one counts
+    lock            flocked by the one who may write: the supervisor, or a command while none runs
+
+Invariants: a tenure is durable before the link names its release, so one rename switches both. Only the last part of
+the link's target is believed, so whoever can write here still runs nothing but what is on the shelf.
+"""
+
+from __future__ import annotations
+
+import fcntl
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument
+from dwd.base.json_form import from_json, to_json
+from dwd.base.releases import Release
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.private_files import PRIVATE, write_private
+from dwd.runtime.system_errors import translated
+from dwd.slots.core.tenure import Tenure
+from dwd.slots.shelf import Shelf, locked
+
+
+class ActiveLink:
+    def __init__(self, directory: Path, shelf: Shelf) -> None:
+        self._directory = directory
+        self._link = directory / "active"
+        self.shelf = shelf
+
+    def read(self) -> Tenure | None:
+        """Returns None before the first activation. A damaged tenure counts as a settled one.
+
+        Raises Corrupt for a link that names no release, StorageFailed.
+        """
+        try:
+            release = str(Release.parse(self._link.readlink().name))
+        except FileNotFoundError:
+            return None
+        except OSError as error:
+            raise translated(error, f"reading {self._link}") from error
+        except InvalidArgument as error:
+            hint = "delete it, then `dwd slot activate RELEASE`"
+            raise Corrupt("slot.bad_link", f"{self._link} leads to no slot", hint=hint) from error
+        try:
+            tenure = from_json(Tenure, (self._directory / f"{release}.json").read_bytes())
+        except (OSError, Corrupt):
+            return Tenure(release=release)
+        return tenure if tenure.release == release else Tenure(release=release)
+
+    def write(self, tenure: Tenure) -> None:
+        """Call it inside `claimed`. Raises StorageFailed, NoSpace."""
+        write_private(self._directory / f"{tenure.release}.json", to_json(tenure))
+        scratch = self._directory / ".active.new"
+        try:
+            scratch.unlink(missing_ok=True)
+            scratch.symlink_to(self.shelf.place(Release.parse(tenure.release)).path)
+            scratch.replace(self._link)
+        except OSError as error:
+            raise translated(error, f"writing {self._link}") from error
+        OsFiles().sync_directory(self._directory)
+
+    @contextmanager
+    def claimed(self) -> Iterator[None]:
+        """Makes this process the only writer. Raises Conflict while a supervisor runs, StorageFailed."""
+        lock = self._directory / "lock"
+        OsFiles().make_directory(self._directory)
+        with ExitStack() as held:
+            try:
+                lock.touch(mode=PRIVATE)
+                held.enter_context(locked(lock, fcntl.LOCK_EX))
+            except BlockingIOError as error:
+                hint = "one supervisor a node: stop the other"
+                raise Conflict("slot.supervised", "a supervisor runs this node already", hint=hint) from error
+            except OSError as error:
+                raise translated(error, f"locking {lock}") from error
+            yield

@@ -1,0 +1,44 @@
+"""Decides which slots may go. The active one never may, and the one before it stays as the way back."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from dwd.base.errors import SafetyRefused
+from dwd.base.releases import Release
+from dwd.slots.core.tenure import Tenure
+from dwd.slots.shelf import Shelf
+
+
+def way_back(tenure: Tenure | None) -> Release | None:
+    """Returns the release that a rollback would bring. One that was given up or rolled back is none."""
+    if tenure is None or not tenure.previous:
+        return None
+    previous = Release.parse(tenure.previous)
+    return previous if previous < Release.parse(tenure.release) else None
+
+
+def remove(shelf: Shelf, tenure: Tenure | None, release: Release, *, force: bool) -> None:
+    """Raises SafetyRefused, and whatever `Shelf.remove` raises."""
+    if tenure is not None and tenure.release == str(release):
+        raise SafetyRefused("slot.active", f"{release} is the active release", hint="activate another one first")
+    if release == way_back(tenure) and not force:
+        hint = "once the upgrade is finalised, give --force"
+        raise SafetyRefused("slot.way_back", f"a rollback needs {release}", hint=hint)
+    shelf.remove(release)
+
+
+def prune(shelf: Shelf, tenure: Tenure | None) -> list[Release]:
+    """Removes what is older than both, and what unfinished changes left. Returns the releases that went."""
+    with shelf.changing():
+        shelf.sweep(".new-*")
+        shelf.sweep(".old-*")
+    if tenure is None:
+        return []
+    oldest_kept, removed = way_back(tenure) or Release.parse(tenure.release), []
+    for release in shelf.releases():
+        if release < oldest_kept:
+            with suppress(SafetyRefused):  # the supervisor still runs from it
+                shelf.remove(release)
+                removed.append(release)
+    return removed

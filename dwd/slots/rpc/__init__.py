@@ -1,0 +1,1 @@
+"""Both ends of the calls that a supervisor takes."""
