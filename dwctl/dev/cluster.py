@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from dwctl.context import read_cluster, remember
 from dwctl.dev import processes
-from dwctl.dev.layout import DevFolder, DevNode, Plan, load_plan, make_plan, open_sql, write_config
+from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, load_plan, make_plan, open_sql, write_config
 from dwctl.files import write_whole
 from dwctl.session import connected
 from dwd.base.errors import DwError, InvalidArgument, NotFound, Unavailable
@@ -57,6 +57,7 @@ def up(
     sql: bool = False,
     command: Sequence[str] = (),
     founding: Sequence[str] = (),
+    supervision: Supervision | None = None,
 ) -> dict[str, Any]:
     """Start (or finish starting) the cluster; returns cluster.json once every node answers S3 and data is placeable.
     `command` runs each daemon: a test gives one that injects faults. `founding` are further options of `dwd init`.
@@ -67,7 +68,9 @@ def up(
         if len(plan.nodes) != nodes:
             report(f"{folder.root} holds a cluster of {len(plan.nodes)} nodes: going on with it")
     else:
-        plan = make_plan(folder, nodes=nodes, profile=profile, shards=shards, devices=devices, zones=zones)
+        plan = make_plan(
+            folder, nodes=nodes, profile=profile, shards=shards, devices=devices, zones=zones, supervision=supervision
+        )
     if sql and not all(node.sql for node in plan.nodes):
         processes.require_down(folder, "without the door for PostgreSQL")
         plan = open_sql(folder, plan)
@@ -123,6 +126,7 @@ def initialise(folder: DevFolder, plan: Plan, first: DevNode, report: Report, fo
         "--shards",
         str(plan.shards),
         *founding,
+        supervision=plan.supervision,
     )
 
 
@@ -135,7 +139,8 @@ def join_all(folder: DevFolder, newcomers: list[DevNode], report: Report, comman
         tokens = [client.change(client.stub.CreateJoinToken, request).token for _ in newcomers]
 
     def join(node: DevNode, token: str) -> str:
-        processes.run_daemon_command("join", "-", "--config", str(folder.config(node.name).resolve()), stdin=token)
+        config, supervision = str(folder.config(node.name).resolve()), processes.supervision(folder)
+        processes.run_daemon_command("join", "-", "--config", config, stdin=token, supervision=supervision)
         processes.start(folder, node.name, command)
         return node.name
 

@@ -7,6 +7,7 @@ import os
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from types import FrameType
 from typing import Annotated, Any
@@ -21,6 +22,7 @@ from dwctl.dev.federation_plan import RELAY, Wish, clusters_of, region_names
 from dwctl.dev.layout import NODES_MAX, DevFolder, daemon_names, load_plan
 from dwctl.dev.live import watch
 from dwctl.dev.restoring import founding_options, restored_lines, wait_restored
+from dwctl.dev.slots import supervision_of
 from dwctl.dev.tls import offer_tls
 from dwctl.session import ContextOption, JsonFlag, output
 from dwctl.tables import Column, table
@@ -73,6 +75,8 @@ def up(
     directory: Annotated[Path, typer.Option("--dir", help="Where the cluster lives.")] = DEFAULT_DIR,
     tls: Annotated[bool, typer.Option("--tls", help="Serve S3 over TLS too, on the same ports, from now on.")] = False,
     sql: Annotated[bool, typer.Option("--sql", help="Let clients of PostgreSQL connect, from now on.")] = False,
+    slots: Annotated[Path | None, typer.Option(help="Run a new cluster under supervisors, from these slots.")] = None,
+    release: Annotated[str, typer.Option(help="The slot that founds it; default: the oldest.")] = "",
     from_backup: Annotated[str, typer.Option(help="Restore this repository, and return once that is proven.")] = "",
     identity: Annotated[str, typer.Option(help="The identity file that opens the repository.")] = "",
     at: AtOption = "",
@@ -86,16 +90,14 @@ def up(
     folder, sink = DevFolder(root=directory), output(as_json)
     said = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
     founding = founding_options(folder, said, nodes=nodes or 6, federation=bool(names))
+    supervision = supervision_of(folder, slots, release)
     with alone(folder), sink.steps() as report:
         if names or folder.federation.exists():
-            if tls:
-                raise InvalidArgument("dev.bad_tls", "a federation serves plain S3 only", hint="leave --tls out")
-            if sql:
-                raise InvalidArgument("dev.bad_sql", "--sql is for a single cluster", hint="use `dwctl sql` here")
+            _check_federation(tls=tls, sql=sql)
             wish = Wish(
                 regions=names, witness=witness, nodes=nodes or 3, profile=profile, shards=shards, devices=devices
             )
-            document = federation.up(folder, wish, report)
+            document = federation.up(folder, replace(wish, supervision=supervision), report)
         else:
             if tls:
                 offer_tls(folder)
@@ -109,6 +111,7 @@ def up(
                 zones=zones,
                 sql=sql,
                 founding=founding,
+                supervision=supervision,
             )
         if founding:
             document["restore"] = wait_restored(folder, report)
@@ -138,6 +141,13 @@ def _psql_line(document: dict[str, Any]) -> str:
         return ""
     trust = f"?sslmode=verify-full&sslrootcert={s3['ca_bundle']}" if "ca_bundle" in s3 else ""
     return f"  sql         psql 'postgresql://{s3['access_key']}@{address}/dwd{trust}'  # password: the secret key\n"
+
+
+def _check_federation(*, tls: bool, sql: bool) -> None:
+    if tls:
+        raise InvalidArgument("dev.bad_tls", "a federation serves plain S3 only", hint="leave --tls out")
+    if sql:
+        raise InvalidArgument("dev.bad_sql", "--sql is for a single cluster", hint="use `dwctl sql` here")
 
 
 def _check_zones(zones: int, nodes: int, *, federation: bool) -> None:

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from itertools import permutations
 
-from dwctl.dev.layout import DevFolder, DevNode, Plan, free_ports, write_plan
+from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, free_ports, write_plan
 from dwctl.files import write_whole
 from dwd.base.errors import InvalidArgument, NotFound
 
@@ -36,6 +36,7 @@ class Wish:
     profile: str = "auto"
     shards: int = 1
     devices: int = 1
+    supervision: Supervision | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -105,7 +106,7 @@ def plan_federation(folder: DevFolder, wish: Wish) -> FederationPlan:
     if found := next((path for path in taken if path.exists()), None):
         raise InvalidArgument("dev.is_cluster", f"{found.parent} holds a cluster already", hint="give another --dir")
     count = len(wish.regions)
-    ports = iter(free_ports(count * wish.nodes * (LISTENERS + count - 1) + 1))
+    ports = iter(free_ports(count * wish.nodes * (LISTENERS + count - 1) + 1, supervised=wish.supervision is not None))
     plan = FederationPlan(regions=wish.regions, witness=wish.witness, relay_port=next(ports))
     nodes = {name: tuple(_node(n + 1, ports) for n in range(wish.nodes)) for name in wish.regions}
     proxies: dict[str, list[str]] = {name: [] for name in wish.regions}
@@ -126,6 +127,7 @@ def plan_federation(folder: DevFolder, wish: Wish) -> FederationPlan:
             devices=wish.devices,
             region=name,
             proxies=tuple(proxies[name]),
+            supervision=wish.supervision,
         )
         write_plan(folder.region(name), own)
     folder.node(RELAY).mkdir(exist_ok=True)

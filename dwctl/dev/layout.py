@@ -14,11 +14,13 @@ import json
 import os
 import socket
 import tomllib
+from contextlib import ExitStack
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from dwctl.files import write_whole
 from dwd.base.errors import Busy, InvalidArgument, NotFound
+from dwd.base.installation import SUPERVISOR_PORT_OFFSET
 
 NODES_MAX = 64
 ENV_PORTS = "DWCTL_DEV_PORTS"
@@ -51,6 +53,15 @@ class DevNode:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Supervision:
+    """Says that the nodes run under supervisors."""
+
+    slots: str
+    release: str
+    """The slot that founds the cluster, and that each node runs until it is switched."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
     """What `up` was asked for, and where the nodes listen by now: that is changed in their dwd.toml, as in any cluster.
     Else it stays as it was written: the same directory is the same cluster.
@@ -66,6 +77,7 @@ class Plan:
     """Its name in a federation; empty outside one."""
     proxies: tuple[str, ...] = ()
     """Where its nodes dial the other regions, as REGION=HOST:PORT."""
+    supervision: Supervision | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,6 +145,7 @@ def load_plan(folder: DevFolder) -> Plan:
             devices=int(document.get("devices", 1)),
             region=document.get("region", ""),
             proxies=tuple(document.get("proxies", ())),
+            supervision=Supervision(**said) if (said := document.get("supervision")) else None,
         )
     except OSError as error:
         raise NotFound(
@@ -169,10 +182,17 @@ def daemon_names(folder: DevFolder) -> list[str]:
 
 
 def make_plan(
-    folder: DevFolder, *, nodes: int, profile: str, shards: int = 1, devices: int = 1, zones: int = 0
+    folder: DevFolder,
+    *,
+    nodes: int,
+    profile: str,
+    shards: int = 1,
+    devices: int = 1,
+    zones: int = 0,
+    supervision: Supervision | None = None,
 ) -> Plan:
     """Choose free ports, deal the nodes out to the zones, write the plan durably. `zones` 0: one for each node."""
-    addresses = [f"127.0.0.1:{port}" for port in free_ports(3 * nodes)]
+    addresses = [f"127.0.0.1:{port}" for port in free_ports(3 * nodes, supervised=supervision is not None)]
     planned = tuple(
         DevNode(
             name=f"n{i + 1}",
@@ -183,7 +203,14 @@ def make_plan(
         )
         for i in range(nodes)
     )
-    plan = Plan(cluster=folder.root.resolve().name, profile=profile, nodes=planned, shards=shards, devices=devices)
+    plan = Plan(
+        cluster=folder.root.resolve().name,
+        profile=profile,
+        nodes=planned,
+        shards=shards,
+        devices=devices,
+        supervision=supervision,
+    )
     write_plan(folder, plan)
     return plan
 
@@ -202,30 +229,40 @@ def write_plan(folder: DevFolder, plan: Plan) -> None:
     write_whole(folder.plan, json.dumps({**asdict(plan), "nodes": nodes}, indent=2) + "\n")
 
 
-def free_ports(count: int) -> list[int]:
-    """Returns ports of loopback that nobody listens on. Raises Busy, InvalidArgument."""
-    ports = _port_range()
-    held: list[socket.socket] = []
-    try:
+def free_ports(count: int, *, supervised: bool = False) -> list[int]:
+    """Returns ports of loopback that nobody listens on. Raises Busy, InvalidArgument.
+
+    `supervised` leaves the port of a supervisor free above each of them.
+    """
+    ports, offsets = _port_range(), (0, SUPERVISOR_PORT_OFFSET) if supervised else (0,)
+    found: list[int] = []
+    with ExitStack() as held:
         for place in itertools.islice(_places, len(ports)):
-            if len(held) == count:
+            if len(found) == count:
                 break
-            candidate = socket.socket()
-            try:
-                candidate.bind(("127.0.0.1", ports[place % len(ports)]))
-                held.append(candidate)
-            except OSError:
-                candidate.close()
-        if len(held) < count:
-            raise Busy(
-                "dev.no_ports",
-                f"fewer than {count} free ports between {ports[0]} and {ports[-1]}",
-                hint="stop something, or make a smaller cluster",
-            )
-        return [s.getsockname()[1] for s in held]
-    finally:
-        for s in held:
-            s.close()
+            port = ports[place % len(ports)]
+            if all(port + offset in ports and _hold(port + offset, held) for offset in offsets):
+                found.append(port)
+    for _ in range(offsets[-1]):  # the next call must not hand out what is left free here
+        next(_places)
+    if len(found) < count:
+        raise Busy(
+            "dev.no_ports",
+            f"fewer than {count} free ports between {ports[0]} and {ports[-1]}",
+            hint="stop something, or make a smaller cluster",
+        )
+    return found
+
+
+def _hold(port: int, held: ExitStack) -> bool:
+    candidate = socket.socket()
+    try:
+        candidate.bind(("127.0.0.1", port))
+    except OSError:
+        candidate.close()
+        return False
+    held.enter_context(candidate)
+    return True
 
 
 def _port_range() -> range:

@@ -12,7 +12,7 @@ from contextlib import suppress
 from enum import Enum
 from pathlib import Path
 
-from dwctl.dev.layout import DevFolder, daemon_names
+from dwctl.dev.layout import DevFolder, Supervision, daemon_names, load_plan
 from dwctl.files import write_whole
 from dwd.base.errors import Conflict, DwError, Unavailable
 
@@ -33,13 +33,27 @@ def daemon(*arguments: str) -> list[str]:
     return [sys.executable, "-m", "dwd.node.cli", *arguments]
 
 
-def run_daemon_command(*arguments: str, stdin: str = "") -> str:
+def supervision(folder: DevFolder) -> Supervision | None:
+    """Returns how the nodes of this folder are supervised, if they are."""
+    return load_plan(folder).supervision if folder.plan.exists() else None
+
+
+def _run_command(folder: DevFolder) -> list[str]:
+    if (found := supervision(folder)) is None:
+        return daemon("run")
+    return daemon("slot", "run", "--slots", found.slots, "--initial", found.release)
+
+
+def run_daemon_command(*arguments: str, stdin: str = "", supervision: Supervision | None = None) -> str:
     """Run a short `dwd` command; its standard output. Raises DwError with what it said. What is secret goes in through
-    `stdin`: arguments can be read by everybody.
+    `stdin`: arguments can be read by everybody. With `supervision` the release that founds the cluster runs it.
     """
+    command = daemon(*arguments)
+    if supervision is not None:
+        command[:1] = [f"{supervision.slots}/{supervision.release}/bin/python", "-P"]
     try:
         done = subprocess.run(
-            daemon(*arguments), capture_output=True, text=True, check=False, timeout=COMMAND_SECONDS, input=stdin
+            command, capture_output=True, text=True, check=False, timeout=COMMAND_SECONDS, input=stdin
         )
     except subprocess.TimeoutExpired as error:
         raise Unavailable(
@@ -77,7 +91,7 @@ def adopt(folder: DevFolder, names: list[str]) -> None:
         except OSError:
             continue  # it ended meanwhile
         name = next((missing[argument] for argument in arguments if argument in missing), None)
-        if name is not None and b"run" in arguments:
+        if name is not None and b"run" in arguments and b"--standby" not in arguments:  # not a supervisor's child
             write_whole(folder.pid(name), f"{entry.name}\n")
 
 
@@ -106,7 +120,7 @@ def start(folder: DevFolder, name: str, command: Sequence[str] = ()) -> int:
         return pid
     with folder.log(name).open("ab") as log:
         process = subprocess.Popen(
-            [*(command or daemon("run")), "--config", str(folder.config(name).resolve())],
+            [*(command or _run_command(folder)), "--config", str(folder.config(name).resolve())],
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,
@@ -118,14 +132,14 @@ def start(folder: DevFolder, name: str, command: Sequence[str] = ()) -> int:
 
 
 def signal_node(folder: DevFolder, name: str, number: signal.Signals) -> None:
-    """Raises Unavailable when the daemon does not run."""
+    """Signals a supervisor together with all that it started. Raises Unavailable when the node does not run."""
     pid = live_pid(folder, name)
     if pid is None:
         raise Unavailable(
             "dev.not_running", f"{name} does not run", hint=f"start it: dwctl dev start {name} --dir {folder.root}"
         )
     try:
-        os.kill(pid, number)
+        (os.kill if supervision(folder) is None else os.killpg)(pid, number)
     except ProcessLookupError as error:
         raise Unavailable("dev.not_running", f"{name} has just ended", hint=f"see {folder.log(name)}") from error
 
