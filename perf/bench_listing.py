@@ -24,7 +24,7 @@ import apsw
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from dwd.base.ids import Stamp, stamp_of
-from dwd.meta.core.apply import SetVersion
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.aging_commands import AgedVersions
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import ListObjects

@@ -9,7 +9,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.since import SINCE
-from dwd.meta.core.versions import OLDEST
+from dwd.meta.core.versions import AUTOMATIC, OLDEST
 from dwd.meta.workers.version import allowed_version
 
 VERSION_SECONDS = 10.0
@@ -25,8 +25,8 @@ async def propose(context: AdminContext, command: ControlCommand, *, deadline: f
 
 
 async def reach(context: AdminContext, needed: int) -> None:
-    """Wait until control has the version `needed`, for as long as that takes where all nodes know it."""
-    known = allowed_version(context.meta.view.topology())
+    """Wait until control has the version `needed`, where it comes by itself as all nodes know it."""
+    known = min(allowed_version(context.meta.view.topology()), AUTOMATIC)
     patience = context.clock.monotonic() + (VERSION_SECONDS if known >= needed else 0)
     while context.meta.version(CONTROL_GROUP) < needed and context.clock.monotonic() < patience:  # noqa: ASYNC110
         await asyncio.sleep(VERSION_LOOK_SECONDS)

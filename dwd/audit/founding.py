@@ -20,8 +20,9 @@ from dwd.base.clock import Clock
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.migrations.commands import BY_FOUNDING
 from dwd.meta.core.trail.commands import FOUNDED_KIND, VERSION
-from dwd.meta.records import Records
+from dwd.meta.records import CALL_SECONDS, Records
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.runtime.worker import Progress
 from dwd.security.keyring import Keyring
@@ -83,4 +84,8 @@ class Founder:
             return
         voter = Member(node=self._node, replica=ReplicaId(self._meta.random_id()), role=MemberRole.VOTER)
         await self._host.bootstrap(AUDIT_GROUP, Configuration(members=(voter,)))
+        for version in range(max(VERSION, self._meta.version(AUDIT_GROUP)), self._meta.version(CONTROL_GROUP)):
+            await self._meta.set_version(
+                AUDIT_GROUP, version + 1, deadline=self._clock.monotonic() + CALL_SECONDS, by=BY_FOUNDING
+            )
         await self._groups.put(_ONE, own, expected=ABSENT)

@@ -18,14 +18,15 @@ from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
 from dwd.base.ids import AUDIT_GROUP, GroupId, group_kind
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.meta.codec import decode_envelope
-from dwd.meta.core.apply import Checkpoint, RegisterSession, SetVersion
+from dwd.meta.core.apply import Checkpoint, RegisterSession
 from dwd.meta.core.control.commands import ControlCommand
+from dwd.meta.core.migrations.commands import LowerVersion, MigrateRows, SetVersion
 from dwd.meta.core.shard.commands import ShardCommand
 from dwd.meta.core.trail.commands import TrailCommand
 from dwd.meta.core.tx import INTEGER_MAX, INTEGER_MIN
 from dwd.meta.core.versions import NEWEST
 
-_EITHER: frozenset[type[Any]] = frozenset({RegisterSession, Checkpoint, SetVersion})
+_EITHER: frozenset[type[Any]] = frozenset({RegisterSession, Checkpoint, SetVersion, LowerVersion, MigrateRows})
 _BY_KIND: dict[str, frozenset[type[Any]]] = {
     "control": _EITHER | frozenset(typing.get_args(ControlCommand)),
     "shard": _EITHER | frozenset(typing.get_args(ShardCommand)),

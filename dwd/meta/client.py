@@ -15,11 +15,12 @@ from dwd.base.errors import Corrupt, DwError, InvariantViolation, NotFound, Stor
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.core import shard
-from dwd.meta.core.apply import Checkpoint, SetVersion
+from dwd.meta.core.apply import Checkpoint
 from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest
 from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.rows import AtRest, shard_key
 from dwd.meta.core.fencing import Fence
+from dwd.meta.core.migrations.commands import MigrationCommand, SetVersion
 from dwd.meta.core.once import Once
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query
@@ -132,9 +133,15 @@ class MetaClient:
         """Have every replica record its state hash, at the index of the receipt."""
         return await self._proposer.propose(group, Checkpoint(definition=DEFINITION), deadline=deadline)
 
-    async def set_version(self, group: GroupId, version: int, *, deadline: float) -> Receipt:
-        """Raise the group's active version to this one, by one."""
-        return await self._proposer.propose(group, SetVersion(version=version), deadline=deadline)
+    async def set_version(self, group: GroupId, version: int, *, deadline: float, by: str = "") -> Receipt:
+        """Raise the group's active version to this one, by one. The ledger says `by` whom."""
+        return await self._proposer.propose(group, SetVersion(version=version, by=by), deadline=deadline)
+
+    async def migrate(
+        self, group: GroupId, command: SetVersion | MigrationCommand, *, active: int, deadline: float, fence: Fence
+    ) -> Receipt:
+        """Propose a job's step to a group of any kind, which has just said that its version is `active`."""
+        return await self._proposer.propose(group, command, deadline=deadline, fence=fence, seen_version=active)
 
     def version(self, group: GroupId) -> int:
         """The group's active version, or an earlier one where this node has no copy."""

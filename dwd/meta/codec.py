@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError, Message
 
 from dwd.base.errors import Corrupt, InvariantViolation, VersionRefused
 from dwd.base.limits import COMMAND_BYTES_MAX
-from dwd.meta.core.apply import Checkpoint, Command, Envelope, RegisterSession, SetVersion
+from dwd.meta.core.apply import Checkpoint, Command, Envelope, RegisterSession
 from dwd.meta.core.control import commands as control_commands
 from dwd.meta.core.control import job_queries
 from dwd.meta.core.control import queries as control_queries
@@ -28,6 +28,7 @@ from dwd.meta.core.control.settings import commands as setting_commands
 from dwd.meta.core.control.shared import commands as federation_commands
 from dwd.meta.core.control.tallies import commands as tally_commands
 from dwd.meta.core.fencing import Fence
+from dwd.meta.core.migrations import commands as migration_commands
 from dwd.meta.core.once import Once
 from dwd.meta.core.query import Query, StaleQuery
 from dwd.meta.core.shard import aging_commands, class_commands, restore_commands, upload_queries
@@ -54,6 +55,7 @@ from dwd.pb.meta.v1 import (
     federation_pb2,
     history_pb2,
     meta_pb2,
+    migrations_pb2,
     placing_pb2,
     records_pb2,
     resharding_pb2,
@@ -79,6 +81,7 @@ _MESSAGES = (
     lending_pb2,
     links_pb2,
     meta_pb2,
+    migrations_pb2,
     offers_pb2,
     quorum_pb2,
     probes_pb2,
@@ -284,11 +287,13 @@ _QUERIES = _query_kinds(
     survey_queries,
     federation_commands,
     trail_commands,
+    migration_commands,
 )
 _COMMANDS: tuple[type[Any], ...] = (
     RegisterSession,
     Checkpoint,
-    SetVersion,
+    migration_commands.SetVersion,
+    *typing.get_args(migration_commands.MigrationCommand),
     *typing.get_args(control_commands.ControlCommand),
     *typing.get_args(shard_commands.ShardCommand),
     *typing.get_args(trail_commands.TrailCommand),

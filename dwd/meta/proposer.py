@@ -78,14 +78,16 @@ class Proposer:
         fence: Fence | None = None,
         once: Once | None = None,
         owner: Callable[[], GroupId] | None = None,
+        seen_version: int = OLDEST,
     ) -> Receipt:
         """Raises the error the command earned, what `Router.propose` raises, and Conflict for what a member of the
         group may not know yet. WrongShard says that the group is closed and has not carried the command out.
 
         `owner` says which shard has the command's key now. The children of a shard know its sessions, so they are
-        asked what became of a command that it may have carried out before it closed.
+        asked what became of a command that it may have carried out before it closed. `seen_version` is an active
+        version that the group itself has told the caller.
         """
-        require_version(command, self._known_to(group), once=once is not None)
+        require_version(command, max(self._known_to(group), seen_version), once=once is not None)
         for _ in range(EXPIRED_RETRIES_MAX):
             session = self._sessions.get(group) or await self._register(group, deadline)
             sequence = session.begin()

@@ -17,6 +17,7 @@ from dwd.meta.core.control.commands import AddNode, CreateAccessKey, CreateUser,
 from dwd.meta.core.control.operators import FOUNDER_SETTING, VERSION, founder_setting
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.rows import Domain, NodeAddresses
+from dwd.meta.core.migrations.commands import BY_FOUNDING
 from dwd.meta.core.versions import NEWEST
 from dwd.node.initialise import Bootstrap
 from dwd.node.paths import Paths
@@ -40,13 +41,14 @@ async def found_groups(host: Host, identity: Identity, bootstrap: Bootstrap, rng
 async def raise_versions(meta: MetaClient, bootstrap: Bootstrap, clock: Clock) -> None:
     """Brings the new groups to the newest version, so that a cluster that says it is ready refuses nothing as too new.
 
-    Call it before the workers start. Where it breaks off, the worker for versions does the rest at the next start.
+    Call it before the workers start. Where it breaks off, the worker for versions goes on at the next start, and
+    `dwctl upgrade finalize` takes the last steps.
     """
 
     async def climb(group: GroupId) -> None:
         for version in range(meta.version(group) + 1, NEWEST + 1):
             with suppress(Conflict):  # an earlier run came further than this one has applied yet
-                await meta.set_version(group, version, deadline=clock.monotonic() + BOOTSTRAP_SECONDS)
+                await meta.set_version(group, version, deadline=clock.monotonic() + BOOTSTRAP_SECONDS, by=BY_FOUNDING)
 
     await _for_each(_groups(bootstrap), climb)
 

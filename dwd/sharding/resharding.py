@@ -22,6 +22,7 @@ from dwd.meta.core.shard.resharding import schema
 from dwd.meta.core.shard.resharding.apply import data_voters
 from dwd.meta.core.shard.resharding.commands import CloseShard, GetShardStanding, ShardStanding
 from dwd.meta.core.since import too_early
+from dwd.meta.core.versions import AUTOMATIC
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.sharding import busy
 from dwd.sharding.resharder import call_off
@@ -151,6 +152,8 @@ class Steps:
             raise _busy(parent, "was split or merged meanwhile") from error
         if standing.version < max(schema.VERSION, self.meta.version(CONTROL_GROUP)):
             raise too_early("splitting or merging", max(schema.VERSION, standing.version + 1))
+        if standing.version > self.meta.version(CONTROL_GROUP) >= AUTOMATIC:
+            raise _busy(parent, "has a later version than control, as while an upgrade is rolled back")
         if standing.trimming or standing.closed_for:
             raise _busy(parent, "still trims after its split" if standing.trimming else "is being replaced")
         return standing

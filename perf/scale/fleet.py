@@ -9,11 +9,11 @@ from pathlib import Path
 
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId, ReplicaId
 from dwd.base.units import GIB
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control.commands import AddDevice, AddNode, InitialiseCluster
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import Domain, NodeAddresses, ShardRange
 from dwd.meta.core.membership import voters_wanted
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from tests.twins.meta_group import CLUSTER, Group

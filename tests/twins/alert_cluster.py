@@ -30,12 +30,12 @@ from dwd.alerting.engine.store import LedgerStore
 from dwd.alerting.rules.table import RULES
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control import read
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow, RecordsAnswer, SetRecords
 from dwd.meta.core.fencing import Fence
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.versions import NEWEST, OLDEST

@@ -78,7 +78,7 @@ def _is_not_past(context: AdminContext, values: Values) -> None:
     limit, active = values[VERSION_MAX], context.meta.version(CONTROL_GROUP)
     if limit is not None and limit < active:
         raise without_effect(
-            VERSION_MAX, f"version {active} is active, and no upgrade goes back", hint=f"give {active} or more"
+            VERSION_MAX, f"version {active} is active, and a setting does not lower it", hint=f"give {active} or more"
         )
 
 

@@ -18,21 +18,19 @@ from typing import Protocol
 
 from dwd.base.errors import (
     Conflict,
-    Corrupt,
     DwError,
-    InvalidArgument,
     InvariantViolation,
-    StorageFailed,
-    VersionRefused,
 )
 from dwd.meta.core import once as answers
+from dwd.meta.core import versioning
 from dwd.meta.core.control import apply as control_apply
 from dwd.meta.core.control import jobs
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.fencing import Fence
+from dwd.meta.core.migrations.commands import LowerVersion, MigrateRows, MigrationCommand, SetVersion
 from dwd.meta.core.once import Once
-from dwd.meta.core.outcome import Outcome, decode_outcome, encode_outcome
+from dwd.meta.core.outcome import FATAL, Outcome, decode_outcome, encode_outcome
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.sessions import Sessions
 from dwd.meta.core.shard import apply as shard_apply
@@ -46,8 +44,7 @@ from dwd.meta.core.trail.commands import TrailCommand
 from dwd.meta.core.tx import At, Tx
 from dwd.meta.core.versions import KNOWN, Versions
 
-FATAL = (InvariantViolation, Corrupt, StorageFailed, VersionRefused)
-"""Errors that say something of this replica, not of the command."""
+_OF_VERSIONS = (SetVersion, LowerVersion, MigrateRows)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,16 +61,7 @@ class Checkpoint:
     definition: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SetVersion:
-    """The group's active version becomes this one: the present one plus one. Refused: Conflict meta.version_active,
-    InvalidArgument meta.version_skipped. A binary that does not know the version stops here.
-    """
-
-    version: int
-
-
-Command = ControlCommand | ShardCommand | TrailCommand | RegisterSession | Checkpoint | SetVersion
+Command = ControlCommand | ShardCommand | TrailCommand | RegisterSession | Checkpoint | SetVersion | MigrationCommand
 Upgraded = Callable[[int], None]
 """Called with the new active version once the tables are as it wants them."""
 Record = Callable[[int], None]
@@ -283,8 +271,8 @@ class Engine:
             self.flush()
             self._record(command.definition)
             return Receipt(index=at.index, stamp=at.stamp)
-        if isinstance(command, SetVersion):
-            return self._set_version(command, at)
+        if isinstance(command, _OF_VERSIONS):
+            return self._migrate(command, at)
         before = self._tx.changes()
         try:
             return self._commands.apply(command, at)
@@ -295,28 +283,17 @@ class Engine:
                 raise InvariantViolation(f"{type(command).__name__} was refused after its first write") from error
             return error
 
-    def _set_version(self, command: SetVersion, at: At) -> Outcome:
-        """Refusals follow from the active version alone: they are the same on every replica."""
-        wanted, known = command.version, self._versions
-        if wanted <= self.version:
-            return Conflict("meta.version_active", f"the group has the active version {self.version}")
-        if wanted > self.version + 1:
-            return InvalidArgument("meta.version_skipped", f"version {self.version + 1} comes before {wanted}")
-        if wanted > known.newest:
-            raise VersionRefused(
-                "meta.version_newer",
-                f"the group's active version becomes {wanted}, this daemon knows {known.oldest} to {known.newest}",
-                hint="upgrade the dwd binary of this node",
-            )
+    def _migrate(self, command: SetVersion | MigrationCommand, at: At) -> Outcome:
+        """These commands change tables behind the back of what the other commands keep in memory."""
         self.flush()
         try:
-            known.upgrades[wanted](self._tx)
+            receipt, version = versioning.apply(self._tx, self._versions, self.version, command, at)
         except FATAL:
             raise
         except DwError as error:
-            raise InvariantViolation(f"the upgrade to version {wanted} failed") from error
-        self._tx.run("UPDATE position SET version = ?", (wanted,))
-        self.version = wanted
+            return error
         self._commands.reload()
-        self._upgraded(wanted)
-        return Receipt(index=at.index, stamp=at.stamp)
+        if version != self.version:
+            self.version = version
+            self._upgraded(version)
+        return receipt

@@ -9,11 +9,13 @@ from __future__ import annotations
 import struct
 
 from dwd.base import wire
-from dwd.base.errors import Corrupt, DwError
+from dwd.base.errors import Corrupt, DwError, InvariantViolation, StorageFailed, VersionRefused
 from dwd.base.ids import LogIndex, Stamp
 from dwd.meta.core.receipt import Receipt
 
 Outcome = Receipt | DwError
+FATAL = (InvariantViolation, Corrupt, StorageFailed, VersionRefused)
+"""Errors that say something of this replica, not of the command."""
 
 _RECEIPT = struct.Struct(">BQQ?qq?")
 _RECEIPT_TAG = 0

@@ -29,6 +29,7 @@ from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.shared.commands import FederationCommand
 from dwd.meta.core.control.tallies import table as tallies
 from dwd.meta.core.control.tallies.commands import AddTallies
+from dwd.meta.core.migrations import commands as migrations
 from dwd.meta.core.shard import classes, cursors, extents, versions
 from dwd.meta.core.shard.aging_commands import AgingCommand
 from dwd.meta.core.shard.batch_commands import DELETE_VERSIONS_VERSION, DeleteVersions
@@ -79,6 +80,7 @@ SINCE: Mapping[type[object], int] = {
     DeleteSeen: DELETE_SEEN_VERSION,
     RestoreVersion: classes.DEPOTS_VERSION,
     **dict.fromkeys(typing.get_args(trail.TrailCommand), trail.VERSION),
+    **dict.fromkeys(typing.get_args(migrations.MigrationCommand), migrations.VERSION),
 }
 """Commands that not every version knows, each with the first one that does. It never changes once it was released."""
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any, LiteralString, Protocol
 
+from dwd.base.errors import Conflict
 from dwd.base.ids import LogIndex, Stamp
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
 
@@ -15,6 +17,10 @@ INTEGER_MIN, INTEGER_MAX = -(1 << 63), (1 << 63) - 1
 """Numbers a column may hold."""
 Row = tuple[Any, ...]
 """As the library hands it out; the reader of each statement knows its columns."""
+
+
+class StatementFailed(Conflict):
+    """A statement does not fit the rows that it met. Every replica meets the same, and words it alike."""
 
 
 class Reader(Protocol):
@@ -40,6 +46,10 @@ class Tx(Reader, Protocol):
 
     def changes(self) -> int:
         """Rows changed since the connection was opened: says whether a command has begun to write."""
+        ...
+
+    def tentatively(self) -> AbstractContextManager[None]:
+        """Takes back what the block wrote if it raises a DwError. A statement in it may fail: StatementFailed."""
         ...
 
 

@@ -3,7 +3,10 @@
 Every group stores its active version, and a command of its own log (`SetVersion`) raises it by one. What a command
 does, and how the tables look, follows from the active version alone, never from the binary: so daemons of different
 age apply the same log to the same rows. A group begins at OLDEST whoever creates it: `schema/*.sql` makes its tables.
-Only the group of the audit trail begins later, so upgrades from version 18 on meet three kinds of groups.
+Only the group of the audit trail begins later, so migrations meet three kinds of groups.
+
+Up to version 17 a function makes the tables of each version, and there is no way back. From then on migrations do
+(`dwd.meta.core.migrations`), and a version can be lowered again.
 
 Hazard: an upgrade may depend on the rows of its transaction alone, and stays as it is once it was released.
 """
@@ -14,6 +17,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.migrations import checksum_of, require_ordered
+from dwd.base.releases import THIS_SERIES
 from dwd.meta.core import once
 from dwd.meta.core.control import api_tokens, authorities, documents, operators, quotas, remotes, reshardings
 from dwd.meta.core.control.events import seed as first_events
@@ -22,6 +27,9 @@ from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.shared import schema as shared_control
 from dwd.meta.core.control.tallies import table as tallies
+from dwd.meta.core.migrations import commands as migration_commands
+from dwd.meta.core.migrations.catalogue import MIGRATIONS
+from dwd.meta.core.migrations.migration import Migration
 from dwd.meta.core.shard import classes, completed, cursors, holdings, part_checksums, versions
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.history import schema as history
@@ -34,8 +42,9 @@ from dwd.meta.core.tx import Tx
 
 OLDEST = 1
 """What new groups begin at. It rises only in a release that no longer opens older groups."""
-NEWEST = 17
-"""Release 1.0 has the versions up to 17. What they do never changes."""
+AUTOMATIC = migration_commands.VERSION - 1
+"""Release 1.0 has the versions up to this one, and groups reach them by themselves. Later ones take finalising."""
+NEWEST = THIS_SERIES.version
 
 Upgrade = Callable[[Tx], None]
 """Makes a database of version n - 1 one of version n, inside the transaction of the command that asks for it."""
@@ -115,15 +124,27 @@ UPGRADES: Mapping[int, Upgrade] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Versions:
-    """What a binary knows. Raises InvariantViolation unless there is an upgrade to each version above the oldest."""
+    """What a binary knows. Raises InvariantViolation unless there is an upgrade to each version that needs one."""
 
     oldest: int = OLDEST
     newest: int = NEWEST
     upgrades: Mapping[int, Upgrade] = field(default_factory=lambda: UPGRADES)
+    migrations: tuple[Migration, ...] = MIGRATIONS
 
     def __post_init__(self) -> None:
-        if not 1 <= self.oldest <= self.newest or set(self.upgrades) != set(range(self.oldest + 1, self.newest + 1)):
+        require_ordered([one.description for one in self.migrations])
+        by_function = range(self.oldest + 1, min(self.newest, AUTOMATIC) + 1)
+        if not 1 <= self.oldest <= self.newest or set(self.upgrades) != set(by_function):
             raise InvariantViolation(f"no upgrades from version {self.oldest} to {self.newest}: {set(self.upgrades)}")
+
+    def migrations_of(self, version: int) -> tuple[Migration, ...]:
+        return tuple(one for one in self.migrations if one.version == version)
+
+    def checksum(self, version: int) -> str:
+        """Returns one checksum for all migrations of the version. It is empty for a version from before them."""
+        if version <= AUTOMATIC:
+            return ""
+        return checksum_of(*(one.description.checksum for one in self.migrations_of(version)))
 
 
 KNOWN = Versions()

@@ -16,10 +16,13 @@ import apsw
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import GroupId, LogIndex, Stamp, Term
+from dwd.meta.core import versioning
 from dwd.meta.core.control.shard_map import Resharding
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.resharding import merge, split
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.tx import At
+from dwd.meta.core.versions import Versions
 from dwd.meta.store import database
 from dwd.meta.store.database import SqliteTx, translated
 from dwd.meta.store.state_hash import StateKeeper
@@ -29,7 +32,9 @@ from dwd.raft.core.types import SnapshotMeta
 _FIRST_TERM = Term(1)
 
 
-def make_child(copies: Sequence[Path], resharding: Resharding, child: GroupId, *, vfs: str) -> SnapshotMeta:
+def make_child(
+    copies: Sequence[Path], resharding: Resharding, child: GroupId, *, vfs: str, versions: Versions
+) -> SnapshotMeta:
     """Turns the first copy into the child, and returns where it stands. Raises NoSpace, Corrupt, StorageFailed."""
     with translated("making a new shard"), ExitStack() as stack:
         parents = [stack.enter_context(closing(database.connect(path, vfs=vfs))) for path in copies]
@@ -43,6 +48,7 @@ def make_child(copies: Sequence[Path], resharding: Resharding, child: GroupId, *
         if len(parents) == 1:
             _split(parents[0], resharding, child, first)
         else:
+            _level(parents, versions, At(index=first.index, stamp=first.stamp))
             first = _merge(parents[0], parents[1], copies[1], resharding, first)
         parents[0].wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
     return first
@@ -70,11 +76,17 @@ def _split(copy: apsw.Connection, resharding: Resharding, child: GroupId, first:
         keeper.store(first)
 
 
+def _level(parents: Sequence[apsw.Connection], versions: Versions, at: At) -> None:
+    """A change of version may have reached only one parent before both closed. The other one catches up here."""
+    lower, higher = sorted(parents, key=database.read_version)
+    with lower:
+        for version in range(database.read_version(lower), database.read_version(higher)):
+            versioning.apply(SqliteTx(lower), versions, version, SetVersion(version=version + 1), at)
+
+
 def _merge(
     left: apsw.Connection, right: apsw.Connection, right_path: Path, resharding: Resharding, after: SnapshotMeta
 ) -> SnapshotMeta:
-    if database.read_version(left) != database.read_version(right):
-        raise InvariantViolation("shards of different versions were closed to be merged", resharding=resharding.id)
     at = At(index=after.index, stamp=after.stamp)
     with left, right:
         merge.prepare(SqliteTx(left), SqliteTx(right), at)

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from importlib import resources
 from pathlib import Path
-from typing import LiteralString
+from typing import LiteralString, Protocol
 
 import apsw
 
@@ -27,8 +27,10 @@ from dwd.base.errors import (
     VersionRefused,
 )
 from dwd.base.ids import AUDIT_GROUP, ClusterId, GroupId, LogIndex, Stamp, Term, group_kind
+from dwd.meta.core.migrations import ledger
+from dwd.meta.core.migrations.steps import require_unchanged
 from dwd.meta.core.trail import commands as trail
-from dwd.meta.core.tx import Row, Value
+from dwd.meta.core.tx import Row, StatementFailed, Value
 from dwd.meta.core.versions import Versions
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.types import EMPTY_CONFIGURATION, SnapshotMeta
@@ -73,11 +75,25 @@ def as_dw_error(error: apsw.Error, doing: str) -> DwError:
     return InvariantViolation(f"a statement that cannot fail failed ({error}) while {doing}")
 
 
+class Observer(Protocol):
+    """Whoever is told of each changed row. SQLite does not tell when it takes changes back."""
+
+    def settle(self) -> None:
+        """The changes so far stand."""
+        ...
+
+    def forget(self) -> None:
+        """The changes since then were taken back."""
+        ...
+
+
 class SqliteTx:
     """`dwd.meta.core.tx.Tx` on a connection whose transactions someone else begins and ends."""
 
-    def __init__(self, connection: apsw.Connection) -> None:
+    def __init__(self, connection: apsw.Connection, observer: Observer | None = None) -> None:
         self._connection = connection
+        self._observer = observer
+        self._tentative = 0
         self._execute = connection.execute
 
     def rows(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> Iterator[Row]:
@@ -97,6 +113,39 @@ class SqliteTx:
 
     def changes(self) -> int:
         return self._connection.total_changes()
+
+    @contextmanager
+    def tentatively(self) -> Iterator[None]:
+        """Blocks inside another one stand or fall with it. Failures of the disk pass: they end the transaction."""
+        outermost = not self._tentative
+        if outermost:
+            if self._observer is not None:
+                self._observer.settle()
+            self._execute("SAVEPOINT tentative")
+        self._tentative += 1
+        try:
+            with _misfits_named():
+                yield
+        except DwError:
+            if outermost:
+                self._execute("ROLLBACK TO tentative; RELEASE tentative")
+                if self._observer is not None:
+                    self._observer.forget()
+            raise
+        finally:
+            self._tentative -= 1
+        if outermost:
+            self._execute("RELEASE tentative")
+
+
+@contextmanager
+def _misfits_named() -> Iterator[None]:
+    """Uses the name of SQLite's code, as its messages differ between its releases."""
+    try:
+        yield
+    except (apsw.ConstraintError, apsw.MismatchError, apsw.TooBigError, apsw.SQLError) as error:
+        name = apsw.mapping_extended_result_codes.get(error.extendedresult) or apsw.mapping_result_codes[error.result]
+        raise StatementFailed("meta.statement_failed", str(name)) from error
 
 
 def connect(path: Path, *, vfs: str, create: bool = False) -> apsw.Connection:
@@ -197,6 +246,7 @@ def check_identity(
         raise VersionRefused("meta.version_newer", known, hint=UPGRADE)
     if active < versions.oldest:
         raise VersionRefused("meta.version_older", known, hint="run a dwd binary that knows both until it is raised")
+    require_unchanged(versions.migrations, ledger.rows(SqliteTx(connection)), f"the ledger of group {group}")
 
 
 def size(connection: apsw.Connection) -> int:

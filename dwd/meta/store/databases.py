@@ -99,7 +99,7 @@ class Databases:
 
     def make_child(self, copies: Sequence[Path], resharding: Resharding, child: GroupId) -> SnapshotMeta:
         """For `Host.found`: makes the child's database of copies of its parents, durably. They are used up."""
-        first = children.make_child(copies, resharding, child, vfs=self._vfs)
+        first = children.make_child(copies, resharding, child, vfs=self._vfs, versions=self._versions)
         generations = Generations(folder_of(self._root, child), self._files)
         path = generations.prepare()
         self._files.rename(copies[0], path)

@@ -289,7 +289,7 @@ class SqliteMachine:
         self._opened = self._begin(connection)
 
     def _begin(self, connection: apsw.Connection) -> _Open:
-        tx = SqliteTx(connection)
+        tx = SqliteTx(connection, self._keeper)
         control = ControlCommands(tx) if self._group == CONTROL_GROUP else None
         commands = control or (TrailCommands(tx) if self._group == AUDIT_GROUP else ShardCommands(tx))
         engine = Engine(tx, commands, self._record, self._keeper.upgraded, versions=self._versions)

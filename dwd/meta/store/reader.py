@@ -15,8 +15,10 @@ from typing import Any, TypeVar
 import apsw
 
 from dwd.base.errors import Corrupt, StorageFailed, Unavailable
-from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex, group_kind
 from dwd.meta.core.control import read as control_read
+from dwd.meta.core.migrations import ledger
+from dwd.meta.core.migrations.commands import CountRows, GetLedger
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard import answer as shard_answer
 from dwd.meta.core.shard.resharding import bounds
@@ -33,7 +35,8 @@ A = TypeVar("A")
 
 THREADS = 2
 """For pages, over all groups of a node."""
-_LONG = (*shard_answer.LONG, *trail_read.LONG)
+_LONG = (*shard_answer.LONG, *trail_read.LONG, CountRows)
+_OF_EVERY_GROUP = (GetLedger, CountRows)
 
 
 class GroupReader:
@@ -140,6 +143,10 @@ class Readers:
 
 
 def _answer(group: GroupId, reader: Reader, query: Query[Any]) -> Any:
+    if isinstance(query, _OF_EVERY_GROUP):
+        if group_kind(group) == "shard" and bounds.is_closed(reader):
+            raise bounds.closed()
+        return ledger.answer(reader, query)
     if group == CONTROL_GROUP:
         return control_read.answer(reader, query)
     if group == AUDIT_GROUP:

@@ -181,6 +181,11 @@ class StateKeeper:
                     self._scan.total += sign * rows_hash([row for row in changed if _done(self._scan, row)])
             rows.clear()
 
+    def forget(self) -> None:
+        """The changes since the last `settle` were taken back."""
+        self._gone.clear()
+        self._come.clear()
+
     def _encode(self) -> bytes:
         """The sums as they are stored; what did not change since the last time is not done again."""
         if len(self._encoded) < len(self._sums):

@@ -1,9 +1,10 @@
 """Raises the active version of the groups led here, one step at a time, once every node of the cluster knows the next.
 
 Nodes say in their row of control what they know (`node.announce`), down ones too: a node that is to come back no more
-has to be removed first. An operator holds back with `version_max`, and tries the new binaries that long.
+has to be removed first. Past the versions of release 1.0 control rises only when an upgrade is finalised, and here the
+other groups follow it. That reaches a group which was founded after the finalising job had looked.
 
-No step goes back. Everything it looks at is here in memory, so a look wakes no group that rests.
+While no group is behind, everything it looks at is here in memory, so a look wakes no group that rests.
 """
 
 from __future__ import annotations
@@ -12,10 +13,11 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError
-from dwd.base.ids import GroupId
+from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import Topology
-from dwd.meta.core.versions import NEWEST
+from dwd.meta.core.migrations.commands import VERSION_ACTIVE, GetLedger
+from dwd.meta.core.versions import AUTOMATIC, NEWEST
 from dwd.meta.local import Consensus
 from dwd.runtime.worker import Progress
 from dwd.settings.declaration import Setting
@@ -25,8 +27,7 @@ VERSION_MAX = Setting(
     name="version_max",
     kind=OrWord(Whole(least=0, most=1_000), "none"),
     default=None,
-    affects="The metadata is not upgraded past this version, even when every node knows a later one. "
-    "Until then you can go back to the earlier daemons.",
+    affects="The active version does not rise past this one. An upgrade that would pass it cannot be finalised.",
     portable=False,
 )
 PROPOSE_SECONDS = 10.0
@@ -48,11 +49,11 @@ class VersionWorker:
 
     async def work(self) -> Progress:
         """One group's trouble keeps no other waiting. Raises InvalidArgument when the setting is no number."""
-        allowed = min(self._newest, allowed_version(self._client.view.topology()))
+        finalized = max(AUTOMATIC, self._client.version(CONTROL_GROUP))
+        allowed = min(self._newest, allowed_version(self._client.view.topology()), finalized)
         behind = [g for g in self._host.groups() if self._client.leads(g) and self._client.version(g) < allowed]
-        behind = [
-            g for g in behind if self._client.view.topology().shard_map.resharding_of(g) is None
-        ]  # or halves differ
+        shard_map = self._client.view.topology().shard_map
+        behind = [g for g in behind if shard_map.resharding_of(g) is None]  # halves should not differ
         trouble = list[DwError]()
         raised = False
         for group in behind:
@@ -65,11 +66,19 @@ class VersionWorker:
         return Progress.BUSY if raised else Progress.IDLE
 
     async def _raise(self, group: GroupId) -> bool:
-        version = self._client.version(group) + 1
+        version, by = self._client.version(group) + 1, ""
+        deadline = self._clock.monotonic() + PROPOSE_SECONDS
+        if version > AUTOMATIC:  # a rollback lowers control first, and the copy here may not know that yet
+            control = await self._client.read_group(CONTROL_GROUP, GetLedger(), deadline=deadline)
+            if control.version < version:
+                return False
+            by = control.rows[-1].by
         try:
-            await self._client.set_version(group, version, deadline=self._clock.monotonic() + PROPOSE_SECONDS)
-        except Conflict:  # somebody else led in between, and did it
-            return False
+            await self._client.set_version(group, version, deadline=deadline, by=by)
+        except Conflict as error:
+            if error.code != VERSION_ACTIVE:
+                raise
+            return False  # somebody else led in between, and did it
         _log.info("active version raised", group=group, version=version)
         return True
 

@@ -34,7 +34,7 @@ from dwd.healing.orders import RebuildOrder, RebuildReport
 from dwd.healing.orphans import OrphanOptions, OrphanWorker
 from dwd.healing.rebuild import Rebuilder
 from dwd.healing.repair import DEAD_AFTER_MS, Repairer
-from dwd.meta.core.apply import SetVersion
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, DeleteObject, PutObject
 from dwd.meta.core.shard.queries import BlockPage, FindBlocks, GcPage, GetCounts, RepairPage
 from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock, UpdateBlocks

@@ -16,7 +16,7 @@ from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.conflicts.strategies import plan_for
 from dwd.crdt.merkle import leaf_of
 from dwd.crdt.register import merge
-from dwd.meta.core.apply import SetVersion
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import DeleteObject, PutObject
 from dwd.meta.core.shard.shared import entries
 from dwd.meta.core.shard.shared.commands import MergeRemote, ShareBucket

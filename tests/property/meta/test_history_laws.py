@@ -14,7 +14,8 @@ import pytest
 from dwd.base.errors import Conflict
 from dwd.base.ids import Stamp
 from dwd.base.versions import Versioning
-from dwd.meta.core.apply import Command, SetVersion
+from dwd.meta.core.apply import Command
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard import commands
 from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions
 from dwd.meta.core.shard.class_commands import Moved, MoveVersions

@@ -18,7 +18,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from dwd.base.blocks import Handoff
 from dwd.base.errors import DwError
 from dwd.base.ids import DeviceId, Stamp
-from dwd.meta.core.apply import SetVersion
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard import holdings
 from dwd.meta.core.shard.commands import (
     PART_BYTES_MIN,

@@ -14,11 +14,11 @@ from dwd.emptying.job import emptying_kinds
 from dwd.jobs.kinds import JobKind
 from dwd.meta import listings
 from dwd.meta.client import MetaClient
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control import read
 from dwd.meta.core.control.commands import CreateBucket, CreateUser
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.answer import answer
 from dwd.meta.core.shard.commands import CreateUpload, PutObject
 from dwd.meta.core.shard.queries import ListVersions

@@ -17,7 +17,7 @@ from dwd.base.ids import GroupId
 from dwd.base.versions import NULL_VERSION
 from dwd.blocks.depots import AWAY
 from dwd.healing.class_worker import ClassWorker
-from dwd.meta.core.apply import SetVersion
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.class_commands import DueBlocks, Moved, MoveVersions
 from dwd.meta.core.shard.commands import ReplaceBlock
 from dwd.meta.core.shard.queries import HeadObject

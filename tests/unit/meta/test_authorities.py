@@ -9,7 +9,6 @@ import pytest
 
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control.authorities import BESIDE_MAX
 from dwd.meta.core.control.authority_commands import DropAuthority, StageAuthority, SwitchAuthority
 from dwd.meta.core.control.commands import AddNode, InitialiseCluster
@@ -17,6 +16,7 @@ from dwd.meta.core.control.key_commands import RotateKeyring
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import AuthorityState, Domain, NodeAddresses, SealedRing
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST
 from dwd.security.boxes import HEADER, NONCE_BYTES, SALT_BYTES, TAG_BYTES
 from tests.twins.meta_group import Group

@@ -13,8 +13,9 @@ import pytest
 from dwd.base.errors import Conflict, Corrupt, InvariantViolation, VersionRefused
 from dwd.base.ids import LogIndex, Stamp
 from dwd.meta import codec
-from dwd.meta.core.apply import Envelope, RegisterSession, SetVersion
+from dwd.meta.core.apply import Envelope, RegisterSession
 from dwd.meta.core.control.commands import ControlCommand, CreateUser
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.outcome import decode_outcome, encode_outcome
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import PutObject, ShardCommand

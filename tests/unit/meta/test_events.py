@@ -14,7 +14,6 @@ from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, DeviceId, JobId, LayoutEpoch, NodeId
 from dwd.base.units import DAY_MS
 from dwd.meta.core.absences import AbsenceKind, Notice, announcement
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.events import read, table
@@ -24,6 +23,7 @@ from dwd.meta.core.control.job_rows import JobPlan, JobState, JobWish, arguments
 from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
 from dwd.meta.core.control.rows import DeviceState, Domain, Liveness, NodeAddresses, NodeStanding
 from dwd.meta.core.fencing import Fence
+from dwd.meta.core.migrations.commands import SetVersion
 from tests.twins.meta_group import Group
 from tests.twins.meta_nodes import add_node
 from tests.unit.meta.test_codec import sample

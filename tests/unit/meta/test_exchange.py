@@ -26,8 +26,9 @@ from dwd.base.units import MIB
 from dwd.meta.admission import check_proposal
 from dwd.meta.audit import Audit
 from dwd.meta.codec import decode_envelope, encode_envelope, encode_question
-from dwd.meta.core.apply import Envelope, SetVersion
+from dwd.meta.core.apply import Envelope
 from dwd.meta.core.control.commands import RemoveNode
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import DeleteObject, TrimTombstones
 from dwd.meta.core.shard.queries import HeadObject, ObjectAnswer

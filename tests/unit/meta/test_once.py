@@ -9,7 +9,7 @@ import pytest
 
 from dwd.base.errors import Busy, Conflict, DwError
 from dwd.meta.core import once
-from dwd.meta.core.apply import SetVersion
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.once import Once, receipt_of
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.receipt import Receipt

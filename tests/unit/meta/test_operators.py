@@ -19,13 +19,13 @@ from dwd.base.errors import (
     SafetyRefused,
 )
 from dwd.base.ids import CONTROL_GROUP
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control import operators
 from dwd.meta.core.control.commands import InitialiseCluster, SetSetting
 from dwd.meta.core.control.operator_commands import AddOperator, RenewOperator, RevokeOperator
 from dwd.meta.core.control.operators import FOUNDER, FOUNDER_SETTING, VERSION, founder_setting
 from dwd.meta.core.control.queries import ListOperators
 from dwd.meta.core.control.rows import OperatorRow, Role, ShardRange, Standing
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
 from tests.twins.meta_group import CLUSTER, EPOCH_MS, SHARD, Group
 

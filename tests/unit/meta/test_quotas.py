@@ -12,7 +12,6 @@ import pytest
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import Versioning
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control import quotas
 from dwd.meta.core.control.commands import (
     BeginDeleteBucket,
@@ -22,6 +21,7 @@ from dwd.meta.core.control.commands import (
     FinishDeleteBucket,
 )
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.once import Once
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ChosenPart, CompleteUpload, CopyInsideShard, CreateUpload, PutPart

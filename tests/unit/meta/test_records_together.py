@@ -9,10 +9,10 @@ import pytest
 
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control.events.commands import ListEvents, RecordEvent
 from dwd.meta.core.control.records import table
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, SetRecord, SetRecords
+from dwd.meta.core.migrations.commands import SetVersion
 from tests.twins.meta_group import Group
 
 EVENT = RecordEvent(kind="alert.firing", text="Something is wrong")

@@ -17,8 +17,8 @@ from dwd.base.errors import Conflict, NotFound, PermissionDenied, WrongShard
 from dwd.base.ids import BlockId, GroupId, LogIndex, RegionId, Stamp
 from dwd.base.versions import Versioning
 from dwd.meta import codec, foreign_blocks, scanning
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.once import ANSWERED, Once
 from dwd.meta.core.shard import cursors, queries
 from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor

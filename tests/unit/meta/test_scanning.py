@@ -13,8 +13,8 @@ import pytest
 from dwd.base.header_format import HeaderParts, join_headers
 from dwd.base.versions import Versioning
 from dwd.meta import scanning
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control.rows import shard_key
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import DeleteObject, PutObject
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, ListObjects, ListVersions
 from dwd.meta.core.shard.ranges import LAST

@@ -9,13 +9,13 @@ import pytest
 
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, NodeId
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control.commands import RemoveNode, SetNodeStanding
 from dwd.meta.core.control.events.commands import ListEvents
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, GetSettingsHistory, SettingEdit
+from dwd.meta.core.migrations.commands import SetVersion
 from tests.twins.meta_group import Group
 from tests.twins.meta_nodes import add_node
 

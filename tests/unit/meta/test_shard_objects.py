@@ -10,7 +10,7 @@ import pytest
 from dwd.base.blocks import Handoff
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, NotFound
 from dwd.base.ids import DeviceId, LayoutEpoch, LogIndex, Stamp, stamp_of
-from dwd.meta.core.apply import SetVersion
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.blocks import FIRST_NAMED_MS_MAX
 from dwd.meta.core.shard.commands import (
     AckGc,

@@ -11,7 +11,6 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control.tallies import table
 from dwd.meta.core.control.tallies.commands import (
     MINUTE,
@@ -25,6 +24,7 @@ from dwd.meta.core.control.tallies.commands import (
     TallySpan,
     TallySum,
 )
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST
 from tests.twins.meta_group import EPOCH_MS, Group
 

@@ -9,8 +9,10 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Conflict, Unavailable
-from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp
+from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, Stamp
 from dwd.meta.core.control.rows import SettingRow
+from dwd.meta.core.migrations.commands import GetLedger, Ledger, LedgerRow
+from dwd.meta.core.versions import AUTOMATIC, NEWEST
 from dwd.meta.workers.version import VersionWorker
 from dwd.runtime.worker import Progress
 from tests.twins.manual_clock import ManualClock
@@ -29,6 +31,9 @@ class Cluster:
         self.versions = {CONTROL_GROUP: 1, SHARD: 1, ELSEWHERE: 1}
         self.asked: list[tuple[GroupId, int]] = []
         self.failing: dict[GroupId, Exception] = {}
+        self.by = ""
+        self.lowered_to = 0
+        """What control says itself, where the copy here is behind."""
         me: Any = self
         self.worker = VersionWorker(host=me, client=me, clock=ManualClock(), newest=newest)
 
@@ -41,8 +46,13 @@ class Cluster:
     def version(self, group: GroupId) -> int:
         return self.versions[group]
 
-    async def set_version(self, group: GroupId, version: int, *, deadline: float) -> None:
+    async def read_group(self, group: GroupId, _query: GetLedger, *, deadline: float) -> Ledger:
+        row = LedgerRow(number=1, name="first", checksum="", by="ann", started_unix_ms=0)
+        return Ledger(version=self.lowered_to or self.versions[group], index=LogIndex(1), rows=(row,))
+
+    async def set_version(self, group: GroupId, version: int, *, deadline: float, by: str) -> None:
         assert deadline > 0
+        self.by = by
         self.asked.append((group, version))
         if group in self.failing:
             raise self.failing[group]
@@ -90,3 +100,36 @@ async def test_worker_rests_when_another_leader_raised_the_group() -> None:
     cluster = Cluster(2)
     cluster.failing = {group: Conflict("meta.version_active", "it is") for group in (CONTROL_GROUP, SHARD)}
     assert await cluster.worker.work() is Progress.IDLE
+
+
+def _all_upgraded() -> Cluster:
+    cluster = Cluster(NEWEST, NEWEST, newest=NEWEST)
+    cluster.versions = dict.fromkeys(cluster.versions, AUTOMATIC)
+    return cluster
+
+
+async def test_groups_stay_at_the_first_release_until_the_upgrade_is_finalised() -> None:
+    cluster = _all_upgraded()
+    assert await cluster.worker.work() is Progress.IDLE
+    assert cluster.asked == []
+
+
+async def test_groups_follow_control_in_the_name_of_whoever_finalised() -> None:
+    cluster = _all_upgraded()
+    cluster.versions[CONTROL_GROUP] = AUTOMATIC + 1
+    assert await cluster.worker.work() is Progress.BUSY
+    assert (cluster.asked, cluster.by) == ([(SHARD, AUTOMATIC + 1)], "ann")
+
+
+async def test_group_stays_down_when_the_copy_of_control_has_not_heard_of_a_rollback() -> None:
+    cluster = _all_upgraded()
+    cluster.versions[CONTROL_GROUP], cluster.lowered_to = AUTOMATIC + 1, AUTOMATIC
+    assert await cluster.worker.work() is Progress.IDLE
+    assert cluster.asked == []
+
+
+async def test_worker_tells_when_a_migration_fails() -> None:
+    cluster = Cluster(2)
+    cluster.failing[SHARD] = Conflict("migration.failed", "it does")
+    with pytest.raises(Conflict, match="it does"):
+        await cluster.worker.work()

@@ -9,8 +9,9 @@ import pytest
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, NotFound, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
-from dwd.meta.core.apply import Checkpoint, Command, SetVersion
+from dwd.meta.core.apply import Checkpoint, Command
 from dwd.meta.core.control.commands import CreateUser
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.tx import Tx
 from dwd.meta.core.versions import KNOWN, NEWEST, OLDEST, Versions
 from dwd.raft.core.types import Entry

@@ -13,7 +13,7 @@ from dwd.base.clock import Rng
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import Stamp
 from dwd.base.versions import CURRENT, LATEST, NULL_VERSION, Lock, LockMode, Versioning
-from dwd.meta.core.apply import SetVersion
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import (
     ChosenPart,

@@ -11,11 +11,11 @@ import pytest
 
 from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control.commands import BeginDeleteBucket, CreateBucket, CreateUser, SetNodeLiveness
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.read import deleting_buckets
 from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import (
     ChosenPart,
     CompleteUpload,

@@ -13,13 +13,13 @@ from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, Safety
 from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
 from dwd.fleet.rpc.certificates import Held
 from dwd.jobs.kinds import JobKind, JobPlan
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control import read
 from dwd.meta.core.control.authority_commands import AUTHORITIES_VERSION, DropAuthority, StageAuthority, SwitchAuthority
 from dwd.meta.core.control.commands import InitialiseCluster
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST
 from dwd.node.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
 from dwd.runtime.clock import SystemClock

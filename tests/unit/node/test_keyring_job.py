@@ -11,7 +11,6 @@ import pytest
 from dwd.base.errors import Busy, Conflict, Corrupt, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
 from dwd.jobs.kinds import JobKind
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control import keys, read, sealed
 from dwd.meta.core.control.commands import CreateAccessKey, CreateBucket, CreateUser, InitialiseCluster
 from dwd.meta.core.control.job_rows import JobRow
@@ -23,6 +22,7 @@ from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.remote_commands import SetRemote
 from dwd.meta.core.control.remote_rows import KeySource
 from dwd.meta.core.control.rows import BoxKind
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
 from dwd.node.keyring_job import RotateKind
 from dwd.runtime.clock import SystemClock

@@ -24,12 +24,12 @@ from dwd.fleet.remove import RemoveKind
 from dwd.healing.whereabouts import Remaining
 from dwd.jobs.book import JobBook
 from dwd.jobs.kinds import JobKind
-from dwd.meta.core.apply import SetVersion
 from dwd.meta.core.control.commands import AddDevice, ApplyLayout, UpdateNode
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses
 from dwd.meta.core.membership import wanted
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.node.control_topology import ControlTopology
 from dwd.placement.core.layout import Layout, encode_layout

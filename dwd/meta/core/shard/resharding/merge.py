@@ -8,6 +8,7 @@ from __future__ import annotations
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex
 from dwd.meta.core import sessions
+from dwd.meta.core.migrations import ledger
 from dwd.meta.core.shard import blocks, drain
 from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.commands import AckGc, Drain
@@ -44,7 +45,7 @@ COMBINED = {
 """Tables in which both may have a row of one primary key, and what is done then."""
 EMPTIED = ("closing", "trimming", "drains", "holds", "history", "vigils", "touches")
 """Tables that the child begins without rows in. A backup then takes a new base, and a restore has to begin again."""
-BY_HAND = ("bounds", "sessions", "answered", *merge_followers.TABLES)
+BY_HAND = ("bounds", "sessions", "answered", "migrations", *merge_followers.TABLES)
 """The rest. A test holds that these four name every table of a shard."""
 
 _NAMING_INLINE = ("objects", "versions", "displaced", "drafts")
@@ -91,6 +92,7 @@ def absorb(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
         tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table} WHERE TRUE ON CONFLICT DO {action}")
     for table in EMPTIED:
         tx.run(f"DELETE FROM main.{table}")
+    ledger.absorb(tx)
     tx.run("UPDATE main.bounds SET start = ?, end = ?", bounds)
     sessions.absorb(tx, list(tx.rows("SELECT session, used, lowest, results FROM other.sessions")))
     tx.run(_ANSWERS, tx.row("SELECT coalesce(max(number), 0) FROM main.answered") or ())

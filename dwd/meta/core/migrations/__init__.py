@@ -1,0 +1,1 @@
+"""Migrations of a group: how its rows get from one active version to the next, and back."""

@@ -1,0 +1,18 @@
+"""All migrations of groups, in their order. docs/design/upgrades-migrations.md says how to add one."""
+
+from __future__ import annotations
+
+from dwd.meta.core.migrations import commands, ledger
+from dwd.meta.core.migrations.migration import GROUP_SCOPES, Migration
+
+MIGRATIONS = (
+    Migration(
+        number=1,
+        name="ledger-of-migrations",
+        version=commands.VERSION,
+        scopes=GROUP_SCOPES,
+        forward=(ledger.TABLE,),
+        holds="NOT EXISTS (SELECT 1 FROM migrations)",
+        backward=("DROP TABLE migrations",),
+    ),
+)

@@ -1,0 +1,117 @@
+"""Commands and questions about migrations. Every kind of group has them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+
+from dwd.base.ids import LogIndex
+from dwd.meta.core.query import Query
+
+VERSION = 18
+"""From this version on groups keep a ledger, and their tables change by migrations alone."""
+BY_FOUNDING = "dwd init"
+"""Who has applied the migrations of a cluster that never had an earlier version."""
+BATCH_ROWS_MAX = 10_000
+FAILED = "migration.failed"
+UNVERIFIED = "migration.unverified"
+UNFINISHED = "migration.unfinished"
+IRREVERSIBLE = "migration.irreversible"
+VERSION_ACTIVE = "meta.version_active"
+
+
+class MigrationStage(IntEnum):
+    WALKING = 0
+    VERIFYING = 1
+    DONE = 2
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetVersion:
+    """The group's active version becomes this one: the present one plus one. A binary that does not know the version
+    stops here, and so does one whose migrations have another `checksum`.
+
+    Refused: Conflict VERSION_ACTIVE, UNFINISHED, FAILED, UNVERIFIED; InvalidArgument meta.version_skipped.
+    """
+
+    version: int
+    by: str = ""
+    """Who asked for it, for the ledger."""
+    checksum: str = ""
+    """The proposer's `Versions.checksum` of the version. Nothing is compared where it is empty."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LowerVersion:
+    """The group's active version becomes this one: the present one minus one.
+
+    Refused: Conflict VERSION_ACTIVE, UNFINISHED, IRREVERSIBLE, FAILED; InvalidArgument meta.version_skipped.
+    """
+
+    version: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MigrateRows:
+    """Takes a walk one batch further. It begins anew where it last went the other way. The receipt has the `count`
+    of rows that were walked, and says whether `more` is left.
+
+    Refused: Conflict UNFINISHED, FAILED, UNVERIFIED; NotFound; InvalidArgument; Busy while a shard trims.
+    """
+
+    number: int
+    limit: int
+    backward: bool = False
+
+
+MigrationCommand = LowerVersion | MigrateRows
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LedgerRow:
+    """A migration that a group has applied, or has begun to."""
+
+    number: int
+    name: str
+    checksum: str
+    by: str
+    started_unix_ms: int
+    duration_ms: int = 0
+    """From its first entry to its latest, by the clock of the log. A migration of one entry has 0."""
+    backward: bool = False
+    stage: MigrationStage = MigrationStage.DONE
+    rows: int = 0
+    """How many rows were walked in the present direction."""
+    cursor: str = ""
+    """The key of the last row that the present stage has passed."""
+
+    def is_done(self, *, backward: bool) -> bool:
+        return self.stage is MigrationStage.DONE and self.backward == backward
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ledger:
+    version: int
+    index: LogIndex
+    """Where in its log the group stood."""
+    rows: tuple[LedgerRow, ...]
+
+    def row(self, number: int) -> LedgerRow | None:
+        return next((row for row in self.rows if row.number == number), None)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetLedger(Query[Ledger]):
+    """Asks for the group's active version and its migrations, in their order."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RowCount:
+    rows: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CountRows(Query[RowCount]):
+    """Asks how many rows the tables have together. One that does not exist has none."""
+
+    tables: tuple[str, ...]

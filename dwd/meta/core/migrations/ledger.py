@@ -1,0 +1,80 @@
+"""The ledger: a row for each migration that a group has applied, with the cursor of one that is under way."""
+
+from __future__ import annotations
+
+from dataclasses import astuple
+
+from dwd.base.migrations import Scope
+from dwd.base.sql_text import identifier
+from dwd.meta.core.migrations.commands import VERSION, CountRows, GetLedger, Ledger, LedgerRow, MigrationStage, RowCount
+from dwd.meta.core.tx import Reader, Row, Tx, has_table, has_version
+
+TABLE = """
+CREATE TABLE migrations (
+    number INTEGER PRIMARY KEY,
+    name TEXT NOT NULL,
+    checksum TEXT NOT NULL,
+    asked_by TEXT NOT NULL,
+    started_unix_ms INTEGER NOT NULL,
+    duration_ms INTEGER NOT NULL,
+    backward INTEGER NOT NULL,         -- 1 once its way back has begun: triggers and commands write the old form then
+    stage INTEGER NOT NULL,            -- dwd.meta.core.migrations.commands.MigrationStage
+    walked INTEGER NOT NULL,           -- rows
+    cursor TEXT NOT NULL               -- dwd.meta.core.migrations.walking; empty at the beginning of a stage
+) STRICT
+"""
+_COMBINE = """
+UPDATE main.migrations AS ours SET (walked, backward, stage, cursor) = (
+    SELECT iif(alike, ours.walked + walked, 0), max(ours.backward, backward), iif(alike, ?1, ?2), ''
+    FROM (
+        SELECT *, stage = ?1 AND ours.stage = ?1 AND backward = ours.backward AS alike
+        FROM other.migrations WHERE number = ours.number))
+"""
+
+
+def scope_of(reader: Reader) -> Scope:
+    """Returns what kind of group the database belongs to."""
+    return Scope.SHARD if has_table(reader, "objects") else Scope.AUDIT if has_table(reader, "trail") else Scope.CONTROL
+
+
+def rows(reader: Reader) -> tuple[LedgerRow, ...]:
+    if not has_version(reader, VERSION):
+        return ()
+    return tuple(map(_decoded, reader.rows("SELECT * FROM migrations ORDER BY number")))
+
+
+def has_rows(reader: Reader, table: str) -> bool:
+    return reader.row(f"SELECT 1 FROM {identifier(table)}") is not None
+
+
+def keep(tx: Tx, row: LedgerRow) -> None:
+    tx.run("INSERT OR REPLACE INTO migrations VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", astuple(row))
+
+
+def absorb(tx: Tx) -> None:
+    """Two shards are merged, one attached as `other`. A walk that either has not finished begins anew."""
+    if has_version(tx, VERSION):
+        tx.run(_COMBINE, (MigrationStage.DONE, MigrationStage.WALKING))
+
+
+def answer(reader: Reader, query: GetLedger | CountRows) -> Ledger | RowCount:
+    if isinstance(query, GetLedger):
+        ((version, index),) = reader.rows("SELECT version, log_index FROM position")
+        return Ledger(version=version, index=index, rows=rows(reader))
+    present = [table for table in query.tables if has_table(reader, table)]
+    return RowCount(rows=sum(next(reader.rows(f"SELECT count(*) FROM {identifier(table)}"))[0] for table in present))
+
+
+def _decoded(row: Row) -> LedgerRow:
+    return LedgerRow(
+        number=row[0],
+        name=row[1],
+        checksum=row[2],
+        by=row[3],
+        started_unix_ms=row[4],
+        duration_ms=row[5],
+        backward=bool(row[6]),
+        stage=MigrationStage(row[7]),
+        rows=row[8],
+        cursor=row[9],
+    )

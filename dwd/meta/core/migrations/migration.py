@@ -1,0 +1,93 @@
+"""How a migration of groups is declared: as SQL alone, so that its checksum covers all that it does.
+
+The entry that raises a group's version runs `forward` of all migrations of that version. Their walks follow, in order.
+On the way back the walks come first. Then the entry that lowers the version runs every `backward`, the last one first.
+
+Hazard: a statement may depend on the group's rows alone. It must not ask for the time, or draw lots.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from typing import LiteralString
+
+from dwd.base.errors import InvariantViolation
+from dwd.base.migrations import Description, Kind, Scope, checksum_of
+
+GROUP_SCOPES = (Scope.CONTROL, Scope.SHARD, Scope.AUDIT)
+ROWS = "{rows}"
+
+_TOKEN = re.compile(r"""--[^\n]*|'[^']*'|"[^"]*"|\w+|\S""", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Walk:
+    """Goes over a table in the order of its primary key, a batch with each entry. A second pass verifies every row.
+
+    Clients write meanwhile, also behind the cursor. What they write has to be `done` already: by a trigger, or by
+    commands that branch on the active version.
+    """
+
+    table: LiteralString
+    key: tuple[LiteralString, ...]
+    """The columns of the primary key."""
+    change: LiteralString
+    """A statement. ROWS stands once in it, for the condition that a row is in the batch and not yet done."""
+    done: LiteralString
+    """The condition that a row of the table needs no change."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Migration:
+    """Raises InvariantViolation where the declaration contradicts itself."""
+
+    number: int
+    name: str
+    version: int
+    scopes: tuple[Scope, ...]
+    forward: tuple[LiteralString, ...] = ()
+    holds: LiteralString = "TRUE"
+    """The condition that `forward` did what it should."""
+    rewrites: tuple[LiteralString, ...] = ()
+    """The tables whose rows or columns `forward` changes. The group does nothing else for as long as that takes."""
+    walk: Walk | None = None
+    walk_back: Walk | None = None
+    """It restores what `walk` changed in place. Where `backward` drops all that `walk` made, none is needed."""
+    backward: tuple[LiteralString, ...] = ()
+    irreversible: str = ""
+    description: Description = field(init=False)
+
+    def __post_init__(self) -> None:
+        walks = [walk for walk in (self.walk, self.walk_back) if walk is not None]
+        if bool(self.irreversible) == bool(self.backward or self.walk_back):
+            raise InvariantViolation(f"migration {self.number} needs a way back, or the reason why it has none")
+        if not self.scopes or not set(self.scopes) <= set(GROUP_SCOPES):
+            raise InvariantViolation(f"migration {self.number} has to name kinds of groups")
+        if (self.walk_back and not self.walk) or any(walk.change.count(ROWS) != 1 or not walk.key for walk in walks):
+            raise InvariantViolation(f"a walk of migration {self.number} lacks its key, its forward or {ROWS}")
+        statements = [list(map(_tokens, part)) for part in (self.forward, (self.holds,), self.backward)]
+        walked = [(walk.table, walk.key, _tokens(walk.change), _tokens(walk.done)) for walk in walks]
+        description = Description(
+            number=self.number,
+            name=self.name,
+            kind=Kind.ONLINE if self.walk else Kind.COMMAND,
+            scopes=self.scopes,
+            version=self.version,
+            checksum=checksum_of(self.number, self.name, self.version, self.scopes, statements, walked),
+            irreversible=self.irreversible,
+        )
+        object.__setattr__(self, "description", description)
+
+    @property
+    def tables(self) -> tuple[str, ...]:
+        """The tables whose sizes decide how long it takes."""
+        return (*self.rewrites, *((self.walk.table,) if self.walk else ()))
+
+    def walk_of(self, *, backward: bool) -> Walk | None:
+        return self.walk_back if backward else self.walk
+
+
+def _tokens(statement: str) -> list[str]:
+    """Leaves out comments and layout, which may change without changing the checksum."""
+    return [token for token in _TOKEN.findall(statement) if not token.startswith("--")]
