@@ -47,7 +47,7 @@ class Draft:
         self._vfs = vfs
 
     def write(self, migration: Description, way: Way, to_format: int) -> int:
-        """Makes a verified draft of the format asked for, and returns how many rows its batches went over."""
+        """Makes a verified draft of the format asked for, and returns how many rows its batches changed."""
         with _translated(f"applying {migration} to {self._store}"):
             origin = f"{migration.checksum} {to_format} {self._settle()}"
             if not self._is_of(origin):
@@ -120,7 +120,8 @@ def _batch(draft: apsw.Connection, batches: Batches) -> bool:
         keys: list[Any] = draft.execute(batches.keys, (after, BATCH_ROWS)).fetchall()
         if keys:
             draft.execute(batches.change, (after, keys[-1][0]))
-            draft.execute("UPDATE migrating SET after = ?, done = done + ?", (keys[-1][0], len(keys)))
+            changed = draft.changes()
+            draft.execute("UPDATE migrating SET after = ?, done = done + ?", (keys[-1][0], changed))
     return bool(keys)
 
 

@@ -64,7 +64,10 @@ class Migrator:
         """Moves the stores toward `version`, in one direction only. The caller holds the claim on the data."""
         runs = [run for store in stores for run in self._migrate(store, version, direction, self.ledger)]
         if direction is Direction.BACKWARD:
-            # A crash leaves rows of what never took effect or was taken back. So does a device that is gone.
+            # A crash leaves drafts, and rows of what never took effect. A device that is gone leaves rows too.
+            for store in (store for store in stores if self.catalogue.of(store.scope)):
+                with suppress(DwError):
+                    Draft(store.path, self.files, self.vfs).discard()
             failed = {str(run.target) for run in runs if run.error}
             for row in self.ledger.rows():
                 if row.version > version and row.scope != Scope.CONFIGURATION and row.target not in failed:

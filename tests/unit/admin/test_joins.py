@@ -16,6 +16,7 @@ from dwd.admin.newcomer import Newcomer
 from dwd.admin.rpc.joining import ask_to_join
 from dwd.base.errors import AlreadyExists, InvalidArgument, PermissionDenied, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.releases import THIS_SERIES
 from dwd.meta.core.control.commands import AddNode, SetNodeLiveness
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses
 from dwd.meta.core.versions import NEWEST, OLDEST
@@ -129,6 +130,11 @@ async def test_daemon_that_knows_no_version_of_a_group_is_refused_before_its_tok
             await ask_to_join(token, Machine(7, "seven", version=older).newcomer)
         assert caught.value.code == "join.version_older"
     _ = await ask_to_join(token, Machine(8, "eight").newcomer)
+
+
+async def test_daemon_of_a_later_series_is_refused_when_the_cluster_is_not_finalised(cluster: Cluster) -> None:
+    with pytest.raises(VersionRefused, match=r"release\.skipped"):
+        await ask_to_join(await cluster.token(), Machine(7, "seven", version=THIS_SERIES.version + 1).newcomer)
 
 
 async def test_same_node_is_let_in_again_with_its_token_and_no_other_is(cluster: Cluster) -> None:

@@ -1,0 +1,218 @@
+"""This tree on the data of every release: `dwd about`, `dwd trial` and `dwd migrate`, and the window of a binary."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from typer.testing import CliRunner
+
+from dwd.base import releases
+from dwd.base.errors import DwError, VersionRefused
+from dwd.base.ids import ClusterId, NodeId, parse_hex_id
+from dwd.base.migrations import Scope
+from dwd.base.releases import SERIES, THIS, THIS_SERIES, Series
+from dwd.config.load import load
+from dwd.devices.volumes import index
+from dwd.meta.core.since import too_early
+from dwd.node.cli import app
+from dwd.node.data_marker import read_marker, write_marker
+from dwd.node.formats import FORMATS, MIGRATIONS
+from dwd.node.paths import claim_data, paths_of
+from dwd.observability.history import archive
+from dwd.runtime.clock import SystemClock
+from dwd.runtime.os_files import OsFiles
+from dwd.upgrade.offline.catalogue import OFFLINE
+from dwd.upgrade.offline.declared import Catalogue
+from tests.golden.nodes import RELEASES, unpack
+from tests.unit.upgrade.offline.samples import ENDS, NOW, dump, run
+
+FIRST = SERIES[0]
+RELEASED_CHECKSUMS = {1001: "460dd366769eb2748f318f4ac5bc9943eefc742fec5c39ea40f2bb2f2ea985d9"}
+"""A migration that is here has been given to somebody. Never change its line."""
+
+
+class Golden:
+    """A released node's directories, with a settings file of that time."""
+
+    def __init__(self, root: Path) -> None:
+        self.root, self.config = root, root / "dwd.toml"
+        self.config.write_text(
+            f'[node]\nname = "a"\ndata_dir = "{root}/data"\nidentity_dir = "{root}/identity"\n'
+            '[listen]\ngrpc = "127.0.0.1:0"\ns3 = "127.0.0.1:0"\nadmin = "127.0.0.1:0"\n'
+            "[sql]  # for Grafana\nidle_minutes = 5\n"
+        )
+        self.paths = paths_of(load(self.config, {}))
+        self.index = root / "data" / "devices" / "d0" / "index.sqlite"
+        self.marker = read_marker(OsFiles(), self.paths.owner)
+
+    def dwd(self, *arguments: str, code: int = 0) -> Any:
+        ran = CliRunner().invoke(app, [*arguments, "--config", str(self.config), "--json"], catch_exceptions=False)
+        assert ran.exit_code == code, ran.output
+        return json.loads(ran.stdout)
+
+    def reach(self, version: int) -> None:
+        write_marker(OsFiles(), self.paths.owner, cluster=self.marker.cluster, node=self.marker.node, version=version)
+
+    def claim(self) -> Any:
+        node = NodeId(parse_hex_id(self.marker.node))
+        return claim_data(OsFiles(), self.paths, cluster=ClusterId(self.marker.cluster), node=node)
+
+    def contents(self) -> dict[Path, bytes]:
+        """SQLite's shared memory is no content, and neither is an empty file."""
+        files = (path for path in self.root.rglob("*") if path.is_file() and not path.name.endswith("-shm"))
+        return {path: content for path in files if (content := path.read_bytes())}
+
+    def lose_power(self) -> None:
+        """The databases fall back to their last checkpoint, and only the Raft log has the rest."""
+        for path in self.paths.groups.rglob("state.db-*"):
+            path.unlink()
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def unpacked(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, int]:
+    root = tmp_path_factory.mktemp("golden")
+    return root, unpack(request.param, root)["unix_ms"]
+
+
+@pytest.fixture
+def golden(unpacked: tuple[Path, int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Golden:
+    monkeypatch.setattr(SystemClock, "unix_ms", lambda _clock: unpacked[1])
+    monkeypatch.setattr("dwd.observability.logs.configure", lambda **_: None)
+    monkeypatch.setattr("gc.freeze", lambda: None)
+    return Golden(Path(shutil.copytree(unpacked[0], tmp_path / "node")))
+
+
+def unknown_command(_encoded: bytes) -> None:
+    raise VersionRefused("meta.unknown_kind", "a command this daemon does not know")
+
+
+def with_ends(monkeypatch: pytest.MonkeyPatch, **changes: Any) -> None:
+    """Makes this a binary that brings a new format of the index."""
+    monkeypatch.setattr(
+        "dwd.node.offline.OFFLINE", Catalogue((*OFFLINE.migrations, replace(ENDS, version=NOW, **changes)))
+    )
+
+
+def test_about_tells_the_series_and_every_format(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gc.freeze", lambda: None)
+    told = json.loads(CliRunner().invoke(app, ["about", "--json"]).stdout)
+    assert Series(name=told["series"], follows=told["follows"], version=told["version"]) == THIS_SERIES
+    assert (told["release"], len(told["formats"]), len(told["migrations"])) == (
+        str(THIS),
+        len(FORMATS),
+        len(MIGRATIONS),
+    )
+
+
+def test_released_migrations_are_as_they_were_and_lead_to_formats_that_are_read() -> None:
+    assert {one.number: one.checksum for one in OFFLINE.descriptions} == RELEASED_CHECKSUMS
+    for scope, formats in ((Scope.DEVICE_INDEX, index.FORMATS), (Scope.ARCHIVE, archive.FORMATS)):
+        assert formats[1:] == tuple(one.format for one in OFFLINE.of(scope))
+
+
+def test_trial_opens_everything_and_changes_nothing_when_a_release_left_it(golden: Golden) -> None:
+    golden.lose_power()
+    before = golden.contents()
+    verdict = golden.dwd("trial")
+    assert (verdict["faults"], verdict["notes"]) == ([], [])
+    assert (verdict["tried"]["groups"], verdict["tried"]["devices"]) == (3, 1)
+    assert verdict["tried"]["entries"] >= 4
+    assert verdict["tried"]["fragments"] >= 2
+    assert golden.contents() == before
+
+
+@pytest.mark.parametrize(
+    ("target", "value", "said"),
+    [
+        ("dwd.journal.segments.FORMAT_VERSION", 0, "the log: segment 1 has format 1"),
+        ("dwd.meta.store.database.SCHEMA_VERSION", 0, "group 0: the database has schema 1"),
+        ("dwd.meta.codec._commands.parse", unknown_command, "group 1: a command this daemon does not know"),
+        ("dwd.devices.marker.FORMAT", 0, "d0 has format 1"),
+        ("dwd.devices.volumes.fragment.FORMAT", 0, "fragment of version 1"),
+    ],
+)
+def test_trial_names_the_fault_when_this_binary_lacks_a_format(
+    golden: Golden, monkeypatch: pytest.MonkeyPatch, target: str, value: object, said: str
+) -> None:
+    golden.lose_power()
+    monkeypatch.setattr(target, value)
+    assert any(said in fault["message"] for fault in golden.dwd("trial", code=2)["faults"])
+
+
+def test_trial_says_what_it_left_out_when_the_data_is_too_large(
+    golden: Golden, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.upgrade.offline.images.COPY_BYTES_MAX", 0)
+    monkeypatch.setattr("dwd.upgrade.offline.images._FICLONE", 0)
+    assert sum("was not tried in full" in note for note in golden.dwd("trial")["notes"]) == 5
+    monkeypatch.setattr("dwd.meta.store.database.SCHEMA_VERSION", 0)
+    assert len(golden.dwd("trial", code=2)["faults"]) == 3
+
+
+def test_trial_finds_a_migration_that_would_fail_after_finalising(
+    golden: Golden, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with_ends(monkeypatch, forward=replace(ENDS.forward, batches=None))
+    (fault,) = golden.dwd("trial", code=2)["faults"]
+    assert "fail its verification" in fault["message"]
+
+
+def test_migrate_follows_the_active_version_both_ways(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
+    with_ends(monkeypatch)
+    golden.config.chmod(0o640)
+    text, rows = golden.config.read_text(), dump(golden.index)
+    assert [one["path"] for one in golden.dwd("check-config")["warnings"]] == ["sql"]
+    assert [one["migration"]["number"] for one in golden.dwd("migrate", "--dry-run")["runs"]] == [1001, ENDS.number]
+    assert (golden.dwd("migrate")["runs"], golden.config.read_text(), dump(golden.index)) == ([], text, rows)
+    golden.reach(NOW)
+    daemon = golden.claim()
+    done = golden.dwd("migrate")
+    daemon.release()
+    assert ([row["number"] for row in done["applied"]], "the daemon runs" in done["notes"][0]) == ([1001], True)
+    assert [row["number"] for row in golden.dwd("migrate")["applied"]] == [1001, ENDS.number]
+    assert golden.config.read_text() == text.replace("[sql]", "[postgres]")
+    assert (golden.config.stat().st_mode & 0o777, run(golden.index, "PRAGMA user_version")) == (0o640, [(3,)])
+    assert [fault["path"] for fault in golden.dwd("check-config", code=2)["faults"]] == ["node.data_dir"]
+    golden.reach(FIRST.version)
+    assert (golden.dwd("migrate")["applied"], golden.config.read_text(), dump(golden.index)) == ([], text, rows)
+
+
+def test_marker_has_the_first_format_only_while_the_first_series_can_run(golden: Golden) -> None:
+    golden.reach(NOW)
+    assert json.loads(golden.paths.owner.read_text())["format"] == f"2 (finalised at dwd {THIS_SERIES.name})"
+    golden.claim().release()
+    golden.reach(FIRST.version)
+    assert json.loads(golden.paths.owner.read_text())["format"] == 1
+
+
+def test_data_is_refused_when_it_is_finalised_at_a_later_series(golden: Golden) -> None:
+    later = json.loads(golden.paths.owner.read_text()) | {"format": "2 (later)", "version": NOW + 1, "series": "9.0"}
+    golden.paths.owner.write_text(json.dumps(later))
+    for attempt in (golden.claim, lambda: golden.dwd("migrate")):
+        with pytest.raises(VersionRefused, match=r"is finalised at dwd 9\.0 .*release\.finalized"):
+            attempt()
+    for command in ("trial", "check-config"):
+        (fault,) = golden.dwd(command, code=2)["faults"]
+        assert "run dwd 9.0" in fault["hint"]
+
+
+def test_data_is_refused_when_a_series_would_be_skipped(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
+    following = Series(name="9.0", follows=THIS_SERIES.name, version=NOW + 1)
+    monkeypatch.setattr(releases, "SERIES", (*SERIES, following))
+    monkeypatch.setattr(releases, "THIS_SERIES", following)
+    monkeypatch.setattr(releases, "PREVIOUS_SERIES", THIS_SERIES)
+    with pytest.raises(DwError, match=r"is finalised at dwd 1\.0 .*release\.skipped") as caught:
+        golden.claim()
+    assert "upgrade to 1.1, and run `dwctl upgrade finalize`" in caught.value.hint
+    golden.reach(NOW)
+    golden.claim().release()
+
+
+def test_gate_says_how_it_opens_when_a_feature_is_used_too_early() -> None:
+    assert too_early("that", NOW).hint.endswith(f"dwd {THIS_SERIES.name}, then run `dwctl upgrade finalize`")
+    assert "by itself" in too_early("that", FIRST.version).hint
