@@ -196,14 +196,16 @@ def run(
     with importing():
         from dwd.base.releases import Release
         from dwd.config.load import load_leniently
-        from dwd.node.supervision import supervise
+        from dwd.node.supervision import configure_log, supervise
         from dwd.runtime.clock import SystemClock
         from dwd.runtime.notify import notifier_from
         from dwd.slots.shelf import Shelf
         from dwd.slots.supervisor import Patience
 
+    settings = load_leniently(config, os.environ)
+    configure_log(settings)
     supervising = supervise(
-        load_leniently(config, os.environ),
+        settings,
         config,
         Shelf(slots),
         initial=Release.parse(initial) if initial else None,

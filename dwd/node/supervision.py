@@ -42,6 +42,12 @@ RELOAD_SECONDS = 2.0
 _log = structlog.get_logger("dwd.slots")
 
 
+def configure_log(settings: Settings) -> None:
+    """The supervisor writes to the same stream as its daemon, so it uses the same format."""
+    wanted = settings.telemetry.log_format
+    logs.configure(node=settings.node.name, as_json=None if wanted is LogFormat.AUTO else wanted is LogFormat.JSON)
+
+
 async def supervise(
     settings: Settings,
     config: Path | None,
@@ -53,8 +59,6 @@ async def supervise(
     clock: Clock,
 ) -> None:
     """Runs until SIGTERM or SIGINT. Raises DwError where it cannot begin."""
-    wanted = settings.telemetry.log_format
-    logs.configure(node=settings.node.name, as_json=None if wanted is LogFormat.AUTO else wanted is LogFormat.JSON)
     paths, address = paths_of(settings), supervisor_address(_grpc_address(settings))
     identity = identities.load(paths.identity, clock=clock, although_expired=True)
     link = ActiveLink(paths.slot, shelf)

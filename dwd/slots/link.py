@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from dwd.base.errors import Conflict, Corrupt, InvalidArgument
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied
 from dwd.base.json_form import from_json, to_json
 from dwd.base.releases import Release
 from dwd.runtime.os_files import OsFiles
@@ -34,12 +34,15 @@ class ActiveLink:
     def read(self) -> Tenure | None:
         """Returns None before the first activation. A damaged tenure counts as a settled one.
 
-        Raises Corrupt for a link that names no release, StorageFailed.
+        Raises Corrupt for a link that names no release, PermissionDenied, StorageFailed.
         """
         try:
             release = str(Release.parse(self._link.readlink().name))
         except FileNotFoundError:
             return None
+        except PermissionError as error:
+            hint = "run it as root or as the daemon's user"
+            raise PermissionDenied("slot.not_owner", f"cannot read {self._link}", hint=hint) from error
         except OSError as error:
             raise translated(error, f"reading {self._link}") from error
         except InvalidArgument as error:

@@ -90,10 +90,12 @@ class DaemonProcess:
 
     async def stop(self, grace_seconds: float) -> bool:
         """Ends it, by force after `grace_seconds`. Returns whether it ended in time. It may be called again."""
-        in_time = self._asked_to_end = True
-        try:
-            self._signal(signal.SIGTERM if grace_seconds else signal.SIGKILL)
+        if not self._asked_to_end:
+            self._asked_to_end = True
+            self._signal(signal.SIGTERM)
             self._signal(signal.SIGCONT)
+        in_time = True
+        try:
             await asyncio.wait_for(self.ended(), grace_seconds)
         except TimeoutError:
             in_time = False

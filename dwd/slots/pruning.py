@@ -38,7 +38,7 @@ def prune(shelf: Shelf, tenure: Tenure | None) -> list[Release]:
     oldest_kept, removed = way_back(tenure) or Release.parse(tenure.release), []
     for release in shelf.releases():
         if release < oldest_kept:
-            with suppress(SafetyRefused):  # the supervisor still runs from it
+            with suppress(SafetyRefused):  # the supervisor runs from it, or another slot borrows from it
                 shelf.remove(release)
                 removed.append(release)
     return removed

@@ -111,6 +111,7 @@ class Shelf:
         """Removes a slot, or only the link to an adopted one. Raises NotFound, SafetyRefused while it is in use."""
         with self.changing(), ExitStack() as held:
             slot = self.slot(release)
+            self._require_no_borrower(slot)
             try:
                 held.enter_context(locked(slot.path, fcntl.LOCK_EX))
             except BlockingIOError as error:
@@ -120,6 +121,13 @@ class Shelf:
             slot.path.rename(self.root / f".old-{release}")
             OsFiles().sync_directory(self.root)
             self.sweep(".old-*")
+
+    def _require_no_borrower(self, lender: Slot) -> None:
+        for other in self.releases():
+            origin = self.place(other).origin()
+            if origin is not None and Path(origin.libraries).is_relative_to(self.root.resolve() / lender.path.name):
+                hint = f"remove {other} first"
+                raise SafetyRefused("slot.in_use", f"{other} borrows the libraries of {lender.release}", hint=hint)
 
     def sweep(self, pattern: str) -> None:
         """Deletes what unfinished changes left. Call it inside `changing`."""

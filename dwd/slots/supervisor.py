@@ -185,8 +185,8 @@ class Supervisor:
         self._note(tenures.crashed(self._tenure, how))
 
     def _judge_start(self, daemon: DaemonProcess) -> float | None:
-        """Only a new release has a deadline. Any other may wait for its cluster for as long as that is away."""
-        if self._tenure.standing is not Standing.PROBATION:
+        """Only a new release has a deadline. One that was ready before waits for its cluster, which may be away."""
+        if self._tenure.standing is not Standing.PROBATION or self._tenure.was_ready:
             return math.inf
         if self._clock.monotonic() < (due := daemon.began_at + self._patience.ready_seconds):
             return due

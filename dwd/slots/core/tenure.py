@@ -35,6 +35,7 @@ class Tenure:
     previous: str = ""
     """The release that was active before. It is empty for the first."""
     standing: Standing = Standing.SETTLED
+    was_ready: bool = False
     strikes: int = 0
     """How often this release crashed before it settled."""
     crashes: int = 0
@@ -66,7 +67,7 @@ def crashed(tenure: Tenure, how: str) -> Tenure:
 def given_up(tenure: Tenure, why: str) -> Tenure:
     """Returns to the release before, unless this one has settled. `why` is a sentence without its subject."""
     reason = f"{tenure.release} {why}"
-    back = replace(tenure, release=tenure.previous, previous=tenure.release, strikes=0)
+    back = replace(tenure, release=tenure.previous, previous=tenure.release, was_ready=False, strikes=0)
     match tenure.standing:
         case Standing.PROBATION:
             return replace(back, standing=Standing.RETURNED, went_back=reason)
@@ -81,8 +82,8 @@ def given_up(tenure: Tenure, why: str) -> Tenure:
 def served(tenure: Tenure, seconds: float, *, probation_seconds: float) -> Tenure:
     """Judges a release whose daemon became ready `seconds` ago."""
     if tenure.standing is Standing.PROBATION and seconds < probation_seconds:
-        return tenure
-    return replace(tenure, standing=Standing.SETTLED, strikes=0)
+        return replace(tenure, was_ready=True)
+    return replace(tenure, standing=Standing.SETTLED, was_ready=True, strikes=0)
 
 
 def longer_pause(seconds: float) -> float:
