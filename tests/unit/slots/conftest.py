@@ -1,0 +1,63 @@
+"""A shelf whose slots hold scripted daemons."""
+
+from __future__ import annotations
+
+import json
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from dwd.base.releases import Release
+from dwd.slots.link import ActiveLink
+from dwd.slots.shelf import Shelf
+
+OLD, NEW, NEXT = Release(1, 0, 0), Release(1, 1, 0), Release(2, 0, 0)
+SCRIPT = Path(__file__).parents[2] / "twins" / "scripted_daemon.py"
+
+
+@dataclass
+class Machine:
+    shelf: Shelf
+    link: ActiveLink
+    identity: Path
+
+    def add(self, release: Release) -> None:
+        slot = self.shelf.place(release)
+        slot.python.parent.mkdir(parents=True)
+        slot.python.write_text(f'#!/bin/sh\nexec {sys.executable} -IS {SCRIPT} {slot.path} "$@"\n')
+        slot.python.chmod(0o755)
+        self.behave(release, "well")
+        self.answer(release, "check-config", {"faults": []})
+        if release != OLD:
+            self.answer(release, "about", {"series": release.series, "follows": "1.1", "version": 19})
+            self.answer(release, "trial", {"faults": []})
+
+    def behave(self, release: Release, behaviour: str) -> None:
+        scratch = self.shelf.root / "behaviour"
+        scratch.write_text(behaviour)
+        scratch.replace(self.shelf.place(release).path / "behaviour")
+
+    def answer(self, release: Release, command: str, document: object) -> None:
+        (self.shelf.place(release).path / f"{command}.json").write_text(json.dumps(document))
+
+    def steps(self) -> list[str]:
+        return [line.rpartition(" ")[0] for line in self._journal()]
+
+    def pid(self) -> int:
+        """Returns the process that was last told to go."""
+        return int([line for line in self._journal() if " went " in line][-1].split()[2])
+
+    def _journal(self) -> list[str]:
+        journal = self.shelf.root / "journal"
+        return journal.read_text().splitlines() if journal.exists() else []
+
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Machine:
+    shelf = Shelf(tmp_path / "slots")
+    made = Machine(shelf, ActiveLink(tmp_path / "identity" / "slot", shelf), tmp_path / "identity")
+    made.add(OLD)
+    made.add(NEW)
+    return made
