@@ -57,6 +57,7 @@ from dwd.survival.assessor import Assessor
 from dwd.survival.autopilot import Autopilot
 from dwd.survival.maintenance import Maintenance
 from dwd.transfer.depots import RemoteDepots
+from dwd.upgrade.desk import UpgradeDesk
 
 PEER_SECONDS = 2.0
 """How long one node may take to tell another what it knows."""
@@ -209,6 +210,7 @@ class AdminContext:
     shards: ShardParts
     survival: SurvivalParts
     jobs: JobBook
+    upgrades: UpgradeDesk
     alerts: AlertDesk
     history: ClusterHistory
     """The metrics that all nodes have recorded."""

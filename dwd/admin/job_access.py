@@ -45,6 +45,8 @@ JOBS: Mapping[str, frozenset[Role]] = {
     "shard.merge": RUNNING,
     "shard.move": RUNNING,
     "shard.split": RUNNING,
+    "upgrade.roll": RUNNING,
+    "upgrade.rollback": RUNNING,
 }
 """Who may start, pause, resume and cancel jobs of each kind. One that only reads is for backups too."""
 

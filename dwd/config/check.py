@@ -34,6 +34,7 @@ def check(settings: Settings, *, clock: Clock, own_ports: Container[int] = ()) -
         *_directories(settings),
         *_identity(settings, clock),
         *_certificates(settings, clock),
+        *_hook(settings.upgrade.hook),
         *_listeners(settings, own_ports),
     ]
 
@@ -50,6 +51,11 @@ def _fips(settings: Settings) -> Iterator[Fault]:
             require_fips(OpenSsl())
         except DwError as error:
             yield Fault(path="crypto.fips", message=error.message, hint=error.hint)
+
+
+def _hook(program: Path | None) -> Iterator[Fault]:
+    if program is not None and not (os.access(program, os.X_OK) and program.is_file()):
+        yield Fault(path="upgrade.hook", message=f"{program} is no program that this user may run")
 
 
 def _directories(settings: Settings) -> Iterator[Fault]:

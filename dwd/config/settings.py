@@ -30,6 +30,7 @@ from dwd.config.sections import (
     Tls,
 )
 from dwd.config.stop_section import Stop
+from dwd.config.upgrade_section import Upgrade
 from dwd.config.values import Address
 
 DEVICES_MAX = 64
@@ -59,6 +60,7 @@ class Settings(Section):
     advisories: Advisories = Field(default_factory=Advisories)
     limits: Limits = Field(default_factory=Limits)
     stop: Stop = Field(default_factory=Stop)
+    upgrade: Upgrade = Field(default_factory=Upgrade)
 
     @property
     def devices(self) -> tuple[Device, ...]:

@@ -12,7 +12,7 @@ import structlog
 
 from dwd.addresses.finder import Finder
 from dwd.admin.context import SurvivalParts
-from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.ids import NodeId
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
@@ -51,6 +51,7 @@ from dwd.node.depots import depots_on, open_remotes
 from dwd.node.dr.assembly import dr_parts, dr_workers
 from dwd.node.dr.restore import restore_workers
 from dwd.node.essentials import Essentials
+from dwd.node.finder import finder_of
 from dwd.node.healing import follow_pace, open_healing, scrub_days, scrub_worker
 from dwd.node.job_parts import job_parts
 from dwd.node.jobs import NodeJobs
@@ -65,8 +66,9 @@ from dwd.node.renewal import certificate_worker
 from dwd.node.sharding import shard_parts, shard_workers
 from dwd.node.storage import Storage
 from dwd.node.survival import survival_parts
+from dwd.node.upgrades import NodeUpgrades
 from dwd.objects.service import ObjectService
-from dwd.raft.host.host import Host
+from dwd.observability.history.query import MetricHistory
 from dwd.raft.rpc.admin_client import create_replica, drop_replica
 from dwd.raft.rpc.clocks import GrpcClocks
 from dwd.runtime.allocator import TrimWorker
@@ -112,10 +114,6 @@ PACES = {
 a group's risk. Repair is paced by the devices (dwd.devices.pacing)."""
 
 
-LEADER_SILENCE_SECONDS = 3.0
-"""A leader of control that was not heard for so long may be elsewhere, or this node unknown to it."""
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Background:
     """`start` sets the workers to work, once the node knows its addresses."""
@@ -139,6 +137,7 @@ class Background:
     shards: ShardParts
     jobs: NodeJobs
     survival: SurvivalParts
+    upgrades: NodeUpgrades
     tasks: Tasks
     workers: WorkerRunner
     finder: Finder
@@ -146,7 +145,7 @@ class Background:
     @classmethod
     @asynccontextmanager
     async def open(
-        cls, essentials: Essentials, network: Network, storage: Storage, metadata: Metadata
+        cls, essentials: Essentials, network: Network, storage: Storage, metadata: Metadata, history: MetricHistory
     ) -> AsyncIterator[Background]:
         """Register the fragment service; nothing works yet."""
         async with AsyncExitStack() as stack:
@@ -172,7 +171,9 @@ class Background:
             places = Places(objects=objects, remotes=remotes, clock=essentials.clock)
             dr = dr_parts(essentials, context, remotes, lambda: jobs.book)
             shards = shard_parts(essentials, network, metadata, lambda: jobs.book)
-            parts = job_parts(essentials, network, metadata, topology, store, router, places, regions.parts, dr, shards)
+            parts = job_parts(
+                essentials, network, metadata, topology, store, router, places, regions.parts, dr, shards, history
+            )
             jobs: NodeJobs = await stack.enter_async_context(NodeJobs.open(essentials, parts))
             yield cls(
                 essentials=essentials,
@@ -194,9 +195,10 @@ class Background:
                 shards=shards,
                 jobs=jobs,
                 survival=survival_parts(essentials, metadata, parts.failover, jobs.book),
+                upgrades=parts.upgrades,
                 tasks=tasks,
                 workers=workers,
-                finder=_finder(essentials, network, metadata.host),
+                finder=finder_of(essentials, network, metadata.host),
             )
 
     def start(self, addresses: NodeAddresses) -> None:
@@ -224,7 +226,8 @@ class Background:
             follow_pace(view, self.storage, self.essentials.identity.node_id)
             for name in WOKEN_BY_CONTROL:
                 view.watch(lambda name=name: self.workers.wake(name))  # type: ignore[misc]
-            view.watch(lambda: self.workers.wake(JobRunner.name), frozenset({Part.JOBS}))
+            for name in (JobRunner.name, self.upgrades.tending.name):
+                view.watch(partial(self.workers.wake, name), frozenset({Part.JOBS}))
 
         unwatch = view.watch(begin)
         begin()
@@ -304,6 +307,7 @@ class Background:
             self.metadata.trail_parts.founder,
             self.metadata.trail_parts.rooting,
             self.jobs.runner,
+            self.upgrades.tending,
             FenceSweeper(meta=meta, clock=essentials.clock),
             ScanWorker(host=self.metadata.host, audit=self.metadata.audit),
             CheckpointWorker(
@@ -385,12 +389,3 @@ def _block_reports(
         topology=topology,
         clock=essentials.clock,
     )
-
-
-def _finder(essentials: Essentials, network: Network, host: Host) -> Finder:
-    def has_leader() -> bool:
-        leader = host.leader_node(CONTROL_GROUP)
-        return leader != 0 and host.last_contact(leader) <= LEADER_SILENCE_SECONDS
-
-    seeds = map(str, essentials.settings.cluster.seeds)
-    return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=has_leader)

@@ -81,7 +81,9 @@ class Daemon:
         audit_recovery(essentials.files, essentials.paths, essentials.identity.credential, metadata.trail)
         history = await stack.enter_async_context(NodeHistory.open(essentials, network, metadata))
         collector = await stack.enter_async_context(tracing_to_collector(self._settings, metadata.client.view))
-        background = await stack.enter_async_context(Background.open(essentials, network, storage, metadata))
+        background = await stack.enter_async_context(
+            Background.open(essentials, network, storage, metadata, history.cluster)
+        )
         farewell = Farewell(essentials, metadata, background.survival.door, tasks)
         listeners = await stack.enter_async_context(
             Listeners.open(essentials, network, metadata, background, history, lag, farewell)

@@ -19,6 +19,8 @@ from dwd.node.jobs import KindParts
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.survival import failover_parts
+from dwd.node.upgrades import node_upgrades
+from dwd.observability.history.query import MetricHistory
 from dwd.sharding.parts import ShardParts
 from dwd.transfer.places import Places
 
@@ -34,8 +36,10 @@ def job_parts(
     regions: RegionParts,
     dr: DrParts,
     shards: ShardParts,
+    history: MetricHistory,
 ) -> KindParts:
     survey = _survey(essentials, network, metadata, topology)
+    failover = failover_parts(essentials, network, metadata, survey)
     return KindParts(
         meta=metadata.client,
         clock=essentials.clock,
@@ -53,7 +57,8 @@ def job_parts(
         shards=shards.survey,
         trail=metadata.trail,
         trail_reader=metadata.trail_reader,
-        failover=failover_parts(essentials, network, metadata, survey),
+        failover=failover,
+        upgrades=node_upgrades(essentials, network, failover, dr, history),
     )
 
 

@@ -43,6 +43,7 @@ from dwd.node.dr.restore import restore_kinds
 from dwd.node.dr.upkeep import upkeep_kinds
 from dwd.node.essentials import Essentials
 from dwd.node.keyring_job import RotateKind
+from dwd.node.upgrades import NodeUpgrades, upgrade_kinds
 from dwd.placement.topology import Topology
 from dwd.runtime.tasks import Tasks
 from dwd.sharding.merge import MergeKind
@@ -79,6 +80,7 @@ class KindParts:
     failover: LocalParts
     trail: Trail
     trail_reader: TrailReader
+    upgrades: NodeUpgrades
 
 
 def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
@@ -118,6 +120,7 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         DomainFailover("zone", parts.failover),
         RotateAuthorityKind(parts.nodes, essentials.keyring, parts.clock, parts.regions.herald.unaware),
         DropAuthorityKind(parts.nodes),
+        *upgrade_kinds(parts.upgrades, parts.dr),
         RotateKind(node=essentials.identity.node_id, meta=parts.meta, ring=essentials.keyring, clock=parts.clock),
     )
 

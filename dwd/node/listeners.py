@@ -218,6 +218,7 @@ async def _admin_context(
         shards=background.shards,
         survival=background.survival,
         jobs=background.jobs.book,
+        upgrades=background.upgrades.desk,
         history=history.cluster,
         alerts=alerts,
         trail_standing=metadata.trail_parts.recorder.standing,

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import assert_never
 
 from dwd.base import subjects
 from dwd.base.clock import Clock
@@ -25,6 +24,17 @@ from dwd.upgrade.core.values import Passage, Phase, Stage, Upgrade
 
 UPGRADES, PASSAGES = "upgrade.run", "upgrade.node"
 KEPT_MAX = 20
+_TOLD = {
+    Phase.CANARY: "tries {canary} first",
+    Phase.ROLLING: "goes from node to node",
+    Phase.STOPPED: "has stopped: {reason}",
+    Phase.UPGRADED: "has reached every node",
+    Phase.FINALIZING: "is being finalised",
+    Phase.FINALIZED: "is finalised",
+    Phase.ROLLING_BACK: "is being rolled back: {reason}",
+    Phase.ROLLED_BACK: "was rolled back",
+}
+"""How the event of entering each phase ends."""
 
 
 class UpgradeBook:
@@ -117,7 +127,8 @@ def _in_order(passages: list[Passage]) -> list[Passage]:
 
 
 def _event(upgrade: Upgrade) -> RecordEvent:
-    about, (kind, text) = subjects.upgrade(upgrade.number), _told(upgrade)
+    about, kind = subjects.upgrade(upgrade.number), upgrade.phase.name.lower()
+    text = _TOLD[upgrade.phase].format(canary=upgrade.canary, reason=upgrade.reason)
     troubled = upgrade.phase in {Phase.STOPPED, Phase.ROLLING_BACK}
     return RecordEvent(
         kind=f"upgrade.{kind}",
@@ -127,29 +138,6 @@ def _event(upgrade: Upgrade) -> RecordEvent:
         key=f"{about}/{kind}/{upgrade.phase_unix_ms}",
         causes=(Cause(about=about, kinds=("upgrade.node_failed",), within_ms=60_000),) if troubled else (),
     )
-
-
-def _told(upgrade: Upgrade) -> tuple[str, str]:
-    """Returns the kind of the event of entering the phase, and the end of its sentence."""
-    match upgrade.phase:
-        case Phase.CANARY:
-            return "canary", f"tries {upgrade.canary} first"
-        case Phase.ROLLING:
-            return "rolling", "goes from node to node"
-        case Phase.STOPPED:
-            return "stopped", f"has stopped: {upgrade.reason}"
-        case Phase.UPGRADED:
-            return "upgraded", "has reached every node"
-        case Phase.FINALIZING:
-            return "finalizing", "is being finalised"
-        case Phase.FINALIZED:
-            return "finalized", "is finalised"
-        case Phase.ROLLING_BACK:
-            return "rolling_back", f"is being rolled back: {upgrade.reason}"
-        case Phase.ROLLED_BACK:
-            return "rolled_back", "was rolled back"
-        case _:
-            assert_never(upgrade.phase)
 
 
 def _node_event(number: int, passage: Passage) -> RecordEvent | None:

@@ -84,6 +84,8 @@ class Straggler:
     node: str
     switched_unix_ms: int | None = None
     """As its supervisor told it then. Any later switch ends the order, so that it cannot undo an operator's."""
+    ordered: bool = False
+    """The switch is known to have been ordered."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,6 +110,8 @@ class Upgrade:
     """What the soak showed. It is empty until the canary has passed."""
     going_back: bool = False
     """A rollback has begun. If the upgrade is stopped, resuming goes on with that."""
+    lowering: bool = False
+    """A rollback after finalising has yet to bring the active version down."""
     judged_since: int = 0
     """The SLOs are judged from this minute on, in Unix seconds."""
     straggler: Straggler | None = None
@@ -164,6 +168,12 @@ class Passage:
     """How long each stage took that is over, by its name."""
     reason: str = ""
     """Why it failed."""
+    job: int = 0
+    """The job that worked on it last. Only a later one tries a failed node again."""
+    switched_unix_ms: int | None = None
+    """As its supervisor told it before the switch. Once that has changed, the switch is not ordered again."""
+    short_before: int = 0
+    """So many blocks lacked fragments before it left."""
 
     @property
     def under_way(self) -> bool:

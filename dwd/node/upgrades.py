@@ -1,0 +1,84 @@
+"""Builds what upgrades the cluster on this node: its kinds of jobs, its worker, and the desk of the admin service."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.releases import series_at
+from dwd.dr.parts import DrParts
+from dwd.failover.local.parts import LocalParts
+from dwd.jobs.kinds import JobKind
+from dwd.node.essentials import Essentials
+from dwd.node.network import Network
+from dwd.observability.history.query import MetricHistory
+from dwd.slots.switcher import SlotSwitcher
+from dwd.upgrade.book import UpgradeBook
+from dwd.upgrade.cluster import LiveCluster
+from dwd.upgrade.core.values import Finding, Method, Order
+from dwd.upgrade.desk import UpgradeDesk
+from dwd.upgrade.hook import HookSwitcher
+from dwd.upgrade.parts import UpgradeParts
+from dwd.upgrade.ports import Switcher
+from dwd.upgrade.preflight import Preflight
+from dwd.upgrade.roll import RollKind
+from dwd.upgrade.rollback import RollbackKind
+from dwd.upgrade.rpc.vitals import GrpcVitals
+from dwd.upgrade.tending import Tending
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeUpgrades:
+    parts: UpgradeParts
+    desk: UpgradeDesk
+    tending: Tending
+
+
+def node_upgrades(
+    essentials: Essentials, network: Network, failover: LocalParts, dr: DrParts, history: MetricHistory
+) -> NodeUpgrades:
+    node, meta, clock, channels = essentials.identity.node_id, dr.meta, essentials.clock, network.channels
+    switchers = _switchers(essentials, network)
+    preflight = Preflight(survey=failover.assessor.survey, dr=dr, vitals=GrpcVitals(node, channels))
+
+    def switcher(method: Method) -> Switcher:
+        if method not in switchers:
+            message = f"node {essentials.settings.node.name} is not set up for the method {method.value!r}"
+            raise InvalidArgument("upgrade.no_method", message, hint="any node may run the job: set it up on all")
+        return switchers[method]
+
+    async def findings(order: Order) -> tuple[Finding, ...]:
+        return await preflight.findings(order, switcher(order.method))
+
+    parts = UpgradeParts(
+        node=node,
+        meta=meta,
+        clock=clock,
+        book=UpgradeBook(meta, clock),
+        cluster=LiveCluster(assessor=failover.assessor, handing=failover.handing, channels=channels, history=history),
+        method=next(reversed(switchers)),
+        switcher=switcher,
+    )
+    return NodeUpgrades(
+        parts=parts,
+        desk=UpgradeDesk(parts, jobs=dr.jobs, findings=findings),
+        tending=Tending(parts, copy=meta.view, jobs=dr.jobs),
+    )
+
+
+def upgrade_kinds(upgrades: NodeUpgrades, dr: DrParts) -> tuple[JobKind, ...]:
+    return (
+        RollKind(
+            upgrades.parts, findings=upgrades.desk.findings, series=lambda: series_at(dr.meta.version(CONTROL_GROUP))
+        ),
+        RollbackKind(upgrades.parts, None),
+    )
+
+
+def _switchers(essentials: Essentials, network: Network) -> dict[Method, Switcher]:
+    """Returns the methods that this node is set up for. The last is its default."""
+    found: dict[Method, Switcher] = {Method.SLOTS: SlotSwitcher(network.channels)}
+    if (hook := essentials.settings.upgrade.hook) is not None:
+        found[Method.HOOK] = HookSwitcher(hook)
+    return found

@@ -1,0 +1,153 @@
+"""Leads the nodes of a cluster, wave by wave, to the target of an upgrade or back to its source.
+
+Invariant: a wave begins only when no passage is under way, and the rest of the cluster can carry on without it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from dwd.base.errors import DwError
+from dwd.base.releases import Release
+from dwd.base.units import first_few, format_duration
+from dwd.jobs.kinds import RunningJob
+from dwd.upgrade.core.burns import breach
+from dwd.upgrade.core.preflight import Check
+from dwd.upgrade.core.sight import NodeSight, Sight, not_whole
+from dwd.upgrade.core.values import Passage, Stage, Straggler, Upgrade
+from dwd.upgrade.core.waves import next_wave
+from dwd.upgrade.ferry import PATIENCE_SECONDS, Ferry, poll_seconds
+from dwd.upgrade.parts import UpgradeParts
+
+FIRST_RUNNER = Release(1, 1, 0)
+"""No earlier release can run the job of an upgrade."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Trouble:
+    """Why a course has not reached its end. It is `ours` where the new release may be the cause."""
+
+    reason: str
+    ours: bool = True
+
+
+class Course:
+    """Works for one runner, in one direction. Force goes back although writes or redundancy suffer."""
+
+    def __init__(
+        self, parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, *, back: bool = False, forced: bool = False
+    ) -> None:
+        self._parts, self._cluster, self._job, self._upgrade = parts, parts.cluster, job, upgrade
+        self._back, self._forced = back, forced
+        self._redundant = not forced and Check.SURVIVAL not in upgrade.order.waived
+        self._ferry = Ferry(parts, job, upgrade, back=back, heals=not forced)
+        self.straggler: Straggler | None = None
+        """This node, where the way back has ended with it still on the target."""
+
+    async def run(self, only: str = "") -> Trouble | None:
+        """Returns once every node, or `only` the one of that name, has arrived; or why it cannot go on."""
+        free_at = self._parts.clock.monotonic()
+        while True:
+            passages, sight = await self._ferry.passages(), await self._cluster.sight()
+            passages = {name: one for name, one in passages.items() if name in sight.nodes}
+            if under_way := [one for one in passages.values() if one.under_way]:
+                await self._ferry.finish(under_way)
+                free_at = self._parts.clock.monotonic()
+                continue
+            if trouble := await self._trouble(passages, sight):
+                return trouble
+            forth = await self._forth() if self._back else passages
+            pending = self._pending(sight, passages, forth)
+            await self._job.report(done=len(sight.nodes) - len(pending), total=len(sight.nodes))
+            if not (pending := pending & {only} if only else pending):
+                return None
+            wave, blocker = await self._wave(sight, pending, forth)
+            if not blocker and self._stays(wave[0]):
+                self.straggler = await self._as_straggler(wave[0])
+                return None
+            if not blocker:
+                await self._ferry.begin(wave, short=0 if self._redundant else sight.short or 0)
+            elif self._parts.clock.monotonic() - free_at > PATIENCE_SECONDS:
+                return Trouble(reason=f"after {format_duration(PATIENCE_SECONDS)}, {blocker}", ours=False)
+            else:
+                await self._job.report(blocker=blocker)
+                await self._job.wait(poll_seconds(sight))
+
+    async def failure(self) -> Trouble | None:
+        """Returns the failure of a node that this job has recorded, if there is one."""
+        return self._failure(await self._ferry.passages())
+
+    async def fail(self, name: str, reason: str) -> Trouble:
+        """Records that a node which had arrived has failed after all."""
+        return _trouble_of(await self._ferry.fail((await self._ferry.passages())[name], reason))
+
+    def _failure(self, passages: Mapping[str, Passage]) -> Trouble | None:
+        failed = (one for one in passages.values() if one.stage is Stage.FAILED and one.job == self._job.id)
+        return next(map(_trouble_of, failed), None)
+
+    async def _trouble(self, passages: Mapping[str, Passage], sight: Sight) -> Trouble | None:
+        if (trouble := self._failure(passages)) or self._back or not passages:
+            return trouble
+        for name, one in passages.items():
+            if one.stage is Stage.DONE and (runs := sight.nodes[name].release) not in {"", one.release}:
+                return await self.fail(name, f"it runs {runs} again")
+        burning = breach(await self._cluster.burns(self._upgrade.judged_since))
+        return Trouble(reason=burning) if burning else None
+
+    def _pending(self, sight: Sight, passages: Mapping[str, Passage], forth: Mapping[str, Passage]) -> set[str]:
+        """A node on a third release is not taken back: an operator has put it there."""
+        left = {name for name in sight.nodes if name not in passages or passages[name].stage is not Stage.DONE}
+        if not self._back:
+            return left
+        running = {name for name, one in sight.nodes.items() if one.release == self._upgrade.order.target}
+        return running | {
+            name for name in left & forth.keys() if sight.nodes[name].release in {"", self._upgrade.source}
+        }
+
+    async def _wave(
+        self, sight: Sight, pending: Collection[str], forth: Mapping[str, Passage]
+    ) -> tuple[list[NodeSight], str]:
+        """Returns the next wave, and why it has to wait."""
+        nodes = [sight.nodes[name] for name in sorted(pending)]
+        # These cost the cluster nothing more: they are away already, or need no restart.
+        if free := [
+            one for one in nodes if one.release == self._ferry.release or (not one.answers and one.name in forth)
+        ]:
+            return free, ""
+        others = [one.name for one in nodes if not self._stays(one)] or list(pending)
+        failed = [name for name in others if name in forth and forth[name].stage is not Stage.DONE]
+        order = self._upgrade.order
+        sequence = self._parts.sequence(order.method, back=self._back)
+        goal = self._cluster.weakest_goal()
+        wave = next_wave(sight, failed or others, goal=goal, at_once=order.at_once, sequence=sequence)
+        blocker = not_whole(sight, redundant=self._redundant)
+        if not blocker:
+            while len(wave) > 1 and await self._objection(wave, forced=False):
+                wave = wave[: len(wave) // 2]
+        elif self._back:
+            # The new release may be why the cluster is not whole, so the way back asks for less.
+            wave = wave[:1]
+            blocker = await self._objection(wave, forced=self._forced or bool(failed))
+        return wave, blocker and f"{first_few(one.name for one in wave)} cannot leave: {blocker}"
+
+    async def _objection(self, wave: Sequence[NodeSight], *, forced: bool) -> str:
+        return "; ".join(await self._cluster.objections([one.row.node for one in wave], forced=forced))
+
+    def _stays(self, node: NodeSight) -> bool:
+        """Somebody has to be left who can end the job."""
+        return self._back and node.row.node == self._parts.node and Release.parse(self._upgrade.source) < FIRST_RUNNER
+
+    async def _as_straggler(self, node: NodeSight) -> Straggler:
+        installation = None
+        with suppress(DwError):
+            installation = await self._parts.switcher(self._upgrade.order.method).look(node.row)
+        return Straggler(node=node.name, switched_unix_ms=installation and installation.switched_unix_ms)
+
+    async def _forth(self) -> dict[str, Passage]:
+        return {one.node: one for one in await self._parts.book.passages(self._upgrade.number) if not one.back}
+
+
+def _trouble_of(passage: Passage) -> Trouble:
+    return Trouble(reason=f"{passage.node} failed: {passage.reason}")

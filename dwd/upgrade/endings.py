@@ -1,0 +1,72 @@
+"""The ways in which the jobs of an upgrade end short of the target: they stop, go back, or are cancelled."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.errors import Conflict, DwError
+from dwd.base.ids import job_name
+from dwd.jobs.kinds import RunningJob
+from dwd.upgrade import notices
+from dwd.upgrade.core.values import Phase, Upgrade
+from dwd.upgrade.course import Course
+from dwd.upgrade.parts import UpgradeParts
+
+WORKING = frozenset({Phase.CANARY, Phase.ROLLING, Phase.ROLLING_BACK})
+REASON_CHARACTERS_MAX = 600
+
+
+async def held(parts: UpgradeParts, job: RunningJob) -> Upgrade:
+    """Returns the upgrade that the job works on. Raises Conflict where another job has taken it, or it has stopped."""
+    upgrade = await parts.book.require_newest()
+    require_held_by(upgrade, job.id)
+    if upgrade.phase is Phase.STOPPED:
+        raise stopped(upgrade)
+    return upgrade
+
+
+def require_held_by(upgrade: Upgrade, job: int) -> None:
+    if upgrade.job != job:
+        message = f"job {job_name(upgrade.job)} has taken the upgrade over"
+        raise Conflict("upgrade.taken_over", message, hint="see `dwctl upgrade status`")
+
+
+async def keep(parts: UpgradeParts, job: RunningJob, changed: Upgrade) -> Upgrade:
+    """Keeps what a job has made of the upgrade that it holds."""
+
+    def change(old: Upgrade) -> Upgrade:
+        require_held_by(old, job.id)
+        return replace(changed, reason=changed.reason[:REASON_CHARACTERS_MAX])
+
+    return await parts.book.change(changed.number, change, fence=job.fence)
+
+
+async def stop(parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, reason: str) -> DwError:
+    """Returns the error that the job ends with. A node that has failed keeps its notices until they run out."""
+    return stopped(await keep(parts, job, replace(upgrade, phase=Phase.STOPPED, reason=reason)))
+
+
+def stopped(upgrade: Upgrade) -> DwError:
+    what, other = ("rollback", "rollback --force") if upgrade.going_back else ("upgrade", "rollback")
+    hint = f"mend that, then `dwctl upgrade resume`; or `dwctl upgrade {other}`"
+    return Conflict("upgrade.stopped", f"the {what} has stopped: {upgrade.reason}", hint=hint)
+
+
+async def go_back(parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, *, forced: bool = False) -> Upgrade:
+    """Takes every node back to the source. Raises Conflict upgrade.stopped where one does not arrive."""
+    if upgrade.phase is Phase.ROLLED_BACK:
+        return upgrade
+    course = Course(parts, job, upgrade, back=True, forced=forced)
+    if trouble := await course.run():
+        raise await stop(parts, job, upgrade, trouble.reason)
+    await notices.withdraw(parts, job)
+    return await keep(parts, job, replace(upgrade, phase=Phase.ROLLED_BACK, straggler=course.straggler))
+
+
+async def cancelled(parts: UpgradeParts, job: RunningJob) -> None:
+    """Leaves each node on the release that it has, and lets all serve."""
+    upgrade = await parts.book.newest()
+    if upgrade is not None and upgrade.job == job.id:
+        await notices.withdraw(parts, job)
+        if upgrade.phase in WORKING:
+            await stop(parts, job, upgrade, f"job {job_name(job.id)} was cancelled")

@@ -1,0 +1,215 @@
+"""Takes nodes from one release to another, stage by stage (`dwd.upgrade.core.values.Stage`).
+
+Invariant: a stage is written to control, under the job's lease, before its work begins. So a runner that takes over
+finds every node that may be away, and finishes those before it sends another.
+
+Hazard: the order to switch carries no lease. The lease is looked at just before it is sent, and a rollback looks at
+every node again in the end. A runner that freezes between the two can still restart one node late.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId
+from dwd.base.installation import Installation
+from dwd.base.releases import Release
+from dwd.base.units import first_few, format_duration
+from dwd.jobs.kinds import RunningJob
+from dwd.observability import metrics
+from dwd.observability.metrics import Audience
+from dwd.upgrade import notices
+from dwd.upgrade.core.sight import NodeSight, Sight, not_caught_up, not_redundant
+from dwd.upgrade.core.values import Passage, Stage, Upgrade
+from dwd.upgrade.parts import UpgradeParts
+
+PATIENCE_SECONDS = 420.0
+"""A stage fails after so long without progress. A drain and a supervisor's wait for a start both fit in."""
+CRASHES_MAX = 3
+NODES_A_SECOND = 50
+"""A look asks every node, so a large cluster is looked at less often."""
+POLL_SECONDS = 0.5
+
+_STAGE_SECONDS = metrics.histogram(
+    "dwd.upgrade.stage.duration",
+    "Time that a node spent in one stage of changing its release",
+    "s",
+    (1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 1_800.0),
+    labels=("stage",),
+    needed_by=Audience.PLANNERS,
+)
+_NODES = metrics.counter(
+    "dwd.upgrade.nodes",
+    "Changes of a node's release that a runner of this node ended, by outcome: done, failed",
+    "{node}",
+    labels=("outcome",),
+    needed_by=Audience.ON_CALL,
+)
+
+
+def poll_seconds(sight: Sight) -> float:
+    return max(POLL_SECONDS, len(sight.nodes) / NODES_A_SECOND)
+
+
+@dataclass(slots=True, kw_only=True)
+class _Waiting:
+    """What this runner knows of a node in its present stage. Another runner begins anew."""
+
+    since: float
+    ordered: bool = False
+    marks: dict[GroupId, int] = field(default_factory=dict)
+    least_left: int | None = None
+
+
+class Ferry:
+    """Works for one runner, in one direction. `heals`: a node is done only once redundancy is restored."""
+
+    def __init__(self, parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, *, back: bool, heals: bool) -> None:
+        self._parts, self._job, self._upgrade, self._clock = parts, job, upgrade, parts.clock
+        self._back, self._heals = back, heals
+        self._switcher = parts.switcher(upgrade.order.method)
+        self._waiting: dict[tuple[str, Stage], _Waiting] = {}
+        self.release = upgrade.source if back else upgrade.order.target
+
+    async def passages(self) -> dict[str, Passage]:
+        """Returns those of this direction, by the names of their nodes."""
+        return {
+            one.node: one for one in await self._parts.book.passages(self._upgrade.number) if one.back == self._back
+        }
+
+    async def begin(self, wave: Sequence[NodeSight], *, short: int) -> None:
+        """A node that is down, or that runs the release already, has nothing to hand over."""
+        now_ms = self._clock.unix_ms()
+        for node in wave:
+            passage = Passage(
+                node=node.name,
+                release=self.release,
+                back=self._back,
+                stage=Stage.LEAVING if node.answers and node.release != self.release else Stage.SWITCHING,
+                began_unix_ms=now_ms,
+                stage_unix_ms=now_ms,
+                switched_unix_ms=await self._switched(node),
+                short_before=short,
+            )
+            await self._note(passage)
+
+    async def finish(self, passages: Sequence[Passage]) -> None:
+        """Returns once each of them is done or has failed, or its node was removed."""
+        self._waiting.clear()
+        while passages:
+            sight = await self._parts.cluster.sight()
+            passages = [one for one in passages if one.under_way and one.node in sight.nodes]
+            if any(one.stage is Stage.LEAVING for one in passages):
+                passages = await self._leave(passages, sight)
+                continue
+            moved = [await self._advance(one, sight) for one in passages]
+            passages = [passage for passage, _ in moved]
+            if blockers := [blocker for _, blocker in moved if blocker]:
+                await self._job.report(blocker="; ".join(blockers))
+                await self._job.wait(poll_seconds(sight))
+
+    async def fail(self, passage: Passage, reason: str) -> Passage:
+        return await self._enter(passage, Stage.FAILED, reason)
+
+    async def _leave(self, passages: Sequence[Passage], sight: Sight) -> list[Passage]:
+        names = [one.node for one in passages if one.stage is Stage.LEAVING]
+        going = [sight.nodes[name].row.node for name in names]
+        await notices.announce(self._parts, self._job, going, self.release)
+        if len(sight.nodes) > 1:
+            noticed = self._clock.monotonic() + self._upgrade.order.leave_seconds
+            await self._job.report(blocker=f"leaderships and clients leave {first_few(names)}")
+            await self._parts.cluster.hand_over(self._job, going)
+            await self._job.wait(max(0.0, noticed - self._clock.monotonic()))
+        return [await self._enter(one, Stage.SWITCHING) if one.node in names else one for one in passages]
+
+    async def _advance(self, passage: Passage, sight: Sight) -> tuple[Passage, str]:
+        """Returns the passage as it is now, and what it waits for where it has stayed in its stage."""
+        node, now = sight.nodes[passage.node], self._clock.monotonic()
+        waiting = self._waiting.setdefault((node.name, passage.stage), _Waiting(since=now))
+        installation = await self._look(node)
+        if fault := _fault(passage, installation):
+            return await self.fail(passage, fault), ""
+        if passage.stage is Stage.SWITCHING:
+            await self._job.wait(0)  # raises where the lease is gone
+            try:
+                blocker = await self._switch(node, installation, waiting)
+            except DwError as error:
+                blocker = f"{node.name} cannot be switched: {error.message}"
+                if not error.retryable:
+                    return await self.fail(passage, blocker), ""
+        else:
+            blocker = self._unverified(passage, sight, waiting)
+        if not blocker:
+            return await self._go_on(passage, node), ""
+        if now - waiting.since > PATIENCE_SECONDS:
+            return await self.fail(passage, f"after {format_duration(PATIENCE_SECONDS)}, {blocker}"), ""
+        return passage, blocker
+
+    async def _switch(self, node: NodeSight, installation: Installation | None, waiting: _Waiting) -> str:
+        chosen = node.release if installation is None else str(installation.active)
+        if chosen == self.release == node.release and (installation is None or installation.running):
+            return ""
+        if chosen != self.release and not waiting.ordered:
+            await self._switcher.switch(node.row, Release.parse(self.release))
+            waiting.ordered = True
+        return f"{node.name} does not run {self.release} yet"
+
+    def _unverified(self, passage: Passage, sight: Sight, waiting: _Waiting) -> str:
+        if passage.stage is Stage.HEALING:
+            self._note_progress(waiting, sight.short)
+            return not_redundant(sight, passage.short_before) if self._heals else ""
+        node = sight.nodes[passage.node]
+        waiting.marks = sight.commits() | waiting.marks
+        self._note_progress(waiting, _entries_left(node, waiting.marks))
+        return not_caught_up(sight, node, waiting.marks)
+
+    async def _go_on(self, passage: Passage, node: NodeSight) -> Passage:
+        if passage.stage is Stage.SWITCHING:
+            return await self._enter(passage, Stage.CATCHING_UP)
+        if passage.stage is Stage.CATCHING_UP:
+            await notices.withdraw(self._parts, self._job, node.row.node)
+            return await self._enter(passage, Stage.HEALING)
+        return await self._enter(passage, Stage.DONE)
+
+    def _note_progress(self, waiting: _Waiting, left: int | None) -> None:
+        if left is not None and (waiting.least_left is None or left < waiting.least_left):
+            waiting.least_left, waiting.since = left, self._clock.monotonic()
+
+    async def _look(self, node: NodeSight) -> Installation | None:
+        """A supervisor that is silent is like none: the daemon itself still tells what it runs."""
+        with suppress(DwError):
+            return await self._switcher.look(node.row)
+        return None
+
+    async def _switched(self, node: NodeSight) -> int | None:
+        installation = await self._look(node)
+        return None if installation is None else installation.switched_unix_ms
+
+    async def _enter(self, passage: Passage, stage: Stage, reason: str = "") -> Passage:
+        entered = await self._note(passage.at(stage, self._clock.unix_ms(), reason))
+        if passage.under_way:
+            _STAGE_SECONDS.record(entered.took_ms[passage.stage] / 1000, stage=passage.stage.name.lower())
+        if not entered.under_way:
+            _NODES.add(outcome=stage.value)
+        return entered
+
+    async def _note(self, passage: Passage) -> Passage:
+        passage = replace(passage, job=self._job.id)
+        await self._parts.book.note(self._job, self._upgrade.number, passage)
+        return passage
+
+
+def _fault(passage: Passage, installation: Installation | None) -> str:
+    """Returns why the node will not arrive, by what its supervisor has seen since this passage switched it."""
+    if installation is None or passage.switched_unix_ms in {None, installation.switched_unix_ms}:
+        return ""
+    if str(installation.active) != passage.release:
+        return installation.went_back or f"somebody has switched it to {installation.active}"
+    return f"it has crashed {installation.crashes} times" if installation.crashes >= CRASHES_MAX else ""
+
+
+def _entries_left(node: NodeSight, marks: Mapping[GroupId, int]) -> int | None:
+    return sum(max(0, marks.get(group, 0) - index) for group, index in node.applied.items()) if node.answers else None

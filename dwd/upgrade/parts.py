@@ -1,0 +1,42 @@
+"""What the jobs of an upgrade work with on a node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.ids import JobId, NodeId
+from dwd.jobs.ports import JobMeta
+from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.records import CALL_SECONDS
+from dwd.upgrade.book import UpgradeBook
+from dwd.upgrade.core.values import Method
+from dwd.upgrade.ports import Cluster, Switcher
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpgradeParts:
+    node: NodeId
+    meta: JobMeta
+    clock: Clock
+    book: UpgradeBook
+    cluster: Cluster
+    method: Method
+    """How nodes change their binary where an order does not say."""
+    switcher: Callable[[Method], Switcher]
+    """Raises InvalidArgument for a method that this node is not set up for."""
+
+    def deadline(self) -> float:
+        return self.clock.monotonic() + CALL_SECONDS
+
+    async def live_job(self, job: int) -> JobRow | None:
+        """Returns the job unless it is over. The answer is linearizable."""
+        row = (await self.meta.read(GetJob(job=JobId(job)), deadline=self.deadline())).job
+        return None if row is None or row.over else row
+
+    def sequence(self, method: Method, *, back: bool) -> Sequence[str] | None:
+        """Returns the names of all nodes in the only order that the method allows, or None where any will do."""
+        rows = self.switcher(method).sequence(self.meta.view.topology().nodes, back=back)
+        return None if rows is None else [row.name for row in rows]

@@ -1,0 +1,209 @@
+"""The job "upgrade.roll" brings every node to a release, and leaves the way back open.
+
+    open the upgrade    takes the next number, or takes over the upgrade that it resumes
+    switch the canary   one node changes its release
+    soak                it is watched; if it fails, it goes back and the job fails
+    roll                the other nodes follow in waves; a failure stops or goes back, as ordered
+
+Its arguments are those of `dwd.upgrade.core.arguments`, or `resume` with the number of the upgrade.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+from itertools import islice
+
+from dwd.base.errors import Conflict, DwError
+from dwd.base.json_form import from_json, to_json
+from dwd.base.releases import Release, Series
+from dwd.base.units import counted, first_few, format_duration
+from dwd.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.core.control.naming import node_named
+from dwd.meta.core.control.tallies.commands import MINUTE
+from dwd.upgrade import endings, notices
+from dwd.upgrade.book import require_closed
+from dwd.upgrade.core.arguments import bad_arguments, order_of
+from dwd.upgrade.core.preflight import require_clear
+from dwd.upgrade.core.sight import Sight
+from dwd.upgrade.core.values import ROLL, Finding, OnFailure, Order, Phase, Upgrade
+from dwd.upgrade.core.waves import choose_canary, forecast
+from dwd.upgrade.course import Course, Trouble
+from dwd.upgrade.parts import UpgradeParts
+from dwd.upgrade.soak import Soak
+
+OPEN, CANARY, SOAK, WAVES = STEPS = ("open the upgrade", "switch the canary", "soak", "roll")
+RESUME = "resume"
+WAVES_SHOWN = 12
+
+
+class RollKind:
+    """`findings` makes the pre-flight checks. `series` tells what the cluster is finalised at."""
+
+    name = ROLL
+
+    def __init__(
+        self,
+        parts: UpgradeParts,
+        *,
+        findings: Callable[[Order], Awaitable[tuple[Finding, ...]]],
+        series: Callable[[], Series],
+    ) -> None:
+        self._parts, self._book, self._findings, self._series = parts, parts.book, findings, series
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        if force:
+            raise bad_arguments("an upgrade cannot be forced", "each check that may fail has its own waiver: `--waive`")
+        if RESUME in arguments:
+            return await self._plan_resume(arguments)
+        order = order_of(arguments, method=self._parts.method)
+        sequence = self._parts.sequence(order.method, back=False)
+        wanted = order.canary and node_named(self._parts.meta.view.topology(), order.canary).name
+        require_closed(await self._book.newest())
+        warnings = require_clear(await self._findings(order), order.waived)
+        sight = await self._parts.cluster.sight()
+        upgrade = Upgrade(
+            number=0,
+            order=order,
+            source=await self._source(order, sight),
+            phase=Phase.CANARY,
+            canary=choose_canary(sight, order.target, wanted=wanted, sequence=sequence),
+        )
+        return self._plan(upgrade, sight, warnings)
+
+    async def run(self, job: RunningJob) -> None:
+        if job.step_name == OPEN:
+            await self._open(job)
+            return
+        upgrade = await endings.held(self._parts, job)
+        if not upgrade.going_back:
+            trouble = await self._step(job, upgrade)
+            if trouble is None:
+                return
+            if not trouble.ours or (upgrade.soaked and upgrade.order.on_failure is OnFailure.STOP):
+                raise await endings.stop(self._parts, job, upgrade, trouble.reason)
+            turned = replace(upgrade, phase=Phase.ROLLING_BACK, going_back=True, reason=trouble.reason)
+            upgrade = await endings.keep(self._parts, job, turned)
+        raise _went_back(await endings.go_back(self._parts, job, upgrade))
+
+    async def verify(self, job: RunningJob) -> None:
+        """The last step has seen every node arrive. It is not done again, for a finalisation may have begun."""
+        upgrade = await self._book.require_newest()
+        then = "" if upgrade.is_patch else "; the way back is open until `dwctl upgrade finalize`"
+        job.conclude(f"every node runs {upgrade.order.target}; {upgrade.soaked}{then}")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        await endings.cancelled(self._parts, job)
+
+    async def _step(self, job: RunningJob, upgrade: Upgrade) -> Trouble | None:
+        course = Course(self._parts, job, upgrade)
+        if job.step_name == WAVES:
+            if upgrade.phase is Phase.ROLLING:
+                if trouble := await course.run():
+                    return trouble
+                await notices.withdraw(self._parts, job)
+                await endings.keep(self._parts, job, replace(upgrade, phase=Phase.UPGRADED))
+            return None
+        if upgrade.soaked:
+            return None
+        return await (course.run(only=upgrade.canary) if job.step_name == CANARY else self._soak(job, upgrade, course))
+
+    async def _soak(self, job: RunningJob, upgrade: Upgrade, course: Course) -> Trouble | None:
+        # An earlier runner may have found the canary at fault, and died before it turned back.
+        if trouble := await course.failure():
+            return trouble
+        verdict = await Soak(self._parts, job, upgrade).verdict()
+        if not verdict.passed:
+            return await course.fail(upgrade.canary, verdict.text)
+        await endings.keep(self._parts, job, replace(upgrade, phase=Phase.ROLLING, soaked=verdict.text))
+        return None
+
+    async def _open(self, job: RunningJob) -> None:
+        planned, now = from_json(Upgrade, job.plan.details), self._parts.clock.unix_ms() // 1000
+        minute = now // MINUTE * MINUTE
+        if not planned.number:
+            row = await self._parts.live_job(job.id)
+            await self._book.open(job, replace(planned, by=row.asked_by if row else "", judged_since=minute))
+            return
+
+        def take_over(old: Upgrade) -> Upgrade:
+            if old.job == job.id:
+                return old
+            endings.require_held_by(old, planned.job)
+            # What stopped it is in this minute, and has been dealt with.
+            phase = Phase.ROLLING if old.soaked else Phase.CANARY
+            return replace(old, phase=phase, job=job.id, reason="", judged_since=minute + MINUTE)
+
+        await self._book.change(planned.number, take_over, fence=job.fence)
+
+    async def _plan_resume(self, arguments: Mapping[str, str]) -> JobPlan:
+        upgrade = await self._book.require_newest()
+        if dict(arguments) != {RESUME: str(upgrade.number)}:
+            raise bad_arguments("only the newest upgrade is resumed, as it was ordered", "use `dwctl upgrade resume`")
+        halted = upgrade.phase in {Phase.STOPPED, *endings.WORKING} and not await self._parts.live_job(upgrade.job)
+        if not halted or upgrade.going_back:
+            message = f"the upgrade to {upgrade.order.target} has not stopped on its way there"
+            raise Conflict("upgrade.not_stopped", message, hint="see `dwctl upgrade status`")
+        return self._plan(upgrade, await self._parts.cluster.sight(), ())
+
+    def _plan(self, upgrade: Upgrade, sight: Sight, warnings: tuple[str, ...]) -> JobPlan:
+        order = upgrade.order
+        waves = forecast(
+            sight,
+            [name for name, one in sight.nodes.items() if one.release != order.target and name != upgrade.canary],
+            goal=self._parts.cluster.weakest_goal(),
+            at_once=order.at_once,
+            sequence=self._parts.sequence(order.method, back=False),
+        )
+        shown = [" + ".join(one.name for one in wave) for wave in islice(waves, WAVES_SHOWN + 1)]
+        listed = ", ".join(shown[:WAVES_SHOWN]) + (", and so on" if len(shown) > WAVES_SHOWN else "")
+        return JobPlan(
+            steps=STEPS,
+            lines=_lines(upgrade, len(sight.nodes)),
+            warnings=warnings,
+            estimates=(f"after the canary, as leaderships lie now: {listed}",) if shown else (),
+            total=len(sight.nodes),
+            unit="nodes",
+            details=to_json(upgrade),
+        )
+
+    async def _source(self, order: Order, sight: Sight) -> str:
+        """Where every node was switched by hand, the way back is the latest installed release of the active series."""
+        running = Counter(one.release for one in sight.nodes.values() if one.release not in {"", order.target})
+        if len(running) > 1:
+            message = f"the nodes run {first_few(sorted(running))}, so there is no one release to go back to"
+            raise Conflict("upgrade.mixed", message, hint="bring them to one release first: `dwd slot activate`")
+        if running:
+            return next(iter(running))
+        series = self._series().name
+        if Release.parse(order.target).series == series:
+            raise Conflict("upgrade.nothing", f"every node runs {order.target} already", hint="see `dwctl node list`")
+        installation = await self._parts.switcher(order.method).look(next(iter(sight.nodes.values())).row)
+        earlier = [one for one in (installation.installed if installation else ()) if one.series == series]
+        return str(max(earlier)) if earlier else f"{series}.0"
+
+
+def _lines(upgrade: Upgrade, nodes: int) -> tuple[str, ...]:
+    order = upgrade.order
+    failing = "stops the upgrade" if order.on_failure is OnFailure.STOP else "takes every node back"
+    if upgrade.is_patch:
+        ending = "a patch needs no finalising"
+    elif order.auto_finalize_seconds is None:
+        ending = "the way back stays open until `dwctl upgrade finalize`"
+    else:
+        ending = (
+            f"the upgrade is finalised by itself {format_duration(order.auto_finalize_seconds)} after the last node"
+        )
+    soak = f"is watched for {format_duration(order.soak_seconds)}, and goes back if it fails"
+    return (
+        f"{counted(nodes, 'node')} from {upgrade.source} to {order.target}, by {order.method}",
+        upgrade.soaked or f"the canary {upgrade.canary} {soak}",
+        f"the others follow zone by zone; a node that fails, or an SLO that burns, {failing}",
+        ending,
+    )
+
+
+def _went_back(upgrade: Upgrade) -> DwError:
+    message = f"the upgrade to {upgrade.order.target} was rolled back: {upgrade.reason}"
+    return Conflict("upgrade.rolled_back", message, hint=f"the cluster serves on {upgrade.source}; see the node's log")

@@ -1,0 +1,158 @@
+"""The job "upgrade.rollback" brings every node back to the release that it ran before the newest upgrade.
+
+    take the upgrade over     a job that still rolls is cancelled
+    lower the active version  only after finalising; migrations run backward
+    roll back                 nodes that are down or have failed come first, and the others follow in waves
+
+It takes no arguments. All data that was written meanwhile stays.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import Conflict, DwError, SafetyRefused
+from dwd.base.ids import JobId, job_name
+from dwd.base.json_form import from_json, to_json
+from dwd.base.releases import SERIES, Release
+from dwd.base.units import first_few
+from dwd.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.core.control.job_commands import AskJob
+from dwd.meta.core.control.job_rows import JobWish
+from dwd.meta.core.control.rows import NodeRow
+from dwd.runtime.abreast import abreast
+from dwd.upgrade import endings
+from dwd.upgrade.core.arguments import bad_arguments
+from dwd.upgrade.core.values import FINALIZE, ROLLBACK, Method, Phase, Upgrade
+from dwd.upgrade.course import FIRST_RUNNER
+from dwd.upgrade.parts import UpgradeParts
+from dwd.upgrade.ports import WayBack
+
+TAKE_OVER, LOWER, WAVES = "take the upgrade over", "lower the active version", "roll back"
+ASKED_AT_ONCE = 64
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Details:
+    number: int
+    lowers: bool
+    forced: bool
+
+
+class RollbackKind:
+    name = ROLLBACK
+
+    def __init__(self, parts: UpgradeParts, way_back: WayBack | None) -> None:
+        self._parts, self._book, self._way_back = parts, parts.book, way_back
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        if arguments:
+            raise bad_arguments("a rollback takes no arguments", "it goes back on the newest upgrade")
+        upgrade = await self._book.require_newest()
+        _require_not_back(upgrade)
+        await self._require_no_finalizing(upgrade)
+        lowers = _is_raised(upgrade)
+        lowering = await self._way_back.way_back(_version(upgrade.source)) if lowers and self._way_back else ()
+        await self._require_installed(upgrade)
+        last = f"{upgrade.source} cannot run this job, so the last node changes after the job has ended"
+        return JobPlan(
+            steps=(TAKE_OVER, LOWER, WAVES) if lowers else (TAKE_OVER, WAVES),
+            lines=(
+                f"every node from {upgrade.order.target} back to {upgrade.source}; what was written meanwhile stays",
+                *lowering,
+                *((last,) if Release.parse(upgrade.source) < FIRST_RUNNER else ()),
+            ),
+            warnings=("forced: nodes leave although writes may fail, and nobody waits for repair",) if force else (),
+            total=len(self._parts.meta.view.topology().nodes),
+            unit="nodes",
+            details=to_json(Details(number=upgrade.number, lowers=lowers, forced=force)),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        details = from_json(Details, job.plan.details)
+        if job.step_name == TAKE_OVER:
+            await self._take_over(job, details)
+            return
+        upgrade = await endings.held(self._parts, job)
+        if job.step_name == WAVES:
+            await endings.go_back(self._parts, job, upgrade, forced=details.forced)
+        elif upgrade.lowering and self._way_back:
+            await self._way_back.go_back(job, _version(upgrade.source))
+            await endings.keep(self._parts, job, replace(upgrade, lowering=False))
+
+    async def verify(self, job: RunningJob) -> None:
+        upgrade = await endings.held(self._parts, job)
+        if upgrade.straggler is None:
+            job.conclude(f"every node runs {upgrade.source} again")
+        else:
+            job.conclude(f"{upgrade.straggler.node} now changes to {upgrade.source}, as all other nodes have")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        await endings.cancelled(self._parts, job)
+
+    async def _take_over(self, job: RunningJob, details: Details) -> None:
+        """The other job is cancelled first, so that its runner is fenced before any node moves."""
+        seen, own = await self._book.require_newest(), await self._parts.live_job(job.id)
+        if seen.job == job.id:
+            return
+        await self._require_no_finalizing(seen)
+        if seen.number == details.number and await self._parts.live_job(seen.job):
+            await _cancel(job, JobId(seen.job))
+
+        def change(old: Upgrade) -> Upgrade:
+            _require_not_back(old)
+            if old.job != seen.job or _is_raised(old) != details.lowers:
+                raise Conflict("job.plan_changed", "the upgrade has moved on since the plan", hint="look at it anew")
+            reason = f"{own.asked_by if own else 'an operator'} asked for it"
+            return replace(
+                old, phase=Phase.ROLLING_BACK, job=job.id, going_back=True, lowering=details.lowers, reason=reason
+            )
+
+        await self._book.change(details.number, change, fence=job.fence)
+
+    async def _require_no_finalizing(self, upgrade: Upgrade) -> None:
+        row = await self._parts.live_job(upgrade.job)
+        if row is not None and row.kind == FINALIZE:
+            hint = f"wait for it, or cancel it: `dwctl job watch {job_name(row.job)}`"
+            raise Conflict("upgrade.finalizing", "the upgrade is being finalised", hint=hint)
+
+    async def _require_installed(self, upgrade: Upgrade) -> None:
+        """Nobody should learn after half the nodes that a slot was pruned."""
+        switcher, source, lacking = self._parts.switcher(upgrade.order.method), Release.parse(upgrade.source), []
+
+        async def ask(row: NodeRow) -> None:
+            with suppress(DwError):  # a rollback is often wanted because a node is silent
+                if (found := await switcher.look(row)) is not None and source not in found.installed:
+                    lacking.append(row.name)
+
+        if upgrade.order.method is Method.SLOTS:
+            await abreast(self._parts.meta.view.topology().nodes, ask, at_once=ASKED_AT_ONCE)
+        if lacking:
+            hint = "install it there: `dwd slot install`"
+            raise SafetyRefused(
+                "upgrade.not_installed", f"{upgrade.source} is not on {first_few(sorted(lacking))}", hint=hint
+            )
+
+
+async def _cancel(job: RunningJob, other: JobId) -> None:
+    try:
+        await job.control(AskJob(job=other, wish=JobWish.CANCEL))
+    except Conflict as error:
+        if error.code != "job.over":
+            raise
+
+
+def _require_not_back(upgrade: Upgrade) -> None:
+    if upgrade.phase is Phase.ROLLED_BACK:
+        message = f"the upgrade to {upgrade.order.target} was rolled back already"
+        raise Conflict("upgrade.back_already", message, hint="see `dwctl upgrade history`")
+
+
+def _is_raised(upgrade: Upgrade) -> bool:
+    return upgrade.lowering or upgrade.phase in {Phase.FINALIZING, Phase.FINALIZED}
+
+
+def _version(release: str) -> int:
+    return next(one.version for one in SERIES if one.name == Release.parse(release).series)

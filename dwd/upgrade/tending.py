@@ -1,0 +1,83 @@
+"""Does what an upgrade still needs once its job is over: finalising by the clock, and the last switch of a rollback."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Protocol
+
+import structlog
+
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.releases import Release
+from dwd.jobs.book import JobBook
+from dwd.meta.records import RecordCopy
+from dwd.runtime.worker import Progress
+from dwd.upgrade.book import UPGRADES
+from dwd.upgrade.core.values import FINALIZE, Straggler, Upgrade
+from dwd.upgrade.parts import UpgradeParts
+
+START_SECONDS = 180.0
+
+_log = structlog.get_logger("dwd.upgrade")
+
+
+class Copy(RecordCopy, Protocol):
+    def has_records(self, kind: str) -> bool: ...
+
+
+class Tending:
+    """Worker "upgrade.tend", on every node. It asks nobody unless this node's copy of control shows work."""
+
+    name = "upgrade.tend"
+    idle_seconds = 5.0
+
+    def __init__(self, parts: UpgradeParts, *, copy: Copy, jobs: Callable[[], JobBook]) -> None:
+        self._parts, self._book, self._copy, self._jobs = parts, parts.book, copy, jobs
+
+    async def work(self) -> Progress:
+        if not self._copy.has_records(UPGRADES):
+            return Progress.IDLE
+        known = self._book.known(self._copy)[-1]
+        if self._is_due(known) or self._own(known):
+            upgrade = await self._book.require_newest()
+            if await self._parts.live_job(upgrade.job):
+                return Progress.IDLE
+            if self._is_due(upgrade):
+                await self._finalize(upgrade)
+            elif straggler := self._own(upgrade):
+                await self._go_back(upgrade, straggler)
+        return Progress.IDLE
+
+    def _is_due(self, upgrade: Upgrade) -> bool:
+        due_ms = upgrade.finalize_unix_ms
+        return due_ms is not None and due_ms <= self._parts.clock.unix_ms() and self._parts.meta.leads(CONTROL_GROUP)
+
+    def _own(self, upgrade: Upgrade) -> Straggler | None:
+        straggler, row = upgrade.straggler, self._parts.meta.view.topology().node(self._parts.node)
+        return straggler if straggler and row and straggler.node == row.name and not straggler.ordered else None
+
+    async def _finalize(self, upgrade: Upgrade) -> None:
+        """It is started once. If that job fails or is cancelled, an operator decides."""
+        by, deadline = f"{upgrade.by} (auto-finalize)", self._parts.clock.monotonic() + START_SECONDS
+        job, _ = await self._jobs().start(FINALIZE, {}, agreed="", force=False, asked_by=by, deadline=deadline)
+        await self._book.change(upgrade.number, lambda old: replace(old, auto_finalize_job=job), fence=None)
+
+    async def _go_back(self, upgrade: Upgrade, straggler: Straggler) -> None:
+        """The switch comes before its record, so a crash repeats it and never leaves it out.
+
+        The daemon may be stopped before it writes the record. When an operator later activates this release again,
+        the supervisor tells of a newer switch, and the old order is only struck off.
+        """
+        switcher, row = (
+            self._parts.switcher(upgrade.order.method),
+            self._parts.meta.view.topology().node(self._parts.node),
+        )
+        if row is None:
+            return
+        installation = await switcher.look(row)
+        if installation is None or straggler.switched_unix_ms in {None, installation.switched_unix_ms}:
+            _log.info("this node is the last of a rollback", release=upgrade.source)
+            await switcher.switch(row, Release.parse(upgrade.source))
+        ordered = replace(straggler, ordered=True)
+        await self._book.change(upgrade.number, lambda old: replace(old, straggler=ordered), fence=None)
