@@ -59,7 +59,9 @@ class JobBook:
         was, whatever is planned now will do. A job that starts another gives its `fence`.
         Raises Conflict job.plan_changed.
         """
+        began = self._clock.monotonic()
         plan, found = await self.plan(kind, arguments, force=force)
+        deadline += self._clock.monotonic() - began  # a plan has deadlines of its own, and may take minutes
         if agreed not in {"", found}:
             raise Conflict(
                 "job.plan_changed", "the plan is no longer the one that was shown", hint="look at it anew, then start"

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import replace
 from itertools import pairwise
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from dwd.base.errors import DwError, SafetyRefused, Unavailable
 from dwd.base.ids import JobId, NodeId, job_name
+from dwd.jobs.book import JobBook
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.jobs.leased import JobOptions
 from dwd.meta.core.control.job_commands import AskJob, LeaseJob, ReportJob
@@ -359,3 +361,26 @@ def test_job_waits_for_admission_before_its_first_step_only_and_takes_no_place_m
         assert [(await cluster.over(one)).state for one in every] == [JobState.DONE] * 4
 
     tell(story, options=replace(OPTIONS, at_once=1), jobs=4)
+
+
+def test_a_job_is_started_however_long_its_plan_took() -> None:
+    class Slow(Counting):
+        async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+            await asyncio.sleep(120)
+            return await super().plan(arguments, force=force)
+
+    async def run() -> None:
+        cluster = JobCluster(lambda _node: (Counting(),))
+        node = cluster.nodes[NodeId(1)]
+
+        async def control(command: Any, *, deadline: float, fence: None) -> Any:
+            assert deadline - cluster.clock.monotonic() == pytest.approx(25)
+            return await node.control(command, deadline=deadline, fence=fence)
+
+        meta: Any = SimpleNamespace(control=control, following=node.following)
+        book = JobBook(meta=meta, kinds=(Slow(),), clock=cluster.clock)
+        deadline = cluster.clock.monotonic() + 25
+        job, _ = await book.start("test.count", {}, agreed="", force=False, asked_by="ann", deadline=deadline)
+        assert (await cluster.over(job)).state is JobState.DONE
+
+    run_mortally(run())
