@@ -27,6 +27,10 @@ def versions(target: Release, daemons: Sequence[Daemon], finalized: Series, site
     """`finalized` is the series of the cluster's active version."""
     running = {Release.parse(one.release) for one in daemons if one.release}
     earlier = sorted(running - {target})
+    if not earlier and finalized.name == _follows(target, target, sites):
+        return passed(
+            Check.VERSIONS, f"every node was switched to {target} by hand; the upgrade records and watches it"
+        )
     if not earlier:
         hint = "see `dwctl upgrade status`"
         return failed(Check.VERSIONS, [f"every node that answers runs {target} already"], hint)
@@ -36,7 +40,10 @@ def versions(target: Release, daemons: Sequence[Daemon], finalized: Series, site
     if len(earlier) > 1:
         hint = f"bring every node to {earlier[-1]} first, so that there is one release to go back to"
         return failed(Check.VERSIONS, [f"the nodes run {first_few(earlier)}"], hint)
-    source, follows = earlier[0], _follows(target, earlier[0], sites)
+    return _step(earlier[0], target, finalized, _follows(target, earlier[0], sites))
+
+
+def _step(source: Release, target: Release, finalized: Series, follows: str) -> Finding:
     if finalized.name in {target.series, follows}:
         return passed(Check.VERSIONS, f"{source} to {target}, in a cluster that is finalised at {finalized.name}")
     if follows == source.series:
@@ -58,8 +65,9 @@ def _follows(target: Release, source: Release, sites: Sequence[Site]) -> str:
 
 def installed(target: Release, sites: Sequence[Site]) -> Finding:
     """A node that was switched by hand must still have the earlier release, or it has no way back."""
-    if silent := [f"{one.node}: {one.silence}" for one in sites if one.silence and not one.installation]:
-        return failed(Check.INSTALLED, silent, "slots need `dwd slot run` on every node; see also --method")
+    if silent := [one for one in sites if one.silence and not one.installation]:
+        fault = f"nothing is known of {first_few(one.node for one in silent)}: {silent[0].silence}"
+        return failed(Check.INSTALLED, [fault], "slots need `dwd slot run` on every node; see also --method")
     seen = {one.node: one.installation for one in sites if one.installation}
     for release in (target, *sorted({one.active for one in seen.values()} - {target})):
         if lacking := [node for node, one in seen.items() if release not in one.installed]:
@@ -80,6 +88,6 @@ def configuration(target: Release, sites: Sequence[Site]) -> Finding:
 
 def _faults(sites: Sequence[Site]) -> Iterator[str]:
     for one in sites:
-        if one.silence:
+        if one.silence and one.installation:  # the others block `installed`
             yield f"{one.node} could not be asked: {one.silence}"
         yield from (f"{one.node}: {fault}" for fault in (one.fitness.faults if one.fitness else ()))

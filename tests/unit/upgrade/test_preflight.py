@@ -52,7 +52,8 @@ def outcome(finding: Finding) -> str:
         ("1.1.0", FIRST, "2.0.0", "blocks", "upgrade finalize"),
         ("1.1.0", SECOND, "1.3.0", "blocks", "skips a version"),
         ("1.1.0", SECOND, "1.0.0", "blocks", "upgrade rollback"),
-        ("1.1.0 1.1.0", FIRST, "1.1.0", "blocks", "already"),
+        ("1.1.0 1.1.0", FIRST, "1.1.0", "passed", "by hand"),
+        ("1.1.0 1.1.0", SECOND, "1.1.0", "blocks", "already"),
         ("1.0.0 1.1.0", FIRST, "1.1.1", "blocks", "the nodes run 1.0.0, 1.1.0"),
     ],
 )
