@@ -14,9 +14,10 @@ import grpc
 from dwctl.context import ClusterContext
 from dwctl.dial import Dial
 from dwctl.dry_run import withhold
+from dwctl.invocation import current
 from dwctl.output import chosen_output
 from dwctl.papers import load_papers, read_authority, read_token
-from dwctl.releases import mismatch, unknown_call
+from dwctl.releases import is_before, mismatch, unknown_call
 from dwctl.services import Services
 from dwctl.trust import learn_authorities
 from dwd.base import limits, wire
@@ -83,9 +84,11 @@ class AdminClient(Services):
 
 
 @contextmanager
-def connect(context: ClusterContext) -> Iterator[AdminClient]:
+def connect(context: ClusterContext, since: str = "") -> Iterator[AdminClient]:
     """A client on the first of the cluster's nodes that answers. Raises what `load_papers` does, Unavailable where no
     node answers, and Unauthenticated or InvalidArgument where it is found that none will.
+
+    It passes over nodes whose release is before `since`.
     """
     papers = None
     if context.token is None:
@@ -100,17 +103,25 @@ def connect(context: ClusterContext) -> Iterator[AdminClient]:
         )
     addresses = [n.grpc for n in context.nodes]
     left_behind: list[str] = []
+    too_old: list[str] = []
     with closing(Dial(addresses, credentials, channel_options())) as dial:
         for node in dial.answering():
             # A node that holds nothing yet says 0 and is passed over too: another one knows more.
             if context.recovery_epoch and node.epoch < context.recovery_epoch:
                 left_behind.append(node.address)
                 continue
+            if is_before(node.version, since):
+                too_old.append(node.address)
+                continue
             learn_authorities(context, node.authorities)
-            if warning := mismatch(node.version):
+            if (warning := mismatch(node.version)) and warning not in current().warned:
+                current().warned.add(warning)
                 chosen_output().note(warning)
             yield AdminClient(node.channel, node.address, context, node.version)
             return
+    if too_old:
+        message = f"the nodes that answer run a release before {since} ({', '.join(too_old)})"
+        raise Unavailable("dwctl.only_earlier", message, hint="try again, or put a later node into the context")
     if left_behind:
         raise SafetyRefused(
             "dwctl.only_fenced",

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dwctl.session import STATUS_SECONDS, cluster_status
+from dwctl.upgrades.finding import upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.units import format_duration, parse_duration
 
@@ -95,12 +96,21 @@ def _rpo(client: AdminClient, name: str, limit: str) -> Seen:
     return Seen(holds=policy.rpo_seconds < parse_duration(limit), found=format_duration(policy.rpo_seconds))
 
 
+def _upgrade(client: AdminClient, wanted: str) -> Seen:
+    status = upgrade_status(client)
+    phase = status.upgrade.phase.replace(" ", "-")
+    # The last node of a rollback may switch after the record says that it is over.
+    late = phase == "rolled-back" and any(one.release in {"", status.upgrade.target} for one in status.nodes)
+    return Seen(holds=phase == wanted and not late, found=status.summary)
+
+
 _FORMS: dict[str, Callable[..., Seen]] = {
     "cluster=healthy|serving": _cluster,
     "node/NAME=up|down|drained": _node,
     "heal=done": _heal,
     "job/NAME=done|ended": _job,
     "region/NAME=healthy|unhealthy|active|fenced": _region,
+    "upgrade=canary|rolling|stopped|upgraded|finalized|rolled-back": _upgrade,
     "lag<TIME": _lag,
     "rpo/NAME<TIME": _rpo,
 }

@@ -40,6 +40,8 @@ class Invocation:
     """A job's plan was found to be the one that `plan` names. Until then nothing may be changed."""
     csv_header: list[str] = field(default_factory=list)
     """The header that was printed last. A verb that prints row after row does not repeat it."""
+    warned: set[str] = field(default_factory=set)
+    """What was said of the nodes' releases. A verb that connects again and again says each thing once."""
 
     def deadline(self, otherwise_seconds: float = math.inf) -> float:
         """Returns when a wait that begins now is given up, by the monotonic clock."""

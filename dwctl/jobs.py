@@ -18,7 +18,7 @@ import typer
 from dwctl.invocation import current
 from dwctl.job_display import Seen, Show, display
 from dwctl.output import Output, confirm
-from dwctl.plans import HASH_CHARS_SHOWN, PLAN_SECONDS, Agreed, agreed_to, ask_plan, changed, plan_lines, read_agreed
+from dwctl.plans import HASH_CHARS_SHOWN, Agreed, agreed_to, ask_plan, changed, plan_lines, plan_seconds, read_agreed
 from dwctl.session import as_document, output
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
 
@@ -118,7 +118,7 @@ def _start(
 ) -> str:
     request.plan_hash = agreed.hash if agreed else ""
     try:
-        started = client.change(client.jobs.StartJob, request, seconds=PLAN_SECONDS)
+        started = client.change(client.jobs.StartJob, request, seconds=plan_seconds(request.kind))
     except Conflict as error:
         if agreed is None or error.code != "job.plan_changed":
             raise

@@ -39,6 +39,7 @@ GROUPS = {
         "HIPAA, PCI-DSS, SOC 2, ISO 27001: enable, status, test, report.",
     ),
     "job": ("dwctl.commands.job", "Long work: list, start, show, watch, cancel, pause, resume."),
+    "upgrade": ("dwctl.commands.upgrade.verbs", "Another release, and back: plan, start, status, rollback, finalize."),
     "raft": ("dwctl.commands.raft", "The consensus groups: status, member, transfer, compact."),
     "shard": ("dwctl.commands.shard.verbs", "Ranges of keys: load, hot keys, forecast, split, merge, move."),
     "bucket": ("dwctl.commands.bucket", "Buckets: create, list, show, change, empty, delete."),

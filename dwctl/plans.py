@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import jobs_pb2
 
 PLAN_SECONDS = 60.0
+_SLOW_PLANS = {"upgrade.roll": 200.0}
+"""The plan of an upgrade has the new release tried on every node."""
 HASH_CHARS_SHOWN = 16
 JOBS_NAMED_MAX = 5
 _HASH = re.compile(r"[0-9a-f]{8,64}")
@@ -30,9 +32,14 @@ class Agreed:
     lines: Sequence[str] | None = None
 
 
+def plan_seconds(kind: str) -> float:
+    """Returns how long a node may take to plan a job of this kind."""
+    return _SLOW_PLANS.get(kind, PLAN_SECONDS)
+
+
 def ask_plan(client: AdminClient, start: jobs_pb2.StartJobRequest) -> jobs_pb2.JobPlanInfo:
     request = client.jobs_pb.PlanJobRequest(kind=start.kind, arguments=start.arguments, force=start.force)
-    plan: jobs_pb2.JobPlanInfo = client.ask(client.jobs.PlanJob, request, seconds=PLAN_SECONDS)
+    plan: jobs_pb2.JobPlanInfo = client.ask(client.jobs.PlanJob, request, seconds=plan_seconds(start.kind))
     return plan
 
 

@@ -33,5 +33,10 @@ def unknown_call(theirs: str, details: str) -> VersionRefused:
     )
 
 
+def is_before(theirs: str, release: str) -> bool:
+    """A node that does not tell its release is given the benefit of the doubt."""
+    return () < _numbers(theirs) < _numbers(release)
+
+
 def _numbers(release: str) -> tuple[int, ...]:
     return tuple(int(number) for number in re.findall(r"\d+", release)[:3])

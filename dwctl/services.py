@@ -58,6 +58,7 @@ if TYPE_CHECKING:
         sql_views_pb2_grpc,
         tokens_pb2_grpc,
         topology_pb2_grpc,
+        upgrades_pb2_grpc,
         validation_pb2_grpc,
     )
 
@@ -156,6 +157,8 @@ class Services:
     sql_views: cached_property[sql_views_pb2_grpc.SqlViewsStub] = _stub("sql_views", "SqlViewsStub")
     tokens_pb = _messages("tokens")
     tokens: cached_property[tokens_pb2_grpc.TokensStub] = _stub("tokens", "TokensStub")
+    upgrades_pb = _messages("upgrades")
+    upgrades: cached_property[upgrades_pb2_grpc.UpgradesStub] = _stub("upgrades", "UpgradesStub")
     shards_pb = _messages("shards")
     shards: cached_property[shards_pb2_grpc.ShardsStub] = _stub("shards", "ShardsStub")
     failover_pb = _messages("failover")

@@ -25,7 +25,8 @@ FINE = frozenset({"leader", "replicate", "unknown"})
 def head(found: admin_pb2.ClusterStatusReply) -> list[str]:
     """What the whole holds and how redundant it is, after the line that names its health."""
     regions = f"regions: {found.regions}" if found.regions else ""
-    lines = (usage_line(found), blocks_line(found), certificates_line(found), regions, alerts_line(found))
+    upgrade = f"upgrade: {found.upgrade} (dwctl upgrade status)" if found.upgrade else ""
+    lines = (usage_line(found), blocks_line(found), certificates_line(found), regions, upgrade, alerts_line(found))
     return [line for line in lines if line]
 
 

@@ -40,7 +40,7 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         Column(name="s3", rank=1),
         Column(name="memory", rank=4, is_number=True),
         Column(name="uptime", rank=2, is_number=True),
-        Column(name="version", rank=3),
+        Column(name="version", rank=0 if len({n.version for n in found if n.version}) > 1 else 3),
     )
     rows = (
         (

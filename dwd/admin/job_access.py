@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from dwd.admin.access import ADMINS, CONTENTS, RUNNING, denied
 from dwd.meta.core.control.rows import Role
@@ -51,8 +51,16 @@ JOBS: Mapping[str, frozenset[Role]] = {
 """Who may start, pause, resume and cancel jobs of each kind. One that only reads is for backups too."""
 
 
-def require_job(role: Role, kind: str) -> None:
-    """Raises PermissionDenied when an operator of this role has no say over jobs of `kind`."""
+COSTLY_PLANS = frozenset({"upgrade.roll"})
+"""Planning these runs programs on every node, so it is only for those who may start them."""
+
+
+def require_job(role: Role, kind: str, arguments: Collection[str] = ()) -> None:
+    """Raises PermissionDenied when an operator of this role has no say over jobs of `kind`, or over one that
+    the arguments would have started later.
+    """
     roles = JOBS.get(kind, ADMINS)
     if role not in roles:
         raise denied(role, f"has no say over jobs of kind {kind[:64]}", roles)
+    if kind == "upgrade.roll" and "auto_finalize" in arguments:
+        require_job(role, "upgrade.finalize")

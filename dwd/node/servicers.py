@@ -52,6 +52,7 @@ from dwd.admin.rpc.sql.servicer import SqlServicer
 from dwd.admin.rpc.sql.views import SqlViewsServicer
 from dwd.admin.rpc.tokens import TokensServicer
 from dwd.admin.rpc.topology import TopologyServicer
+from dwd.admin.rpc.upgrades.servicer import UpgradesServicer
 from dwd.admin.rpc.validation import ValidationServicer
 from dwd.advisories.rpc.servicer import AdvisoriesServicer
 from dwd.console.rpc.servicer import ConsoleServicer
@@ -113,5 +114,6 @@ def servicers(context: AdminContext, queries: QueryService) -> tuple[Servicer, .
         SqlViewsServicer(context, queries),
         TokensServicer(context),
         TopologyServicer(context),
+        UpgradesServicer(context),
         ValidationServicer(context),
     )

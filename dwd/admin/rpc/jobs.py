@@ -10,7 +10,7 @@ from typing import Any
 import grpc
 
 from dwd.admin.context import TRANSFER_SECONDS, AdminContext
-from dwd.admin.job_access import require_job
+from dwd.admin.job_access import COSTLY_PLANS, require_job
 from dwd.admin.rpc.events import event_message
 from dwd.admin.rpc.look import look
 from dwd.admin.scopes import require_job_in_scope
@@ -48,6 +48,8 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
         jobs_pb2_grpc.add_JobsServicer_to_server(self, server)
 
     async def PlanJob(self, request: pb.PlanJobRequest, context: Context) -> pb.JobPlanInfo:
+        if request.kind in COSTLY_PLANS:
+            require_job(self._context.role_of(peer_of(context)), request.kind, request.arguments)
         arguments = dict(request.arguments)
         plan, found = await self._context.jobs.plan(request.kind, arguments, force=request.force)
         return pb.JobPlanInfo(
@@ -63,7 +65,7 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
         )
 
     async def StartJob(self, request: pb.StartJobRequest, context: Context) -> pb.StartJobReply:
-        require_job(self._context.role_of(peer_of(context)), request.kind)
+        require_job(self._context.role_of(peer_of(context)), request.kind, request.arguments)
         job, existed = await self._context.jobs.start(
             request.kind,
             dict(request.arguments),

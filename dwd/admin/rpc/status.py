@@ -18,6 +18,7 @@ from dwd.admin.rpc.certificates import authority_infos, certificate_alarms, cert
 from dwd.admin.rpc.device_state import full_since_unix_ms, state_of
 from dwd.admin.rpc.figures import add_figures, add_figures_here, buckets_known
 from dwd.admin.rpc.judging import judge
+from dwd.admin.upgrades import upgrade_standing
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
 from dwd.meta.core.absences import AbsenceKind, absences
@@ -28,6 +29,7 @@ from dwd.pb.admin.v1 import admin_pb2_grpc
 from dwd.raft.core.types import MemberRole, Role
 from dwd.raft.status import GroupStatus
 from dwd.rpc.calls import call
+from dwd.upgrade.core.standing import Waits
 
 PAGE_BYTES = resource.getpagesize()
 
@@ -104,6 +106,8 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
     add_answers(reply, topology, context.meta.groups(), heard, buckets=buckets_known(context))
+    upgrade = upgrade_standing(context.meta, context.clock, (one.version for one in reply.nodes))
+    reply.upgrade = "" if upgrade.waits is Waits.NOTHING else upgrade.summary
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
     if reply.health == "healthy" and is_urgent(reply.nodes, reply.authorities):

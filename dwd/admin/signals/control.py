@@ -13,6 +13,7 @@ from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, OperatorRow
 from dwd.security.renewal import WARN, Alarm
+from dwd.upgrade.core.standing import Standing, Waits
 
 
 def of_members(topology: Topology, now_ms: int) -> Values:
@@ -34,6 +35,11 @@ def of_operators(rows: Iterable[OperatorRow], now_ms: int) -> Values:
             recent and alarm_of_operator(row, now_ms) is not Alarm.NONE,
             {"operator": row.name},
         )
+
+
+def of_upgrade(standing: Standing, now_ms: int) -> Values:
+    yield gauges.UPGRADE_HALTED, standing.waits is Waits.OPERATOR, {}
+    yield gauges.UPGRADE_UNFINALIZED, max(0, now_ms - (standing.since_unix_ms or now_ms)) / 1000, {}
 
 
 class Stalls:

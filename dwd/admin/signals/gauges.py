@@ -45,7 +45,27 @@ OPERATOR_OVERDUE = gauge(
     labels=("operator",),
     needed_by=Audience.ON_CALL,
 )
-OF_THE_LEADER = (MEMBER_DOWN, MEMBER_IN_MAINTENANCE, MEMBER_FAILED_OVER, VERSIONS, JOB_STALLED, OPERATOR_OVERDUE)
+UPGRADE_HALTED = gauge(
+    "dwd.upgrade.halted",
+    "1 while an upgrade is stopped, paused or without its job; from control's leader",
+    needed_by=Audience.ON_CALL,
+)
+UPGRADE_UNFINALIZED = gauge(
+    "dwd.upgrade.unfinalized",
+    "Time that a complete upgrade has waited for an operator to finalise it; from control's leader",
+    "s",
+    needed_by=Audience.ON_CALL,
+)
+OF_THE_LEADER = (
+    MEMBER_DOWN,
+    MEMBER_IN_MAINTENANCE,
+    MEMBER_FAILED_OVER,
+    VERSIONS,
+    JOB_STALLED,
+    OPERATOR_OVERDUE,
+    UPGRADE_HALTED,
+    UPGRADE_UNFINALIZED,
+)
 
 CONTROL_LEADERLESS = gauge(
     "dwd.raft.control.leaderless", "1 while this node knows no leader of control", needed_by=Audience.ON_CALL

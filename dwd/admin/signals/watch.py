@@ -10,6 +10,7 @@ from functools import partial
 from dwd.admin.context import AdminContext
 from dwd.admin.signals import control, gauges, node
 from dwd.admin.signals.gauges import Values
+from dwd.admin.upgrades import upgrade_standing
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
@@ -61,6 +62,7 @@ class StateWatch:
         if topology is not None and context.host.leads(CONTROL_GROUP):
             yield from control.of_members(topology, now_ms)
             yield from control.of_operators(context.meta.view.operators().operators, now_ms)
+            yield from control.of_upgrade(upgrade_standing(context.meta, context.clock), now_ms)
             yield from self._stalls.of_jobs(context.jobs.live(), now_ms)
 
     def _reading(self, instrument: Gauge) -> Reading:

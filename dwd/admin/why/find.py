@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from dwd.admin.context import AdminContext
 from dwd.admin.events.reading import read_history
-from dwd.admin.why import alert, bucket, cluster, device, goal, group, job, node, shard, stored
+from dwd.admin.why import alert, bucket, cluster, device, goal, group, job, node, shard, stored, upgrade
 from dwd.admin.why.explanation import Explanation
 from dwd.admin.why.seen import Seen
 from dwd.base.errors import InvalidArgument, NotFound
@@ -41,7 +41,9 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
         whole = await _with_shards_and_goals(
             context, cluster.explain(seen), context.meta.shards(), context.meta.view.buckets()
         )
-        return replace(whole, events=await _latest(context, seen, ()))
+        return replace(
+            whole, reasons=(*whole.reasons, *upgrade.reasons(context)), events=await _latest(context, seen, ())
+        )
     kind, _, name = wanted.partition("/")
     named = name and kind in _FINDERS
     readings = [(kind, name), ("object", wanted)] if named else [(kind, wanted) for kind in _FINDERS]
@@ -59,7 +61,7 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
         f"nothing is called {wanted[:63]!r}",
         hint="jobs look like j142, alerts like a17, groups and shards are numbers (`dwctl raft status`) or control; "
         "nodes and devices have names and ids (`dwctl node list`, `dwctl device list`), blocks ids "
-        "(`dwctl heal status`), buckets names, objects are BUCKET/KEY; or cluster",
+        "(`dwctl heal status`), buckets names, objects are BUCKET/KEY; or cluster, or upgrade",
     )
 
 
@@ -141,6 +143,7 @@ _FINDERS: Mapping[str, Finder] = {
     "group": _group,
     "device": _device,
     "bucket": _bucket,
+    "upgrade": upgrade.explain,
     "block": _block,
     "object": _object,
     "alert": alert.explain,

@@ -151,10 +151,10 @@ RULES = (
         clear_seconds=MINUTE,
         summary="Nodes run different versions",
         meaning="For six hours some nodes have known a newer version of the metadata than others.",
-        impact="What the newer release adds stays off until the last node has it.",
+        impact="What the newer release adds stays off until every node has it and the upgrade is finalised.",
         diagnosis="Find the nodes that the upgrade left out.",
-        command="dwctl node list",
-        mitigation="Upgrade them, one at a time.",
+        command="dwctl upgrade status",
+        mitigation="Start or resume the upgrade, or roll it back.",
         runbook="docs/how-to/upgrade-a-cluster.md",
     ),
     Rule(

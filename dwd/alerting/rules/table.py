@@ -16,6 +16,7 @@ from dwd.alerting.rules import (
     regions,
     requests,
     security,
+    upgrades,
 )
 
 SECTIONS: dict[str, tuple[Rule, ...]] = {
@@ -30,6 +31,7 @@ SECTIONS: dict[str, tuple[Rule, ...]] = {
     "Compliance": compliance.RULES,
     "Regions and webhooks": regions.RULES,
     "Jobs, backups and drills": recovery.RULES,
+    "Upgrades": upgrades.RULES,
     "Objectives and alerts": objectives.RULES,
 }
 RULES = tuple(rule for section in SECTIONS.values() for rule in section)

@@ -144,6 +144,15 @@ class Alerting:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Upgrade:
+    """An upgrade that is not over."""
+
+    summary: str
+    halted: bool = False
+    unfinalized: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Facts:
     """What was found. `missing` says of each source what it did not tell."""
 
@@ -166,4 +175,5 @@ class Facts:
     """Since when a layout waits for an operator; 0 where none does."""
     backups: tuple[Backup, ...] = ()
     alerting: Alerting | None = None
+    upgrade: Upgrade | None = None
     missing: Mapping[Source, str] = field(default_factory=dict)

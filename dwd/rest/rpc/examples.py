@@ -12,6 +12,7 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "ApplyRecovery": {"hash": "5f0c9a7d", "places": []},
     "ChangeMembers": {"verb": "ADD", "node": "n4", "role": "learner", "dry_run": True},
     "ChangeSettings": {"wishes": [{"name": "scrub.period", "value": "14"}], "reason": "the disks are busy"},
+    "CheckUpgrade": {"arguments": {"target": "1.1.0", "waive": "backups"}},
     "CompactGroup": {"node": "n1"},
     "CreateBucket": {"name": "photos", "profile": "rs-4-2", "compression": 3},
     "CreateJoinToken": {"minutes": 60},

@@ -23,6 +23,7 @@ from dwd.diagnosis.core.facts import (
     MissedGoal,
     Node,
     Source,
+    Upgrade,
     Worker,
 )
 from dwd.diagnosis.core.machine import Disk, Listener, Machine, Process
@@ -121,6 +122,9 @@ FIRING = [
     ("clock", "warning", "300 ms ahead of", second("nodes", clock_offset_seconds=0.3)),
     ("clock", "critical", "n2: its clock is 24 h behind", second("nodes", clock_offset_seconds=-86_400)),
     ("version-mix", "warning", "1 on n1, n3, n4, n5; 2 on n2", second("nodes", version="2")),
+    ("version-mix", "advice", "2 on n2", replace(second("nodes", version="2"), upgrade=Upgrade(summary="it rolls"))),
+    ("upgrade-left", "warning", "it has stopped", sound(upgrade=Upgrade(summary="it has stopped", halted=True))),
+    ("upgrade-left", "advice", "not finalised", sound(upgrade=Upgrade(summary="not finalised", unfinalized=True))),
     ("settings-differ", "warning", "true on n2", second("machines", settings={"raft.lease_reads": "true"})),
     ("debug-log", "advice", "n2", second("machines", settings={"telemetry.log_level": "debug"})),
     ("no-leader", "critical", "5 of its 5 voters answer", voters(*NAMES, has_leader=False)),
@@ -189,6 +193,7 @@ QUIET = [
     ("unreachable-port", replace(DOWN, closed_ports=PORT)),
     ("clock", second("nodes", clock_offset_seconds=-0.2)),
     ("version-mix", DOWN),
+    ("upgrade-left", sound(upgrade=Upgrade(summary="it rolls"))),
     ("settings-differ", second("machines", settings={"telemetry.log_level": "error"})),
     ("debug-log", second("machines", settings={"telemetry.log_level": "error"})),
     ("no-leader", DOWN),

@@ -61,6 +61,7 @@ from dwd.pb.admin.v1 import (
     sql_views_pb2,
     tokens_pb2,
     topology_pb2,
+    upgrades_pb2,
     validation_pb2,
 )
 
@@ -111,6 +112,7 @@ class Node:
     monitor_pb = monitor_pb2
     tokens_pb = tokens_pb2
     topology_pb = topology_pb2
+    upgrades_pb = upgrades_pb2
     validation_pb = validation_pb2
     restores_pb = restores_pb2
     lifecycle_pb = lifecycle_pb2
@@ -237,6 +239,10 @@ class Node:
 
     @property
     def topology(self) -> Node:
+        return self
+
+    @property
+    def upgrades(self) -> Node:
         return self
 
     @property

@@ -198,6 +198,9 @@ def test_every_kind_of_job_is_told_whose_it_is() -> None:
     for kind in ("keyring.rotate", "authority.rotate", "authority.drop", "a.kind.to.come"):
         with pytest.raises(PermissionDenied):
             require_job(Role.OPERATOR, kind)
+    require_job(Role.OPERATOR, "upgrade.roll", {"target": "1.1.0"})
+    with pytest.raises(PermissionDenied, match=r"upgrade\.finalize"):
+        require_job(Role.OPERATOR, "upgrade.roll", {"target": "1.1.0", "auto_finalize": "0"})
     require_job(Role.BACKUP, "cluster.verify")
     with pytest.raises(PermissionDenied):
         require_job(Role.BACKUP, "node.drain")

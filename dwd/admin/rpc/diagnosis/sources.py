@@ -15,6 +15,7 @@ from dwd.admin.rpc.diagnosis.pieces import MACHINE, piece
 from dwd.admin.rpc.dr.backups import policy_infos
 from dwd.admin.rpc.status import cluster_status
 from dwd.admin.rpc.workers import list_workers
+from dwd.admin.upgrades import upgrade_standing
 from dwd.alerting.engine.core.outbox import dead_letters
 from dwd.base.errors import DwError
 from dwd.base.ids import hex_id, job_name, stamp_ms
@@ -33,6 +34,7 @@ from dwd.diagnosis.core.facts import (
     MissedGoal,
     Node,
     Source,
+    Upgrade,
     Worker,
 )
 from dwd.diagnosis.core.machine import Machine
@@ -45,6 +47,7 @@ from dwd.placement.settings import AUTOMATIC_LAYOUT
 from dwd.runtime.abreast import abreast
 from dwd.runtime.workers import WorkerState
 from dwd.survival.core.goals import GoalState
+from dwd.upgrade.core.standing import Waits
 
 Addition = Callable[[Facts], Facts]
 CONNECTIONS_AT_ONCE = 64
@@ -219,7 +222,16 @@ async def control(context: AdminContext) -> Addition:
     )
     staged = topology.staged_layout
     staged_ms = stamp_ms(staged.staged) if staged is not None and not AUTOMATIC_LAYOUT.of(topology) else 0
-    return lambda facts: replace(facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms)
+    upgrade = _upgrade(context)
+    return lambda facts: replace(facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, upgrade=upgrade)
+
+
+def _upgrade(context: AdminContext) -> Upgrade | None:
+    found = upgrade_standing(context.meta, context.clock)
+    if found.waits is Waits.NOTHING:
+        return None
+    halted, unfinalized = found.waits is Waits.OPERATOR, found.waits is Waits.FINALIZING
+    return Upgrade(summary=found.summary, halted=halted, unfinalized=unfinalized)
 
 
 async def goals(context: AdminContext) -> Addition:

@@ -100,13 +100,24 @@ def clock(facts: Facts) -> Iterator[Finding]:
 @check(
     "version-mix",
     "Nodes run different versions",
-    "What the newer version adds stays off until the last node has it.",
+    "What the newer version adds stays off until every node has it and the upgrade is finalised.",
     Source.STATUS,
 )
 def version_mix(facts: Facts) -> Iterator[Finding]:
     spread = _spread({node.name: node.version for node in facts.nodes if node.version})
     if spread:
-        yield warning("cluster", spread, "systemctl restart dwd # after upgrading, one node at a time")
+        yield (advice if facts.upgrade else warning)("cluster", spread, "dwctl upgrade status")
+
+
+@check(
+    "upgrade-left",
+    "An upgrade waits for an operator",
+    "What the new release adds stays off, and no other upgrade can begin.",
+    Source.CONTROL,
+)
+def upgrade_left(facts: Facts) -> Iterator[Finding]:
+    if (upgrade := facts.upgrade) and (upgrade.halted or upgrade.unfinalized):
+        yield (warning if upgrade.halted else advice)("cluster", upgrade.summary, "dwctl upgrade status")
 
 
 @check(
@@ -147,4 +158,14 @@ def _spread(values: dict[str, str]) -> str:
     return "; ".join(f"{value} on {first_few(nodes)}" for value, nodes in ranked)
 
 
-CHECKS = (node_down, failed_over, unreachable_node, unreachable_port, clock, version_mix, settings_differ, debug_log)
+CHECKS = (
+    node_down,
+    failed_over,
+    unreachable_node,
+    unreachable_port,
+    clock,
+    version_mix,
+    upgrade_left,
+    settings_differ,
+    debug_log,
+)

@@ -60,6 +60,7 @@ class ClusterStatusReply(_message.Message):
     BY_SHARD_FIELD_NUMBER: _builtins.int
     REGIONS_FIELD_NUMBER: _builtins.int
     ALERTS_FIELD_NUMBER: _builtins.int
+    UPGRADE_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     cluster_name: _builtins.str
     health: _builtins.str
@@ -75,6 +76,8 @@ class ClusterStatusReply(_message.Message):
     """what is absent is not known; from an earlier daemon it is 0"""
     regions: _builtins.str
     """one sentence on the federation; empty outside of any"""
+    upgrade: _builtins.str
+    """one sentence on an upgrade that is not over, or on mixed releases; else empty"""
     @_builtins.property
     def reasons(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """one sentence for each thing that is not as it should be"""
@@ -137,10 +140,11 @@ class ClusterStatusReply(_message.Message):
         by_shard: _builtins.bool = ...,
         regions: _builtins.str = ...,
         alerts: Global___AlertCounts | None = ...,
+        upgrade: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "last_known", b"last_known", "redundancy", b"redundancy", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from dwd.admin.signals import control, node
+from dwd.admin.upgrades import upgrade_standing
 from dwd.advisories.own import Own
 from dwd.alerting.rules.signals import DAY, HOUR, MINUTE, WEEK
 from dwd.base.compliance import CheckId
@@ -38,6 +39,7 @@ from dwd.meta.core.control.commands import UpdateNode
 from dwd.meta.core.control.operator_commands import AddOperator, RevokeOperator
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.versions import NEWEST
+from dwd.meta.records import Records, numbered
 from dwd.monitor.core.detectors import Answer, Detector
 from dwd.monitor.core.lockouts import Subject
 from dwd.monitor.core.verdicts import Finding
@@ -53,6 +55,8 @@ from dwd.runtime.worker import Progress
 from dwd.runtime.workers import WorkerRunner
 from dwd.security.authority import AUTHORITY_DAYS, create_authority
 from dwd.sql.core import findings as sql_findings
+from dwd.upgrade.book import UPGRADES
+from dwd.upgrade.core.values import Order, Phase, Upgrade
 from tests.twins import sql_service
 from tests.twins.advisory_sources import osv
 from tests.twins.alert_bench import Bench
@@ -97,6 +101,28 @@ async def test_versions_are_mixed_until_the_last_node_is_upgraded(alerts: Bench,
         await alerts.fires("VersionMix")
         await upgrade(2)
         await alerts.resolves("VersionMix")
+
+
+@proves("UpgradeStopped", "UpgradeNotFinalized")
+async def test_an_upgrade_alerts_when_it_is_left_halfway_or_unfinalised(alerts: Bench, tmp_path: Path) -> None:
+    async with object_node(tmp_path) as store:
+        meta = store.meta
+
+        async def enter(phase: Phase, days_ago: int = 0) -> None:
+            since = CLOCK.unix_ms() - days_ago * DAY * 1000
+            upgrade = Upgrade(number=1, order=Order(target="1.1.0"), source="1.0.0", phase=phase, phase_unix_ms=since)
+            await Records(UPGRADES, Upgrade, meta=meta, clock=CLOCK).put(numbered(1), upgrade)
+
+        alerts.report(lambda: control.of_upgrade(upgrade_standing(meta, CLOCK), CLOCK.unix_ms()))
+        await enter(Phase.STOPPED)
+        await alerts.fires("UpgradeStopped")
+        await enter(Phase.UPGRADED, days_ago=6)
+        await alerts.resolves("UpgradeStopped")
+        await alerts.is_quiet("UpgradeNotFinalized")
+        await enter(Phase.UPGRADED, days_ago=8)
+        await alerts.fires("UpgradeNotFinalized")
+        await enter(Phase.FINALIZED)
+        await alerts.resolves("UpgradeNotFinalized")
 
 
 @proves("AttackSeen", "DataUnderAttack")

@@ -1,0 +1,1 @@
+"""dwctl upgrade."""

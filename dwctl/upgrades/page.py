@@ -1,0 +1,113 @@
+"""Upgrades as people read them: the checks, the status and the history."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
+
+from dwctl.job_display import Seen, line
+from dwctl.tables import Column, Table, for_terminal, table
+from dwctl.text import when
+from dwd.base.units import format_duration
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+    from dwd.pb.admin.v1 import upgrades_pb2
+
+STAGES = ("leaving", "switching", "catching up", "healing")
+
+
+def checks_table(checks: Iterable[upgrades_pb2.UpgradeCheck]) -> Table:
+    columns = ("check", Column(name="state", is_state=True), "found")
+    return table("checks", columns, ((one.check, one.state, one.found) for one in checks))
+
+
+def remedies(checks: Iterable[upgrades_pb2.UpgradeCheck]) -> Iterator[str]:
+    """Yields a line for each blocker."""
+    for one in checks:
+        if one.state == "blocks":
+            yield f"{one.check}: {one.hint}" + (f"; or accept it with --waive {one.check}" if one.waivable else "")
+
+
+def status_lines(found: upgrades_pb2.UpgradeStatus) -> Iterator[str]:
+    yield found.summary
+    if found.stale:
+        yield "warning: control has no leader, so this may be behind"
+    if (one := found.upgrade).number:
+        yield f"upgrade {one.number}: started by {one.by} at {when(one.started_unix_ms)}, by {one.method}"
+        yield f"phase: {one.phase} since {when(one.phase_unix_ms)}"
+    facts = {
+        "reason": "" if one.reason in found.summary else one.reason,
+        "canary": one.canary and ": ".join(filter(None, (one.canary, one.soaked))),
+        "waived": ", ".join(one.waived),
+        "job": line(Seen(job=found.job)) if found.HasField("job") else "",
+        "finalised at": found.finalized,
+        "way back": found.way_back,
+        "next": found.next,
+    }
+    yield from (f"{name}: {text}" for name, text in facts.items() if text)
+
+
+def nodes_table(found: upgrades_pb2.UpgradeStatus) -> Table:
+    """Shows each node with its latest change of release."""
+    columns = (
+        "node",
+        Column(name="zone", rank=2),
+        Column(name="state", is_state=True),
+        "release",
+        Column(name="change", is_state=True),
+        *(Column(name=stage, rank=3, is_number=True) for stage in STAGES),
+        Column(name="took", rank=1, is_number=True),
+    )
+    latest = {one.node_name: one for one in found.passages}
+    rows = [
+        (one.name, one.zone or "-", one.state, one.release or "-", *_cells(latest.get(one.name))) for one in found.nodes
+    ]
+    return table("nodes", columns, rows)
+
+
+def _cells(passage: upgrades_pb2.UpgradePassage | None) -> tuple[str, ...]:
+    if passage is None:
+        return ("-",) * (len(STAGES) + 2)
+    change = f"{passage.stage}, {'back ' if passage.back else ''}to {passage.release}"
+    took = (format_duration(passage.seconds[stage]) if stage in passage.seconds else "-" for stage in STAGES)
+    whole = format_duration(sum(passage.seconds.values())) if passage.stage == "done" else "-"
+    return (f"{change}: {passage.reason}" if passage.reason else change, *took, whole)
+
+
+def drawn(found: upgrades_pb2.UpgradeStatus, width: int) -> RenderableType:
+    """Returns the status as a page that is refreshed in place."""
+    from rich.console import Group
+    from rich.text import Text
+
+    summary, *others = status_lines(found)
+    head = Text(summary, style="bold yellow" if found.needs_operator else "bold")
+    return Group(head, *map(Text, others), Text(), for_terminal(nodes_table(found), width))
+
+
+def history_table(upgrades: Iterable[upgrades_pb2.UpgradeInfo]) -> Table:
+    columns = (
+        "upgrade",
+        "from",
+        "to",
+        Column(name="phase", is_state=True),
+        Column(name="started", rank=1),
+        Column(name="phase since", rank=4),
+        Column(name="by", rank=3),
+        Column(name="reason", rank=2),
+    )
+    rows = (
+        (
+            str(one.number),
+            one.source,
+            one.target,
+            one.phase,
+            when(one.started_unix_ms),
+            when(one.phase_unix_ms),
+            one.by,
+            one.reason or "-",
+        )
+        for one in upgrades
+    )
+    return table("upgrades", columns, rows)

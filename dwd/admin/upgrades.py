@@ -1,0 +1,21 @@
+"""How the newest upgrade stands, by this node's copy of control. It needs no quorum, and asks nobody."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.releases import THIS, THIS_SERIES, Release, series_at
+from dwd.meta.client import MetaClient
+from dwd.upgrade.book import UpgradeBook
+from dwd.upgrade.core.standing import Standing, job_of, standing
+
+
+def upgrade_standing(meta: MetaClient, clock: Clock, releases: Iterable[str] = ()) -> Standing:
+    """`releases` are what the nodes answered, if they were asked. Raises Unavailable without a copy of control."""
+    running = {Release.parse(one) for one in releases if one}
+    if not running and {row.version_newest for row in meta.view.topology().nodes} == {THIS_SERIES.version}:
+        running = {THIS}
+    newest = next(reversed(UpgradeBook(meta, clock).known(meta.view)), None)
+    return standing(newest, job_of(meta.view.live_jobs()), running, series_at(meta.version(CONTROL_GROUP)))

@@ -1,0 +1,178 @@
+"""dwctl upgrade, also where only some nodes know upgrades, or none."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwctl import watching
+from dwctl.commands.upgrade import beginning
+from dwctl.context import ClusterContext, read_cluster
+from dwctl.upgrades.page import STAGES
+from dwd.base.errors import Unavailable
+from dwd.pb.admin.v1 import admin_pb2, jobs_pb2
+from dwd.pb.admin.v1 import upgrades_pb2 as pb
+from dwd.upgrade.core.arguments import order_of
+from dwd.upgrade.core.values import Method, OnFailure, Order, Stage
+from tests.unit.dwctl.conftest import Node, Ran
+
+Dwctl = Callable[..., Ran]
+PLAN = jobs_pb2.JobPlanInfo(steps=["canary"], lines=["n2 goes first"], hash="ab" * 32)
+ROLLING = pb.UpgradeStatus(
+    summary="the upgrade goes from node to node",
+    upgrade={"number": 1, "source": "1.0.0", "target": "1.1.0", "phase": "rolling"},
+    nodes=[{"name": "n1", "release": "1.0.0"}, {"name": "n2", "release": "1.1.0"}, {"name": "n3"}],
+    passages=[{"node_name": "n2", "release": "1.1.0", "stage": "done", "seconds": {"leaving": 5, "switching": 1.5}}],
+)
+
+
+def running(*releases: str) -> admin_pb2.ClusterStatusReply:
+    """A node without a release does not answer."""
+    nodes = [
+        admin_pb2.NodeInfo(name=f"n{n}", grpc=f"10.0.0.{n}:7400", version=release, state="up" if release else "down")
+        for n, release in enumerate(releases, start=1)
+    ]
+    return admin_pb2.ClusterStatusReply(nodes=nodes)
+
+
+def in_turn(node: Node, monkeypatch: pytest.MonkeyPatch, method: str, *answers: Any) -> list[Any]:
+    """Has the method answered so, one answer a call, and the last for ever. Returns those that are left."""
+    left, ask = list(answers), node.ask
+
+    def asked(called: str, request: Any, **options: object) -> Any:
+        if called == method:
+            node.answers[method] = left.pop(0) if left else answers[-1]
+        return ask(called, request, **options)
+
+    monkeypatch.setattr(node, "ask", asked)
+    monkeypatch.setattr(watching, "REFRESH_SECONDS", 0)
+    return left
+
+
+def ends(node: Node, **job: Any) -> None:
+    node.answers |= {"ShowUpgrade": ROLLING, "PlanJob": PLAN, "StartJob": jobs_pb2.StartJobReply(job="j7")}
+    node.answers["WatchJob"] = [jobs_pb2.JobInfo(job="j7", over=True, **job)]
+
+
+@pytest.fixture
+def old(node: Node, cluster: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
+    """The node that answers first runs 1.0.0."""
+    monkeypatch.setattr(node, "version", "1.0.0", raising=False)
+    monkeypatch.setattr(node, "cluster", read_cluster(cluster))
+    return node
+
+
+def test_the_words_of_dwctl_are_those_of_the_daemon() -> None:
+    assert (list(beginning.Method), list(beginning.OnFailure)) == (list(Method), list(OnFailure))
+    assert [*STAGES, "done", "failed"] == list(Stage)
+
+
+def test_every_option_of_start_reaches_the_order(dwctl: Dwctl, node: Node) -> None:
+    ends(node, state="done")
+    options = "--method hook --canary n2 --soak 0s --on-failure rollback --auto-finalize 72h --at-once 2 --drain 9s"
+    assert dwctl("upgrade", "start", "1.1.0", "-y", "--waive", "disk", "--waive", "backups", *options.split()).code == 0
+    assert order_of(dict(node.asked)["StartJob"].arguments) == Order(
+        target="1.1.0",
+        method=Method.HOOK,
+        canary="n2",
+        soak_seconds=0,
+        on_failure=OnFailure.ROLLBACK,
+        auto_finalize_seconds=72 * 3600,
+        waived=("backups", "disk"),
+        at_once=2,
+        leave_seconds=9,
+    )
+
+
+def test_a_malformed_release_is_refused_before_a_node_is_asked(dwctl: Dwctl, node: Node) -> None:
+    assert (dwctl("upgrade", "start", "latest", "-y").code, node.asked) == (2, [])
+
+
+def test_plan_shows_every_check_and_exits_4_when_one_blocks(dwctl: Dwctl, node: Node) -> None:
+    fine, late = {"check": "nodes", "state": "passed"}, {"check": "backups", "hint": "take one", "waivable": True}
+    node.answers = {"CheckUpgrade": pb.CheckUpgradeReply(checks=[fine, late | {"state": "blocks"}]), "PlanJob": PLAN}
+    ran = dwctl("upgrade", "plan", "1.1.0")
+    assert (ran.code, "nodes\tpassed" in ran.out) == (4, True)
+    assert "backups: take one; or accept it with --waive backups" in ran.err
+    node.answers["CheckUpgrade"] = pb.CheckUpgradeReply(checks=[fine, late | {"state": "waived"}])
+    ran = dwctl("upgrade", "plan", "1.1.0", "--waive", "backups", "--json")
+    assert (ran.code, ran.document["hash"], len(ran.document["checks"]), node.changed) == (0, PLAN.hash, 2, [])
+
+
+def test_a_node_that_knows_upgrades_is_found_behind_one_that_does_not(
+    dwctl: Dwctl, old: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old.answers["ClusterStatus"] = running("1.0.0", "1.1.0")
+    dialled = []
+
+    @contextmanager
+    def connect(cluster: ClusterContext, since: str) -> Iterator[Node]:
+        dialled.append((cluster.nodes[0].grpc, since))
+        yield Node(answers={"ShowUpgrade": ROLLING})
+
+    monkeypatch.setattr("dwctl.client.connect", connect)
+    ran = dwctl("upgrade", "status")
+    assert dialled == [("10.0.0.2:7400", "1.1.0")]
+    assert "1.1.0\tdone, to 1.1.0\t5.0 s\t1.5 s\t-\t-\t6.5 s" in ran.out
+
+
+def test_the_first_node_is_to_be_switched_by_hand_when_none_knows_upgrades(dwctl: Dwctl, old: Node) -> None:
+    old.answers = {"ClusterStatus": running("1.0.0", "1.0.0"), "ListJobs": jobs_pb2.ListJobsReply()}
+    ran = dwctl("upgrade", "start", "1.1.0", "-y")
+    assert (ran.code, "dwd slot activate" in ran.err, old.changed) == (1, True, [])
+    assert "dwd slot activate" in dwctl("upgrade", "status").out
+    assert dwctl("wait", "upgrade=rolled-back", "--timeout", "0s").code == 1
+    old.answers["ClusterStatus"] = running("1.0.0", "")
+    assert "n2 may know them" in dwctl("upgrade", "history").err
+
+
+def test_a_rollback_to_the_first_release_is_told_from_its_jobs(dwctl: Dwctl, old: Node) -> None:
+    job = jobs_pb2.JobInfo(job="j7", over=True, arguments={"target": "1.1.0"}, error="n2 is slow")
+    old.answers = {"ClusterStatus": running("1.0.0", ""), "ListJobs": jobs_pb2.ListJobsReply(jobs=[job])}
+    assert dwctl("wait", "upgrade=rolled-back", "--timeout", "0s").code == 1
+    old.answers["ClusterStatus"] = running("1.0.0", "1.0.0")
+    assert dwctl("wait", "upgrade=rolled-back", "--timeout", "0s").code == 0
+    assert "reason: n2 is slow" in dwctl("upgrade", "status").out
+
+
+@pytest.mark.parametrize(
+    ("verb", "job", "code"),
+    [
+        (("rollback",), {"state": "done"}, 0),
+        (("start", "1.1.0"), {"state": "failed", "error_code": "upgrade.rolled_back"}, 1),
+    ],
+)
+def test_going_back_is_over_only_when_the_last_node_is_back(
+    dwctl: Dwctl, node: Node, monkeypatch: pytest.MonkeyPatch, verb: tuple[str, ...], job: dict[str, str], code: int
+) -> None:
+    """n3 was down before, and is not waited for."""
+    ends(node, **job)
+    gone = Unavailable("dwctl.connection_lost", "the node went away")
+    looks = running("1.0.0", "1.1.0", ""), gone, running("1.0.0", "", ""), running("1.0.0", "1.0.0", "")
+    left = in_turn(node, monkeypatch, "ClusterStatus", *looks)
+    assert (dwctl("upgrade", *verb, "-y").code, left) == (code, [])
+
+
+def test_a_rollback_exits_6_when_its_last_node_does_not_come_back(dwctl: Dwctl, node: Node) -> None:
+    ends(node, state="done")
+    node.answers["ClusterStatus"] = running("1.0.0", "1.1.0")
+    ran = dwctl("upgrade", "rollback", "-y", "--timeout", "0s")
+    assert (ran.code, "not back yet: n2" in ran.err, ran.out) == (6, True, "")
+
+
+def test_resume_follows_the_job_and_says_how_to_go_on_when_it_stops_again(dwctl: Dwctl, node: Node) -> None:
+    ends(node, state="failed", error_code="upgrade.stopped", error="n2 does not start")
+    node.answers["ResumeUpgrade"] = jobs_pb2.JobInfo(job="j7", kind="upgrade.roll")
+    ran = dwctl("upgrade", "resume")
+    assert (ran.code, "n2 does not start" in ran.err, "dwctl upgrade rollback" in ran.err) == (1, True, True)
+
+
+@pytest.mark.parametrize("verb", ["rollback", "finalize"])
+def test_the_plan_is_shown_and_nothing_is_started_without_a_yes(dwctl: Dwctl, node: Node, verb: str) -> None:
+    ends(node, state="done")
+    ran = dwctl("upgrade", verb)
+    assert (ran.code, "n2 goes first" in ran.err, node.changed) == (4, True, [])
