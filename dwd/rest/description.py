@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from functools import cache
 from types import MappingProxyType
 
 from dwd.gateway.exchange import Reply
@@ -26,9 +27,12 @@ OPERATION = Operation(
 def description(endpoints: Iterable[Endpoint], version: str, tags: Mapping[str, str] = NO_TAGS) -> Endpoint:
     """Tells of `endpoints` and of itself; `tags`: what some groups of them are about."""
     operations = [*(one.operation for one in endpoints), OPERATION]
-    document = encode(describe(operations, version, tags))
+
+    @cache
+    def document() -> bytes:
+        return encode(describe(operations, version, tags))
 
     async def answer(_exchange: Exchange) -> Reply:
-        return Reply(headers={"Content-Type": JSON}, body=document)
+        return Reply(headers={"Content-Type": JSON}, body=document())
 
     return Endpoint(operation=OPERATION, handle=answer)

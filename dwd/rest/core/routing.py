@@ -17,6 +17,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Generic, TypeVar
 
 from dwd.base.errors import InvalidArgument, InvariantViolation, NotFound
@@ -34,13 +35,17 @@ class Template:
         self.text = text
         self.variables = tuple(match[1] for match in _VARIABLE.finditer(text))
         """By name, in the order they stand."""
-        pattern, at = "", 0
+
+    @cached_property
+    def _pattern(self) -> re.Pattern[str]:
+        """Compiling all of them took a third of a daemon's start, and most are never used."""
+        text, pattern, at = self.text, "", 0
         for match in _VARIABLE.finditer(text):
             pattern += re.escape(text[at : match.start()]) + (
                 f"(?P<{match[1]}>.+)" if match[2] else f"(?P<{match[1]}>[^/:]+)"
             )
             at = match.end()
-        self._pattern = re.compile(pattern + re.escape(text[at:]), re.DOTALL)
+        return re.compile(pattern + re.escape(text[at:]), re.DOTALL)
 
     @property
     def shown(self) -> str:
