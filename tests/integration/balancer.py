@@ -1,0 +1,109 @@
+"""A real HAProxy in front of daemons, set up as docs/how-to/put-behind-a-load-balancer.md says, and clients for it."""
+
+from __future__ import annotations
+
+import csv
+import io
+import itertools
+import shutil
+import socket
+import subprocess
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.integration.clients import client_at, content
+from tests.integration.harness import until
+
+PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "put-behind-a-load-balancer.md"
+PAUSE_SECONDS = 0.05
+
+
+class Balancer:
+    """`url` is where clients call."""
+
+    def __init__(self, port: int, stats: int) -> None:
+        self.url, self._stats = f"http://127.0.0.1:{port}", stats
+
+    def server(self, name: str) -> dict[str, str]:
+        """Returns what HAProxy says of a server: `status`, `weight`, and `stot`, the requests that it was sent."""
+        with socket.create_connection(("127.0.0.1", self._stats), timeout=30) as line, line.makefile() as answer:
+            line.sendall(b"show stat\n")
+            return next(row for row in csv.DictReader(io.StringIO(answer.read())) if row["svname"] == name)
+
+    def await_up(self, name: str) -> None:
+        until(f"the balancer uses {name}", lambda: self.server(name)["status"] == "UP", seconds=120)
+
+
+@contextmanager
+def balancing(root: Path, backend: str, nodes: Mapping[str, Mapping[str, Any]]) -> Iterator[Balancer]:
+    """Runs the page's defaults and its backend of that name, with these nodes as servers. Skips without HAProxy."""
+    if (program := shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")) is None:
+        pytest.skip("haproxy is not installed")
+    with socket.create_server(("127.0.0.1", 0)) as front, socket.create_server(("127.0.0.1", 0)) as stats:
+        lines = [
+            *("global", f"    stats socket fd@{stats.fileno()}", "    maxconn 256", "    nbthread 1"),
+            *_section("defaults"),
+            *("frontend s3", f"    bind fd@{front.fileno()}", f"    default_backend {backend}"),
+            *_section(f"backend {backend}"),
+        ]
+        for name, node in nodes.items():
+            port = node["admin"].rpartition(":")[2]
+            lines.append(f"    server {name} {node['s3']} port {port} agent-port {port}")
+        (root / "haproxy.cfg").write_text("\n".join(lines) + "\n")
+        command = [program, "-db", "-f", str(root / "haproxy.cfg")]
+        with subprocess.Popen(command, pass_fds=(front.fileno(), stats.fileno())) as process:
+            try:
+                yield Balancer(front.getsockname()[1], stats.getsockname()[1])
+            finally:
+                process.terminate()
+
+
+def _section(title: str) -> list[str]:
+    lines = PAGE.read_text().splitlines()
+    body = itertools.takewhile(lambda line: line.startswith(" "), lines[lines.index(title) + 1 :])
+    return [title, *(line for line in body if not line.startswith("    server "))]
+
+
+class Writers:
+    """Clients that keep their connections and never try again. They work for the time of a `with` block."""
+
+    def __init__(self, s3: dict[str, Any], url: str, bucket: str, *, sizes: tuple[int, ...] = (100, 200_000)) -> None:
+        self.written: dict[str, int] = {}
+        """The size of each acknowledged object."""
+        self.failed: list[str] = []
+        self._enough = threading.Event()
+        self._threads = [
+            threading.Thread(target=self._write, args=(client_at(s3, url, read_seconds=60), bucket, size), daemon=True)
+            for size in sizes
+        ]
+
+    def __enter__(self) -> Writers:
+        for thread in self._threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._enough.set()
+        for thread in self._threads:
+            thread.join()
+
+    def await_more(self, count: int) -> None:
+        wanted = len(self.written) + count
+        until(f"{count} more objects are written", lambda: len(self.written) >= wanted, seconds=180)
+
+    def _write(self, client: Any, bucket: str, size: int) -> None:
+        for number in itertools.count():
+            key = f"{size}/{number}"
+            try:
+                client.put_object(Bucket=bucket, Key=key, Body=content(key, size))
+            except Exception as error:  # noqa: BLE001 - told by the test, whatever it was
+                self.failed.append(repr(error))
+            else:
+                self.written[key] = size
+            if self._enough.wait(PAUSE_SECONDS):
+                return
