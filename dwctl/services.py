@@ -44,6 +44,7 @@ if TYPE_CHECKING:
         operators_pb2_grpc,
         placement_pb2_grpc,
         profiles_pb2_grpc,
+        region_upgrades_pb2_grpc,
         regions_pb2_grpc,
         remotes_pb2_grpc,
         repositories_pb2_grpc,
@@ -159,6 +160,10 @@ class Services:
     tokens: cached_property[tokens_pb2_grpc.TokensStub] = _stub("tokens", "TokensStub")
     upgrades_pb = _messages("upgrades")
     upgrades: cached_property[upgrades_pb2_grpc.UpgradesStub] = _stub("upgrades", "UpgradesStub")
+    region_upgrades_pb = _messages("region_upgrades")
+    region_upgrades: cached_property[region_upgrades_pb2_grpc.RegionUpgradesStub] = _stub(
+        "region_upgrades", "RegionUpgradesStub"
+    )
     shards_pb = _messages("shards")
     shards: cached_property[shards_pb2_grpc.ShardsStub] = _stub("shards", "ShardsStub")
     failover_pb = _messages("failover")

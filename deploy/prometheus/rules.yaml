@@ -87,8 +87,8 @@ groups:
       severity: warning
     annotations:
       summary: Nodes run different versions
-      description: For six hours some nodes have known a newer version of the metadata than others. What the newer release adds stays off until the last node has it.
-      command: dwctl node list
+      description: For six hours some nodes have known a newer version of the metadata than others. What the newer release adds stays off until every node has it and the upgrade is finalised.
+      command: dwctl upgrade status
       runbook: docs/how-to/upgrade-a-cluster.md
   - alert: DescriptorsRunningOut
     expr: max by (cluster, node) (dwd_process_descriptors_open) / (max by (cluster, node) (dwd_process_descriptors_limit) >= 1) > 0.9
@@ -794,6 +794,30 @@ groups:
       description: The drill has a schedule, and has not run to its end since it was due. Nobody knows whether this recovery still works.
       command: dwctl drill list
       runbook: docs/how-to/drills.md
+- name: 'dwd: upgrades'
+  rules:
+  - alert: UpgradeStopped
+    expr: max by (cluster) (dwd_upgrade_halted) > 0
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: An upgrade is left halfway
+      description: An upgrade, a rollback or a finalisation has stopped, is paused, or has lost its job. The cluster serves on, but its nodes may run two releases. No other upgrade can begin.
+      command: dwctl upgrade status
+      runbook: docs/how-to/upgrade-a-cluster.md
+  - alert: UpgradeNotFinalized
+    expr: max by (cluster) (dwd_upgrade_unfinalized_seconds) > 604800
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: info
+    annotations:
+      summary: An upgrade is not finalised
+      description: Every node has run the new release for a week, and no time is set for finalising it. What the new release adds stays off, and the next release cannot be installed.
+      command: dwctl upgrade finalize --dry-run
+      runbook: docs/how-to/upgrade-a-cluster.md
 - name: 'dwd: objectives and alerts'
   rules:
   - alert: SloFastBurn

@@ -58,6 +58,7 @@ from dwd.survival.autopilot import Autopilot
 from dwd.survival.maintenance import Maintenance
 from dwd.transfer.depots import RemoteDepots
 from dwd.upgrade.desk import UpgradeDesk
+from dwd.upgrade.regions.parts import RegionUpgrades
 
 PEER_SECONDS = 2.0
 """How long one node may take to tell another what it knows."""
@@ -211,6 +212,7 @@ class AdminContext:
     survival: SurvivalParts
     jobs: JobBook
     upgrades: UpgradeDesk
+    region_upgrades: RegionUpgrades
     alerts: AlertDesk
     history: ClusterHistory
     """The metrics that all nodes have recorded."""

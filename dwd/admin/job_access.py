@@ -45,13 +45,14 @@ JOBS: Mapping[str, frozenset[Role]] = {
     "shard.merge": RUNNING,
     "shard.move": RUNNING,
     "shard.split": RUNNING,
+    "upgrade.regions": RUNNING,
     "upgrade.roll": RUNNING,
     "upgrade.rollback": RUNNING,
 }
 """Who may start, pause, resume and cancel jobs of each kind. One that only reads is for backups too."""
 
 
-COSTLY_PLANS = frozenset({"upgrade.roll"})
+COSTLY_PLANS = frozenset({"upgrade.regions", "upgrade.roll"})
 """Planning these runs programs on every node, so it is only for those who may start them."""
 
 

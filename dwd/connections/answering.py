@@ -28,7 +28,14 @@ class Answer:
     __slots__ = ("_chunked", "_head", "_request", "has_body", "left", "outcome")
 
     def __init__(
-        self, request: web.BaseRequest, status: int, headers: Mapping[str, str], length: int | None, *, close: bool
+        self,
+        request: web.BaseRequest,
+        status: int,
+        headers: Mapping[str, str],
+        length: int | None,
+        *,
+        close: bool,
+        reason: str = "",
     ) -> None:
         """Prepares the head, adding the date and the framing. Raises InvariantViolation for a control character."""
         modern, keep = request.version >= HttpVersion11, request.keep_alive and not close
@@ -38,7 +45,7 @@ class Answer:
         """Bytes of the body that are still owed; None where the head names no length."""
         self._chunked = modern and self.left is None
         lines = [
-            f"{'HTTP/1.1' if modern else 'HTTP/1.0'} {status} {_REASONS.get(status, '')}",
+            f"{'HTTP/1.1' if modern else 'HTTP/1.0'} {status} {reason or _REASONS.get(status, '')}",
             *map(": ".join, headers.items()),
             f"Date: {rfc822_formatted_time()}",
         ]

@@ -12,6 +12,9 @@ from dwd.base.regions import Region
 AnswerT_co = TypeVar("AnswerT_co", covariant=True)
 A = TypeVar("A")
 
+UNKNOWN_METHOD = "rpc.unknown_method"
+"""The code of the refusal by a region whose nodes all run a release without that kind of request."""
+
 
 class Audience(IntEnum):
     """Who may send a kind of request. Each includes those before it."""

@@ -127,6 +127,8 @@ class Reply:
     """
 
     status: int = 200
+    reason: str = ""
+    """Stands in the status line instead of the usual phrase."""
     headers: Mapping[str, str] = field(default_factory=dict)
     body: Buffer = b""
     stream: AsyncGenerator[Buffer | list[Buffer], None] | None = None

@@ -37,7 +37,8 @@ async def send(
     """Send `reply`. An answer that cannot be finished breaks its connection, so that no client takes it for whole."""
     length = len(reply.body) if reply.length is None and reply.stream is None else reply.length
     try:
-        answer = Answer(request, reply.status, _headers(reply, id_header, record.request_id), length, close=close)
+        headers = _headers(reply, id_header, record.request_id)
+        answer = Answer(request, reply.status, headers, length, close=close, reason=reply.reason)
         if reply.stream is not None and answer.has_body:
             await _write_span(request, answer, reply.ahead, record, idle_seconds)
             async for part in reply.stream:

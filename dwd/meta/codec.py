@@ -68,6 +68,7 @@ from dwd.pb.meta.v1 import (
     tallies_pb2,
     trail_pb2,
 )
+from dwd.pb.upgrade.v1 import stewards_pb2
 
 V = TypeVar("V")
 Convert = Callable[[Any], Any]
@@ -94,6 +95,7 @@ _MESSAGES = (
     scanning_pb2,
     shard_pb2,
     shared_pb2,
+    stewards_pb2,
     strong_pb2,
     survey_pb2,
     tallies_pb2,

@@ -55,6 +55,7 @@ from dwd.transfer.copy_job import CopyKind
 from dwd.transfer.import_job import ImportKind
 from dwd.transfer.mirror_job import MirrorKind
 from dwd.transfer.places import Places
+from dwd.upgrade.regions.core.values import REGIONS
 
 _log = structlog.get_logger("dwd.node")
 
@@ -144,7 +145,7 @@ class NodeJobs:
                 tasks=tasks,
                 clock=essentials.clock,
                 rng=essentials.rng,
-                endless=frozenset({MirrorKind.name, RunbookKind.name}),
+                endless=frozenset({MirrorKind.name, RunbookKind.name, REGIONS}),
             )
             with runner.watched():
                 yield cls(book=JobBook(meta=parts.meta, kinds=kinds, clock=essentials.clock), runner=runner)

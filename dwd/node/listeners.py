@@ -219,6 +219,7 @@ async def _admin_context(
         survival=background.survival,
         jobs=background.jobs.book,
         upgrades=background.upgrades.desk,
+        region_upgrades=background.upgrades.regions,
         history=history.cluster,
         alerts=alerts,
         trail_standing=metadata.trail_parts.recorder.standing,

@@ -16,12 +16,13 @@ from dwd.rest.authentication import Authenticator, ControlTokens
 from dwd.rest.blobs.table import ENDPOINTS
 from dwd.rest.description import description
 from dwd.rest.options import RestOptions
-from dwd.rest.probes import probes, region_probe
+from dwd.rest.probes import probes, region_probes
 from dwd.rest.rpc.table import admin_endpoints, admin_tags
 from dwd.rest.server import RestServer
 from dwd.rest.sql.endpoints import sql_endpoints
 from dwd.rest.sql.pages import Pages
 from dwd.sql.ports import Queries
+from dwd.upgrade.regions.weight import Weight
 from dwd.validation.rates import Rate
 
 
@@ -36,10 +37,13 @@ def rest_server(
 ) -> RestServer:
     """Make the server of the REST API, not started yet. `servicers` are those of the admin API."""
     view = metadata.client.view
-    region = region_probe(health, lambda: None if view.topology_or_none() is None else view.federation())
+    weight = Weight(metadata.client, essentials.clock)
+    region = region_probes(
+        health, lambda: None if view.topology_or_none() is None else view.federation(), weight.percent
+    )
     authenticator = Authenticator(ControlTokens(view, metadata.client.freshness), essentials.clock)
     sql = sql_endpoints(queries, authenticator, Pages())
-    endpoints = (*ENDPOINTS, *sql, *admin_endpoints(servicers), *probes(health), region)
+    endpoints = (*ENDPOINTS, *sql, *admin_endpoints(servicers), *probes(health), *region)
     return RestServer(
         (*endpoints, description(endpoints, VERSION, admin_tags(servicers))),
         objects,

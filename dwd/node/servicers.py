@@ -52,6 +52,7 @@ from dwd.admin.rpc.sql.servicer import SqlServicer
 from dwd.admin.rpc.sql.views import SqlViewsServicer
 from dwd.admin.rpc.tokens import TokensServicer
 from dwd.admin.rpc.topology import TopologyServicer
+from dwd.admin.rpc.upgrades.regions import RegionUpgradesServicer
 from dwd.admin.rpc.upgrades.servicer import UpgradesServicer
 from dwd.admin.rpc.validation import ValidationServicer
 from dwd.advisories.rpc.servicer import AdvisoriesServicer
@@ -102,6 +103,7 @@ def servicers(context: AdminContext, queries: QueryService) -> tuple[Servicer, .
         BucketRegionsServicer(context),
         FailoversServicer(context),
         RegionsServicer(context),
+        RegionUpgradesServicer(context),
         BackupsServicer(context),
         RemotesServicer(context),
         RepositoriesServicer(context),

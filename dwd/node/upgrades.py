@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from dwd.admin.context import RegionParts
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.releases import series_at
@@ -16,12 +17,18 @@ from dwd.observability.history.query import MetricHistory
 from dwd.slots.switcher import SlotSwitcher
 from dwd.upgrade.book import UpgradeBook
 from dwd.upgrade.cluster import LiveCluster
+from dwd.upgrade.core.burns import breach
 from dwd.upgrade.core.values import Finding, Method, Order
 from dwd.upgrade.desk import UpgradeDesk
 from dwd.upgrade.hook import HookSwitcher
 from dwd.upgrade.parts import UpgradeParts
 from dwd.upgrade.ports import Switcher
 from dwd.upgrade.preflight import Preflight
+from dwd.upgrade.regions.itineraries import Itineraries
+from dwd.upgrade.regions.job import RegionsKind
+from dwd.upgrade.regions.parts import RegionUpgrades
+from dwd.upgrade.regions.steward import Steward
+from dwd.upgrade.regions.weight import Weight
 from dwd.upgrade.roll import RollKind
 from dwd.upgrade.rollback import RollbackKind
 from dwd.upgrade.rpc.vitals import GrpcVitals
@@ -33,10 +40,16 @@ class NodeUpgrades:
     parts: UpgradeParts
     desk: UpgradeDesk
     tending: Tending
+    regions: RegionUpgrades
 
 
 def node_upgrades(
-    essentials: Essentials, network: Network, failover: LocalParts, dr: DrParts, history: MetricHistory
+    essentials: Essentials,
+    network: Network,
+    failover: LocalParts,
+    regions: RegionParts,
+    dr: DrParts,
+    history: MetricHistory,
 ) -> NodeUpgrades:
     node, meta, clock, channels = essentials.identity.node_id, dr.meta, essentials.clock, network.channels
     switchers = _switchers(essentials, network)
@@ -64,6 +77,7 @@ def node_upgrades(
         parts=parts,
         desk=UpgradeDesk(parts, jobs=dr.jobs, findings=findings),
         tending=Tending(parts, copy=meta.view, jobs=dr.jobs),
+        regions=_of_regions(parts, regions, dr),
     )
 
 
@@ -72,7 +86,24 @@ def upgrade_kinds(upgrades: NodeUpgrades, dr: DrParts) -> tuple[JobKind, ...]:
         RollKind(
             upgrades.parts, findings=upgrades.desk.findings, series=lambda: series_at(dr.meta.version(CONTROL_GROUP))
         ),
+        RegionsKind(upgrades.regions.steward, upgrades.regions.itineraries, upgrades.regions.failover),
         RollbackKind(upgrades.parts, None),
+    )
+
+
+def _of_regions(parts: UpgradeParts, regions: RegionParts, dr: DrParts) -> RegionUpgrades:
+    meta, clock = dr.meta, parts.clock
+
+    async def misses(since: int) -> str:
+        return breach(await parts.cluster.burns(since))
+
+    return RegionUpgrades(
+        steward=Steward(
+            meta=meta, links=regions.links, federation=meta.view.federation, jobs=dr.jobs, misses=misses, clock=clock
+        ),
+        itineraries=Itineraries(meta, clock),
+        weight=Weight(meta, clock),
+        failover=regions.failover,
     )
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 from dwd.base.regions import Federation
 from dwd.gateway.exchange import Reply
@@ -21,6 +22,12 @@ _REPORT: Schema = {
         "reasons": {"type": "array", "items": TEXT, "description": "One sentence for each check that fails."},
     },
 }
+_WEIGHT: Schema = {
+    "type": "object",
+    "required": ["percent"],
+    "properties": {"percent": {"type": "integer", "minimum": 0, "maximum": 100}},
+}
+_UPGRADED = "this region's clients are sent elsewhere for an upgrade; see `dwctl upgrade regions status`"
 
 
 def probes(health: Health) -> tuple[Endpoint, ...]:
@@ -44,16 +51,34 @@ def probes(health: Health) -> tuple[Endpoint, ...]:
     )
 
 
-def region_probe(health: Health, federation: Callable[[], Federation | None]) -> Endpoint:
-    """Returns the probe for load balancers in front of several regions. Outside of a federation it is /health/ready."""
+def region_probes(
+    health: Health, federation: Callable[[], Federation | None], weight: Callable[[], Awaitable[int]]
+) -> tuple[Endpoint, ...]:
+    """Returns the probes for load balancers in front of several regions. `weight` is in percent.
 
-    def look() -> HealthReport:
-        known = federation()
+    HAProxy's agent check reads only the first line of an answer. So the weight is also the reason phrase.
+    """
+
+    async def takes_clients(_exchange: Exchange) -> Reply:
+        percent, known = await weight(), federation()
         elsewhere = "" if known is None else known.why_closed() or _why_elsewhere(known)
-        region = CheckResult(name="region", reason=elsewhere)
-        return HealthReport(results=(*health.ready().results, region))
+        region = CheckResult(name="region", reason=elsewhere or ("" if percent else _UPGRADED))
+        return _reply(HealthReport(results=(*health.ready().results, region)))
 
-    return Endpoint(operation=_probe("region", "Whether this region should be sent clients"), handle=_report(look))
+    async def weigh(_exchange: Exchange) -> Reply:
+        percent = await weight()
+        return replace(json_reply({"percent": percent}), reason=f"{percent}%")
+
+    share = Answer(
+        "It also stands in the status line, like `200 25%`.", Content(schema=_WEIGHT, example={"percent": 25})
+    )
+    weighing = replace(
+        _probe("weight", "Which share of its usual clients this region should get"), answers={200: share}
+    )
+    return (
+        Endpoint(operation=_probe("region", "Whether this region should be sent clients"), handle=takes_clients),
+        Endpoint(operation=weighing, handle=weigh),
+    )
 
 
 def _why_elsewhere(federation: Federation) -> str:
@@ -79,8 +104,11 @@ def _probe(name: str, summary: str) -> Operation:
 
 def _report(look: Callable[[], HealthReport]) -> Handler:
     async def answer(_exchange: Exchange) -> Reply:
-        found = look()
-        document = {"status": "pass" if found.passed else "fail", "reasons": list(found.reasons)}
-        return json_reply(document, status=200 if found.passed else 503)
+        return _reply(look())
 
     return answer
+
+
+def _reply(found: HealthReport) -> Reply:
+    document = {"status": "pass" if found.passed else "fail", "reasons": list(found.reasons)}
+    return json_reply(document, status=200 if found.passed else 503)

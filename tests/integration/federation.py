@@ -17,12 +17,12 @@ from tests.integration.harness import Cluster, Ran, run, running, until
 class Federation:
     """A development federation in `root`. `s3` has a client of each storing region's first node, all with one key."""
 
-    def __init__(self, root: Path, regions: str, *, witness: str, nodes: int) -> None:
+    def __init__(self, root: Path, regions: str, *, witness: str, nodes: int, options: tuple[str, ...] = ()) -> None:
         self.root = root
         self.clusters = {name: Cluster(root / name, nodes) for name in regions.split(",")}
         self.document: dict[str, Any] = {}
         self.s3: dict[str, Any] = {}
-        self._size = ("--regions", regions, "--witness", witness, "--nodes", str(nodes))
+        self._size = ("--regions", regions, "--witness", witness, "--nodes", str(nodes), *options)
 
     def up(self) -> None:
         """Starts whatever does not run, and heals all links."""
@@ -89,9 +89,11 @@ class Federation:
 
 
 @contextmanager
-def federation(root: Path, regions: str = "eu,us", *, witness: str = "", nodes: int = 1) -> Iterator[Federation]:
+def federation(
+    root: Path, regions: str = "eu,us", *, witness: str = "", nodes: int = 1, options: tuple[str, ...] = ()
+) -> Iterator[Federation]:
     """Runs a federation for the time of the block."""
-    made = Federation(root, regions, witness=witness, nodes=nodes)
+    made = Federation(root, regions, witness=witness, nodes=nodes, options=options)
     running.extend(made.clusters.values())
     try:
         made.up()

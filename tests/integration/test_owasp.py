@@ -31,7 +31,15 @@ from tests.twins.advisory_sources import CRITICAL, PUBLIC_KEY, osv, write_databa
 from tests.twins.lying_files import lies
 
 pytestmark = pytest.mark.integration
-PUBLIC = {"/api/v1/openapi.json", "/metrics", "/health/live", "/health/started", "/health/ready", "/health/region"}
+PUBLIC = {
+    "/api/v1/openapi.json",
+    "/metrics",
+    "/health/live",
+    "/health/started",
+    "/health/ready",
+    "/health/region",
+    "/health/weight",
+}
 FAR = "127.66.0.1"
 """An address of loopback in a network that the victim has never used."""
 MARKUP = "<script>alert(1)</script>\"'><img src=x onerror=alert(1)>{{7*7}}"

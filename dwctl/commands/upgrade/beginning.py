@@ -62,7 +62,9 @@ def plan(
 ) -> None:
     """Run the pre-flight checks, and show in which order the nodes would go. Exits 4 if a check blocks."""
     times = {"soak": soak, "auto_finalize": auto_finalize, "leave": drain}
-    arguments = _arguments(release, waive, times, method=method, canary=canary, on_failure=on_failure, at_once=at_once)
+    arguments = job_arguments(
+        release, waive, times, method=method, canary=canary, on_failure=on_failure, at_once=at_once
+    )
     sink = output(as_json)
     with knowing(context) as client:
         request = client.upgrades_pb.CheckUpgradeRequest(arguments=arguments)
@@ -96,12 +98,14 @@ def start(
 ) -> None:
     """Upgrade a canary and watch it, then the other nodes zone by zone. Exits 1 if that stops or goes back."""
     times = {"soak": soak, "auto_finalize": auto_finalize, "leave": drain}
-    arguments = _arguments(release, waive, times, method=method, canary=canary, on_failure=on_failure, at_once=at_once)
+    arguments = job_arguments(
+        release, waive, times, method=method, canary=canary, on_failure=on_failure, at_once=at_once
+    )
     with knowing(context) as client, following(context, client, release):
         run_job(client, ROLL, arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
 
 
-def _arguments(release: str, waive: list[str] | None, times: dict[str, str], **others: object) -> dict[str, str]:
+def job_arguments(release: str, waive: list[str] | None, times: dict[str, str], **others: object) -> dict[str, str]:
     """Returns the arguments of the job, without those that were not given. Raises InvalidArgument."""
     seconds = {name: parse_duration(text) for name, text in times.items() if text}
     given = {"target": Release.parse(release), "waive": ",".join(sorted(set(waive or ()))), **seconds, **others}

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl import watching
-from dwctl.commands.upgrade import beginning
+from dwctl.commands.upgrade import beginning, regions
 from dwctl.jobs import DryRunFlag, WaitFlag, concluded, follow_job, run_job
 from dwctl.plans import plan_seconds
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(beginning.app)
+app.add_typer(regions.app, name="regions")
 NUMBER_MAX = 2**32 - 1
 
 

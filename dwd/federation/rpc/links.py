@@ -21,7 +21,7 @@ from dwd.base.regions import Federation, Region
 from dwd.connections.outgoing import ANYWHERE, permitted_addresses
 from dwd.federation.admission import APPLY, SERVICE, RegionAdmission
 from dwd.federation.messages import Application, CharterNews, Greeting
-from dwd.federation.ports import A, Ask, R
+from dwd.federation.ports import UNKNOWN_METHOD, A, Ask, R
 from dwd.meta.codec import answer_of, decode_value, encode_value
 from dwd.rpc.admission import Limits
 from dwd.rpc.calls import call
@@ -132,7 +132,7 @@ class GrpcLinks:
     async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
         federation, encoded = self._federation(), encode_value(request)
         metadata = ((EPOCH, str(0 if federation is None else federation.own.epoch)),)
-        trouble = ""
+        trouble, too_old = "", None
         for address in self._in_turn(self._addresses(region)):
             way, had_seconds = _Way(region.authorities, address, request.bulk), deadline - self._clock.monotonic()
             why = "" if way in self._channels else await _hindrance(address, had_seconds)
@@ -142,6 +142,9 @@ class GrpcLinks:
                 try:
                     answer = await call(method, encoded, seconds=seconds, mutation=False, metadata=metadata)
                 except DwError as error:
+                    if error.code == UNKNOWN_METHOD:  # the region is being upgraded, and another node may know it
+                        too_old = error
+                        continue
                     if not (error.retryable and error.code.startswith("rpc.")):
                         raise
                     why = error.code.removeprefix("rpc.")
@@ -151,6 +154,8 @@ class GrpcLinks:
             if had_seconds > 0:
                 self._shunned[address] = self._clock.monotonic() + SHUNNED_SECONDS
             trouble = trouble or f"{address}: {why}"
+        if too_old is not None and not trouble:
+            raise too_old
         raise Unavailable(
             "federation.unreachable",
             f"region {region.name} does not answer ({trouble})",

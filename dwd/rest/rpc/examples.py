@@ -9,6 +9,8 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "AddOperator": {"name": "ann", "role": "auditor", "certificate_request": "LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS4uLg=="},
     "ApplyLayout": {"hash": "", "force": False},
     "ApplyObjectives": {"openslo": "", "dry_run": True},
+    "AllowRegionUpgrade": {"target": "1.1.0"},
+    "ApproveRegionWeight": {"region": "us", "percent": 5},
     "ApplyRecovery": {"hash": "5f0c9a7d", "places": []},
     "ChangeMembers": {"verb": "ADD", "node": "n4", "role": "learner", "dry_run": True},
     "ChangeSettings": {"wishes": [{"name": "scrub.period", "value": "14"}], "reason": "the disks are busy"},

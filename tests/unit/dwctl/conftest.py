@@ -48,6 +48,7 @@ from dwd.pb.admin.v1 import (
     operators_pb2,
     placement_pb2,
     profiles_pb2,
+    region_upgrades_pb2,
     regions_pb2,
     remotes_pb2,
     repositories_pb2,
@@ -113,6 +114,7 @@ class Node:
     tokens_pb = tokens_pb2
     topology_pb = topology_pb2
     upgrades_pb = upgrades_pb2
+    region_upgrades_pb = region_upgrades_pb2
     validation_pb = validation_pb2
     restores_pb = restores_pb2
     lifecycle_pb = lifecycle_pb2
@@ -239,6 +241,10 @@ class Node:
 
     @property
     def topology(self) -> Node:
+        return self
+
+    @property
+    def region_upgrades(self) -> Node:
         return self
 
     @property

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import DwError, NotFound, PermissionDenied, Unavailable
+from dwd.base.errors import DwError, NotFound, PermissionDenied, Unavailable, VersionRefused
 from dwd.base.ids import ClusterId, NodeId, RegionId
 from dwd.base.regions import Charter, Federation, Region, RegionState
 from dwd.federation.messages import CharterNews, Greeting
@@ -127,6 +127,21 @@ async def test_next_endpoint_is_asked_when_one_is_dead(eu: Listening) -> None:
     with socket.socket() as dead:
         dead.bind(("127.0.0.1", 0))
         assert (await eu.asked(node_of(US), HELLO, also=(f"127.0.0.1:{dead.getsockname()[1]}",))).revision == 2
+
+
+async def test_region_is_too_old_for_a_request_only_when_all_its_endpoints_are(eu: Listening) -> None:
+    older = GrpcLinks(listen="127.0.0.1:0", proxies={}, credential=node_of(EU), federation=eu.federation, clock=CLOCK)
+    address = f"127.0.0.1:{await older.start()}"
+    try:
+        assert (await eu.asked(node_of(US), HELLO, also=(address,))).revision == 2
+        await eu.links.close()
+        with pytest.raises(Unavailable):
+            await eu.asked(node_of(US), HELLO, also=(address,))
+        eu.address = address
+        with pytest.raises(VersionRefused):
+            await eu.asked(node_of(US), HELLO)
+    finally:
+        await older.close()
 
 
 async def test_endpoint_at_a_forbidden_address_is_never_dialled(eu: Listening) -> None:

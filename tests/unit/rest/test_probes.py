@@ -7,7 +7,9 @@ from collections.abc import AsyncIterator
 import pytest
 
 from dwd.base.errors import Unavailable
+from dwd.observability.health import Health
 from dwd.rest.options import RestOptions
+from dwd.rest.probes import region_probes
 from tests.twins.rest import Rest, rest
 
 
@@ -31,6 +33,17 @@ async def test_probe_fails_with_its_reasons_when_a_check_does(
         reasons = [] if expected == 200 else [f"{name}: {why}" for name, why in wrong.items()]
         assert (answer.status, answer.headers["Content-Type"]) == (expected, "application/json")
         assert answer.json == {"status": "pass" if expected == 200 else "fail", "reasons": reasons}
+
+
+@pytest.mark.parametrize(("percent", "region"), [(0, 503), (5, 200), (100, 200)])
+async def test_weight_stands_in_the_status_line_and_the_region_fails_when_it_is_none(percent: int, region: int) -> None:
+    async def weight() -> int:
+        return percent
+
+    async with rest(more=region_probes(Health(), lambda: None, weight)) as running:
+        async with running.session.get(f"http://127.0.0.1:{running.port}/health/weight") as answer:
+            assert (answer.status, answer.reason, await answer.json()) == (200, f"{percent}%", {"percent": percent})
+        assert (await running.call("GET", "/health/region", token="")).status == region
 
 
 async def test_probes_answer_when_too_many_requests_are_in_progress() -> None:

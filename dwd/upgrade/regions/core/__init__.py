@@ -1,0 +1,1 @@
+"""The decisions of an upgrade of regions, without I/O."""

@@ -1,0 +1,46 @@
+"""Decides when a region that was upgraded gets more of its clients back.
+
+    0 -> 5 -> 10 -> 25 -> 50 -> 75 -> 100 % -> done
+
+Each weight is held for a while, and some need an approval. A missed SLO sends the region back to 0 at once, and voids
+all approvals. Only an operator starts the climb again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from dwd.base.errors import Conflict
+from dwd.upgrade.regions.core.values import FULL, RUNGS, Approval, Itinerary, Leg, LegStage, RegionProgress
+
+
+def climbed(leg: Leg, progress: RegionProgress, *, hold_ms: int, gates: Collection[int], in_step: bool) -> Leg:
+    """Returns the leg after one look. `in_step` says that the region has what the others took."""
+    if progress.percent != leg.percent:
+        return leg
+    if leg.percent and progress.misses:
+        reason = f"at {leg.percent} % {progress.misses}"
+        return replace(leg, percent=0, awaits=RUNGS[0], approvals=(), reason=reason)
+    if leg.percent and progress.held_ms < hold_ms:
+        return leg
+    if leg.percent == FULL:
+        return replace(leg, stage=LegStage.DONE)
+    rung = next(one for one in RUNGS if one > leg.percent)
+    if (rung in gates or leg.reason) and rung not in {one.percent for one in leg.approvals}:
+        return replace(leg, awaits=rung)
+    return replace(leg, percent=rung, reason="") if in_step else leg
+
+
+def approved(itinerary: Itinerary, region: str, approval: Approval) -> Itinerary:
+    """Approves the weight that is awaited. Repeating that changes nothing. Raises Conflict for any other."""
+    leg = next((one for one in itinerary.legs if one.region == region), None)
+    if leg is not None and approval.percent in {one.percent for one in leg.approvals}:
+        return itinerary
+    if leg is None or not leg.awaits or leg.awaits != approval.percent:
+        raise Conflict(
+            "upgrade.not_awaited",
+            f"nothing waits for an approval of {approval.percent} % for region {region[:64]}",
+            hint="`dwctl upgrade regions status` shows what does",
+        )
+    return itinerary.with_leg(replace(leg, awaits=0, approvals=(*leg.approvals, approval)))

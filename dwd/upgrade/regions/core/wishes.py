@@ -1,0 +1,65 @@
+"""The arguments of the job "upgrade.regions". It also takes those of "upgrade.roll", and passes them to each region.
+
+regions   their names in the order of their turns, with commas between them; default: all
+hold      seconds for which each weight is held
+approve   the weights that need an approval, with commas between them, or "none"
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.regions import Federation, Region
+from dwd.base.units import DAY_SECONDS
+from dwd.meta.core.control.job_rows import JobArgument, arguments_of
+from dwd.upgrade.core.arguments import bad_arguments, order_of
+from dwd.upgrade.regions.core.values import RUNGS
+
+HOLD_SECONDS = 300
+GATES = "5,50"
+_OWN = frozenset({"regions", "hold", "approve"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Wishes:
+    target: str
+    regions: tuple[str, ...]
+    hold_seconds: int
+    gates: tuple[int, ...]
+    roll: tuple[JobArgument, ...]
+
+    def turns(self, federation: Federation) -> list[Region]:
+        """Unless they are named, witnesses go first and the own region last. Raises NotFound."""
+        if self.regions:
+            return [federation.charter.named(name) for name in self.regions]
+        return [*sorted(federation.others(), key=lambda one: (not one.witness, one.name)), federation.own]
+
+
+def wishes_of(arguments: Mapping[str, str]) -> Wishes:
+    """Raises InvalidArgument."""
+    roll = {name: value for name, value in arguments.items() if name not in _OWN}
+    order = order_of(roll)
+    if order.canary:
+        raise bad_arguments("an upgrade of regions takes no canary", "each region chooses its own")
+    hold = arguments.get("hold", str(HOLD_SECONDS))
+    if not re.fullmatch(r"[0-9]{1,5}", hold) or int(hold) > DAY_SECONDS:
+        raise bad_arguments("hold is out of range", f"give 0 to {DAY_SECONDS} seconds")
+    gates = set(_words(arguments.get("approve", GATES)))
+    if gates != {"none"} and not (gates and gates <= set(map(str, RUNGS))):
+        raise bad_arguments("there is no such weight", f"approve some of {', '.join(map(str, RUNGS))}, or none")
+    regions = _words(arguments.get("regions", ""))
+    if len(set(regions)) < len(regions):
+        raise bad_arguments("a region is named twice", "name each once, in the order of their turns")
+    return Wishes(
+        target=order.target,
+        regions=regions,
+        hold_seconds=int(hold),
+        gates=tuple(rung for rung in RUNGS if str(rung) in gates),
+        roll=arguments_of(roll),
+    )
+
+
+def _words(text: str) -> tuple[str, ...]:
+    return tuple(text.replace(",", " ").split())

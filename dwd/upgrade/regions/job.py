@@ -1,0 +1,236 @@
+"""The job "upgrade.regions": region by region, clients are sent elsewhere, the region is upgraded, and they return.
+
+The itinerary says what should be, and every look tells the region again. So any runner can go on at any point.
+Invariant: the job lowers the weight of one region at a time, and gives it back however it ends.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import TypeVar, assert_never
+
+from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable
+from dwd.base.ids import job_name
+from dwd.base.json_form import from_json
+from dwd.base.regions import Region
+from dwd.base.units import format_duration
+from dwd.failover.orders import lacking
+from dwd.failover.parts import FailoverParts
+from dwd.failover.planned import CLOSE_BEHIND_MS
+from dwd.federation.ports import Ask
+from dwd.jobs.kinds import JobPlan, LeaseLost, RunningJob
+from dwd.meta.core.fencing import FENCED
+from dwd.upgrade.core.values import Phase
+from dwd.upgrade.regions.core.claims import SUPERSEDED, takers
+from dwd.upgrade.regions.core.ladder import climbed
+from dwd.upgrade.regions.core.values import FULL, REGIONS, UPGRADED, Itinerary, Leg, LegStage, RegionProgress, Warrant
+from dwd.upgrade.regions.core.wishes import Wishes, wishes_of
+from dwd.upgrade.regions.itineraries import Itineraries
+from dwd.upgrade.regions.messages import AskClaimant, Claimant, DismissRegion, PlanRegion, RollRegion, SteerRegion
+from dwd.upgrade.regions.planning import TOO_OLD, naming, planned
+from dwd.upgrade.regions.steward import Steward
+
+A = TypeVar("A")
+
+LOOK_SECONDS = 2.0
+LEAVE_SECONDS_MAX = 60
+"""Clients get as long to leave as a weight is held, but no longer than this. DNS needs that much."""
+
+
+class RegionsKind:
+    """Implements `JobKind`. It runs in any region."""
+
+    name = REGIONS
+
+    def __init__(self, steward: Steward, itineraries: Itineraries, failover: FailoverParts) -> None:
+        self._steward, self._itineraries, self._failover = steward, itineraries, failover
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        wishes = wishes_of(arguments)
+        for row in self._failover.meta.view.live_jobs():
+            if row.kind == REGIONS:
+                message = f"{row.asked_by} has started an upgrade of regions, as {job_name(row.job)}"
+                raise Conflict("upgrade.under_way", message, hint="see `dwctl upgrade regions status`")
+        return await planned(wishes, self._steward, self._failover, force=force)
+
+    async def run(self, job: RunningJob) -> None:
+        trip = self._trip(job)
+        try:
+            await (trip.travel(trip.regions[job.step - 1]) if job.step else trip.claim())
+        except DwError as error:
+            if not (error.retryable or isinstance(error, LeaseLost) or error.code == FENCED):
+                await trip.end(error.message)
+            raise
+
+    async def verify(self, job: RunningJob) -> None:
+        trip = self._trip(job)
+        await trip.end("")
+        upgraded = ", ".join(trip.regions)
+        job.conclude(f"upgraded to {trip.target}: {upgraded}; each region is finalised by itself")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        await self._trip(job).end("the job was cancelled")
+
+    def _trip(self, job: RunningJob) -> _Trip:
+        return _Trip(job, self._steward, self._itineraries, self._failover)
+
+
+class _Trip:
+    """One runner's work on one job."""
+
+    def __init__(self, job: RunningJob, steward: Steward, itineraries: Itineraries, failover: FailoverParts) -> None:
+        self._job, self._steward, self._itineraries, self._failover = job, steward, itineraries, failover
+        self._wishes: Wishes = wishes_of(job.arguments)
+        self._planned = replace(from_json(Itinerary, job.plan.details), job=job.id)
+        self.target, self.regions = self._wishes.target, [leg.region for leg in self._planned.legs]
+        self._warrant = Warrant(target=self.target, job=job.id, epoch=job.fence.epoch)
+
+    async def claim(self) -> None:
+        """All are claimed first, so that no job of another region takes the clients from a second one."""
+        await self._itineraries.open(self._job, self._planned)
+        for name in self.regions:
+            await self._ask(name, SteerRegion(warrant=self._warrant))
+
+    async def travel(self, name: str) -> None:
+        """Returns once the region is done. Raises Conflict if it went back."""
+        leg = await self._leg(name)
+        while leg.stage is not LegStage.DONE:
+            progress = await self._ask(name, SteerRegion(warrant=self._warrant, percent=leg.percent))
+            if progress.phase == Phase.ROLLED_BACK:
+                message = f"region {name} was rolled back: {progress.reason}"
+                raise Conflict("upgrade.rolled_back", message, hint=f"see `dwctl upgrade status` in {name}")
+            blocker = await self._look(leg, progress)
+            await self._job.report(blocker=blocker)
+            if blocker:
+                await self._job.wait(LOOK_SECONDS)
+            leg = await self._leg(name)
+
+    async def end(self, reason: str) -> None:
+        """Ends all claims. It insists only with a region that may lack its clients."""
+        itinerary = await self._itineraries.of(self._job.id)
+        for leg in itinerary.legs if itinerary else ():
+            begun = leg.stage not in {LegStage.WAITING, LegStage.DONE, LegStage.FAILED}
+            try:
+                await self._ask(leg.region, DismissRegion(warrant=self._warrant))
+            except DwError as error:
+                if error.retryable and begun and not leg.in_place:
+                    raise
+            if begun:
+                await self._note(leg, stage=LegStage.FAILED, reason=reason)
+
+    async def _look(self, leg: Leg, progress: RegionProgress) -> str:
+        """Moves the leg on if it can. Else returns what it waits for."""
+        match leg.stage:
+            case LegStage.WAITING:
+                return await self._begin(leg)
+            case LegStage.LEAVING:
+                if progress.held_ms < 1000 * min(self._wishes.hold_seconds, LEAVE_SECONDS_MAX):
+                    return f"the clients of {leg.region} are leaving"
+                return await self._note(leg, stage=LegStage.UPGRADING, percent=0)
+            case LegStage.UPGRADING:
+                return await self._upgrade(leg, progress)
+            case LegStage.RETURNING:
+                return await self._climb(leg, progress)
+            case LegStage.DONE | LegStage.FAILED:
+                raise Conflict("upgrade.region_failed", leg.reason, hint="start the upgrade of regions anew")
+            case _:
+                assert_never(leg.stage)
+
+    async def _begin(self, leg: Leg) -> str:
+        """Days may have passed since the plan, so the pre-flight runs again before any client is moved."""
+        if (await self._insist(leg.region, PlanRegion(arguments=self._wishes.roll))).upgraded:
+            return await self._note(leg, stage=LegStage.DONE)
+        if leg.in_place:
+            return await self._note(leg, stage=LegStage.UPGRADING)
+        region, others = await self._with_takers(leg.region)
+        if not others:
+            return f"no other region can take the clients of {leg.region}; see `dwctl region health`"
+        if all([await self._is_anothers(other) for other in others]):
+            return f"another upgrade has claimed all regions that could take the clients of {leg.region}"
+        return await self._lag(region, others) or await self._note(leg, stage=LegStage.LEAVING, percent=0)
+
+    async def _upgrade(self, leg: Leg, progress: RegionProgress) -> str:
+        if not progress.phase and not progress.rolls:
+            await self._insist(leg.region, RollRegion(warrant=self._warrant, arguments=self._wishes.roll))
+        if progress.phase not in UPGRADED:
+            return _rolling(leg.region, progress)
+        return await self._note(leg, stage=LegStage.DONE if leg.in_place else LegStage.RETURNING, percent=leg.percent)
+
+    async def _climb(self, leg: Leg, progress: RegionProgress) -> str:
+        if progress.phase not in UPGRADED:
+            return await self._note(leg, stage=LegStage.UPGRADING, percent=0)
+        hold_ms, gates = 1000 * self._wishes.hold_seconds, self._wishes.gates
+        lag = ""
+        if climbed(leg, progress, hold_ms=hold_ms, gates=gates, in_step=True).percent > leg.percent:
+            region, others = await self._with_takers(leg.region)
+            for other in others:
+                lag = lag or await self._lag(other, [region])
+
+        def climb(now: Leg) -> Leg:
+            """An approval that came meanwhile waits for the next look, which asks about the lag."""
+            return climbed(now, progress, hold_ms=hold_ms, gates=gates, in_step=not lag and now == leg)
+
+        if await self._itineraries.change_leg(self._job, leg.region, climb) != leg:
+            return ""
+        if leg.awaits:
+            command = f"dwctl upgrade regions approve {leg.region} {leg.awaits}"
+            return f"an approval: `{command}`{leg.reason and '; '}{leg.reason}"
+        return lag or f"{leg.region} is held at {leg.percent} % for {format_duration(hold_ms / 1000)}"
+
+    async def _is_anothers(self, region: Region) -> bool:
+        """Two jobs may name different regions. Each claims before it asks, so at least one of them sees the other."""
+        try:
+            claimant = await self._ask(region.name, AskClaimant())
+        except SafetyRefused as error:
+            if error.code != TOO_OLD:
+                raise
+            return False
+        own = (await self._failover.council.federation(deadline=self._failover.soon())).own
+        return claimant not in {Claimant(), Claimant(region=own.name, job=self._job.id)}
+
+    async def _lag(self, source: Region, targets: Sequence[Region]) -> str:
+        """Clients that move should find what they wrote. Returns what they would miss, unless that is very little."""
+        charter = await self._failover.charter()
+        found = await self._failover.gate.standing(
+            charter, source, *targets, without_parked=True, without_accounts=True
+        )
+        return f"{source.name} has yet to deliver {lacking(found)}" if found.arrears.age_ms > CLOSE_BEHIND_MS else ""
+
+    async def _with_takers(self, name: str) -> tuple[Region, list[Region]]:
+        matrix = await self._failover.matrix()
+        region = matrix.federation.charter.named(name)
+        return region, takers(matrix, region)
+
+    async def _insist(self, name: str, request: Ask[A]) -> A:
+        """Has the job wait for a pre-flight that fails: an operator can mend that, or cancel."""
+        try:
+            return await self._ask(name, request)
+        except SafetyRefused as error:
+            raise Unavailable(error.code, error.message, hint=error.hint) from error
+
+    async def _ask(self, name: str, request: Ask[A]) -> A:
+        region = (await self._failover.charter()).named(name)
+        try:
+            with naming(region):
+                return await self._steward.ask(region, request)
+        except Conflict as error:
+            if error.code == SUPERSEDED:
+                await self._job.report(flush=True)  # raises if this runner is the stale one, and not its job
+            raise
+
+    async def _leg(self, name: str) -> Leg:
+        return (await self._itineraries.of(self._job.id) or self._planned).leg(name)
+
+    async def _note(self, leg: Leg, *, stage: LegStage, percent: int = FULL, reason: str = "") -> str:
+        """Returns no blocker, so that the next look follows at once."""
+        entered = Leg(region=leg.region, in_place=leg.in_place, stage=stage, percent=percent, reason=reason)
+        kept = () if stage is LegStage.UPGRADING else leg.approvals
+        await self._itineraries.change_leg(self._job, leg.region, lambda _: replace(entered, approvals=kept))
+        return ""
+
+
+def _rolling(name: str, progress: RegionProgress) -> str:
+    if progress.phase == Phase.STOPPED:
+        return f"the upgrade of {name} has stopped ({progress.reason}); resume it or roll it back there"
+    return f"the upgrade of {name}: {progress.phase or 'starting'}"

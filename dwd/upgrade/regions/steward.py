@@ -1,0 +1,191 @@
+"""This region's side of an upgrade of regions: it consents, is claimed, rolls, and tells load balancers its weight.
+
+Each region keeps its own weight, and not the charter. So no majority of the regions is needed to change it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from typing import Any, TypeVar, cast
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, NotFound
+from dwd.base.ids import JobId, job_name
+from dwd.base.regions import Federation, Region
+from dwd.base.releases import Release
+from dwd.federation.ports import Ask, Links
+from dwd.jobs.book import JobBook
+from dwd.meta.core.control.job_rows import JobArgument
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.records import CALL_SECONDS, RecordKeeper, Records, until_uncontended
+from dwd.upgrade.book import UpgradeBook
+from dwd.upgrade.core.arguments import order_of
+from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Upgrade
+from dwd.upgrade.regions.core import claims
+from dwd.upgrade.regions.core.values import UPGRADED, Claim, Consent, RegionProgress, Warrant
+from dwd.upgrade.regions.messages import (
+    AskClaimant,
+    Claimant,
+    DismissRegion,
+    PlanRegion,
+    RegionPlan,
+    RollRegion,
+    SteerRegion,
+)
+
+A = TypeVar("A")
+
+CONSENTS, OWN = "upgrade.consent", "own"
+NOTHING_TO_DO = "upgrade.nothing"
+ASK_SECONDS = 15.0
+PLAN_SECONDS = 120.0
+"""A pre-flight asks the new release on every node."""
+
+
+class Steward:
+    """It holds no state. Its coroutines raise what proposing and asking raise, besides what they name."""
+
+    def __init__(
+        self,
+        *,
+        meta: RecordKeeper,
+        links: Links,
+        federation: Callable[[], Federation | None],
+        jobs: Callable[[], JobBook],
+        misses: Callable[[int], Awaitable[str]],
+        clock: Clock,
+    ) -> None:
+        """`misses` says which SLOs this region has missed since a time in Unix seconds."""
+        self._links, self._federation, self._jobs, self._misses, self._clock = links, federation, jobs, misses, clock
+        self._consents = Records(CONSENTS, Consent, meta=meta, clock=clock)
+        self._upgrades = UpgradeBook(meta, clock)
+        self._handlers: dict[type[Ask[Any]], Callable[[Region, Any], Awaitable[object]]] = {
+            PlanRegion: self._plan,
+            SteerRegion: self._steer,
+            RollRegion: self._roll,
+            DismissRegion: self._dismiss,
+            AskClaimant: self._claimant,
+        }
+        for kind, handler in self._handlers.items():
+            links.serve(kind, handler)
+
+    async def ask(self, region: Region, request: Ask[A]) -> A:
+        """Asks the steward of any region, also this one. Raises as `Links.ask` does."""
+        if region.number == self._own().number:
+            return cast("A", await self._handlers[type(request)](region, request))
+        seconds = PLAN_SECONDS if isinstance(request, PlanRegion | RollRegion) else ASK_SECONDS
+        return await self._links.ask(region, request, deadline=self._clock.monotonic() + seconds)
+
+    async def consent(self) -> Consent:
+        found = await self._consents.find(OWN)
+        return found.value if found else Consent()
+
+    async def allow(self, target: str, *, by: str) -> Consent:
+        """Lets other regions upgrade this one to the release. Raises InvalidArgument, NotFound."""
+        release, _ = str(Release.parse(target)), self._own()
+        return await self._change(lambda old: replace(old, target=release, by=by))
+
+    async def withdraw(self) -> Consent:
+        """Takes this region out of any upgrade of regions, and gives it its full weight. Its own upgrade goes on."""
+        return await self._change(claims.withdrawn)
+
+    async def _plan(self, asker: Region, request: PlanRegion) -> RegionPlan:
+        arguments = _by_name(request.arguments)
+        target = order_of(arguments).target
+        phase = _phase_towards(await self._upgrades.newest(), target)
+        if phase in UPGRADED:
+            return RegionPlan(upgraded=True)
+        claims.require_consent(await self.consent(), target, asker=asker, own=self._own())
+        if phase is not None:
+            return RegionPlan(warnings=(f"its upgrade has begun, and its phase is {phase.value!r}",))
+        try:
+            plan, _ = await self._jobs().plan(ROLL, arguments, force=False)
+        except DwError as error:
+            if error.code != NOTHING_TO_DO:
+                raise
+            return RegionPlan(upgraded=True)
+        return RegionPlan(warnings=plan.warnings)
+
+    async def _steer(self, asker: Region, request: SteerRegion) -> RegionProgress:
+        return await self._progress(await self._claim(asker, request.warrant, request.percent))
+
+    async def _roll(self, asker: Region, request: RollRegion) -> RegionProgress:
+        claim = await self._claim(asker, request.warrant, None)
+        progress = await self._progress(claim)
+        if progress.phase or progress.rolls:
+            return progress
+        await self._jobs().start(
+            ROLL,
+            _by_name(request.arguments) | {"target": claim.warrant.target},
+            agreed="",
+            force=False,
+            asked_by=f"{job_name(JobId(claim.warrant.job))} of region {asker.name}",
+            deadline=self._clock.monotonic() + PLAN_SECONDS,
+        )
+        return replace(progress, rolls=True)
+
+    async def _dismiss(self, asker: Region, request: DismissRegion) -> RegionProgress:
+        upgraded = _phase_towards(await self._upgrades.newest(), request.warrant.target) in UPGRADED
+        await self._change(lambda old: claims.dismissed(old, request.warrant, asker=asker, upgraded=upgraded))
+        return RegionProgress()
+
+    async def _claimant(self, _asker: Region, _request: AskClaimant) -> Claimant:
+        claim = (await self.consent()).live_claim
+        return Claimant(region=claim.region, job=claim.warrant.job) if claim else Claimant()
+
+    async def _claim(self, asker: Region, warrant: Warrant, percent: int | None) -> Claim:
+        """An upgrade to the same release that is under way here counts as the job's own."""
+        newest = await self._upgrades.newest()
+        adopted = _phase_towards(newest, warrant.target) is not None
+        after = 0 if newest is None else newest.number - adopted
+
+        def change(old: Consent) -> Consent:
+            claim = claims.claimed(old, warrant, asker=asker, own=self._own(), after_upgrade=after)
+            return replace(
+                old, claim=claim if percent is None else claims.shifted(claim, percent, self._clock.unix_ms())
+            )
+
+        return cast("Claim", (await self._change(change)).claim)
+
+    async def _progress(self, claim: Claim) -> RegionProgress:
+        # Jobs are read first: one that ends between the two reads has left its upgrade behind.
+        live = await self._jobs().page(over=False, limit=1_000, deadline=self._clock.monotonic() + CALL_SECONDS)
+        newest = await self._upgrades.newest()
+        upgrade = newest if newest is not None and newest.number > claim.after_upgrade else None
+        return RegionProgress(
+            percent=claim.percent,
+            held_ms=max(0, self._clock.unix_ms() - claim.shifted_unix_ms),
+            phase=upgrade.phase.value if upgrade else "",
+            reason=upgrade.reason if upgrade else "",
+            misses=await self._misses(claim.judged_since) if claim.percent and claim.judged_since else "",
+            rolls=any(row.kind in {ROLL, ROLLBACK, FINALIZE} for row in live.jobs),
+        )
+
+    async def _change(self, change: Callable[[Consent], Consent]) -> Consent:
+        """Writes only what is new, because a job asks every few seconds."""
+
+        async def attempt() -> Consent:
+            kept = await self._consents.find(OWN)
+            old = kept.value if kept else Consent()
+            if (new := change(old)) != old:
+                await self._consents.put(OWN, new, expected=kept.revision if kept else ABSENT)
+            return new
+
+        return await until_uncontended(CONSENTS, attempt)
+
+    def _own(self) -> Region:
+        if (federation := self._federation()) is None:
+            raise NotFound("federation.none", "this cluster is no region", hint="use `dwctl upgrade start`")
+        return federation.own
+
+
+def _phase_towards(upgrade: Upgrade | None, target: str) -> Phase | None:
+    """Returns None unless the upgrade leads to that release, or has led there."""
+    if upgrade is None or upgrade.order.target != target or upgrade.phase is Phase.ROLLED_BACK:
+        return None
+    return upgrade.phase
+
+
+def _by_name(arguments: Sequence[JobArgument]) -> dict[str, str]:
+    return {one.name: one.value for one in arguments}
