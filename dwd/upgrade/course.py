@@ -15,7 +15,7 @@ from dwd.base.units import first_few, format_duration
 from dwd.jobs.kinds import RunningJob
 from dwd.upgrade.core.burns import breach
 from dwd.upgrade.core.preflight import Check
-from dwd.upgrade.core.sight import NodeSight, Sight, not_whole
+from dwd.upgrade.core.sight import NodeSight, Sight, not_redundant, not_whole
 from dwd.upgrade.core.values import Passage, Stage, Straggler, Upgrade
 from dwd.upgrade.core.waves import next_wave
 from dwd.upgrade.ferry import PATIENCE_SECONDS, Ferry, poll_seconds
@@ -42,7 +42,7 @@ class Course:
         self._parts, self._cluster, self._job, self._upgrade = parts, parts.cluster, job, upgrade
         self._back, self._forced = back, forced
         self._redundant = not forced and Check.SURVIVAL not in upgrade.order.waived
-        self._ferry = Ferry(parts, job, upgrade, back=back, heals=not forced)
+        self._ferry = Ferry(parts, job, upgrade, back=back, heals=not forced, holdup=self._holdup)
         self.straggler: Straggler | None = None
         """This node, where the way back has ended with it still on the target."""
 
@@ -69,11 +69,11 @@ class Course:
                 return None
             if not blocker:
                 await self._ferry.begin(wave, short=0 if self._redundant else sight.short or 0)
-            elif self._parts.clock.monotonic() - free_at > PATIENCE_SECONDS:
+            elif (waited := self._parts.clock.monotonic() - free_at) > PATIENCE_SECONDS:
                 return Trouble(reason=f"after {format_duration(PATIENCE_SECONDS)}, {blocker}", ours=False)
             else:
                 await self._job.report(blocker=blocker)
-                await self._job.wait(poll_seconds(sight))
+                await self._job.wait(poll_seconds(sight, waited))
 
     async def failure(self) -> Trouble | None:
         """Returns the failure of a node that this job has recorded, if there is one."""
@@ -102,35 +102,41 @@ class Course:
         if not self._back:
             return left
         running = {name for name, one in sight.nodes.items() if one.release == self._upgrade.order.target}
-        return running | {
-            name for name in left & forth.keys() if sight.nodes[name].release in {"", self._upgrade.source}
-        }
+        touched = {name for name in left & forth.keys() if sight.nodes[name].release in {"", self._upgrade.source}}
+        return running | touched
 
     async def _wave(
         self, sight: Sight, pending: Collection[str], forth: Mapping[str, Passage]
     ) -> tuple[list[NodeSight], str]:
         """Returns the next wave, and why it has to wait."""
-        nodes = [sight.nodes[name] for name in sorted(pending)]
-        # These cost the cluster nothing more: they are away already, or need no restart.
-        if free := [
-            one for one in nodes if one.release == self._ferry.release or (not one.answers and one.name in forth)
-        ]:
+        nodes, order = [sight.nodes[name] for name in sorted(pending)], self._upgrade.order
+        # These cost the cluster nothing more: they need no restart, or the upgrade has left them down.
+        if free := [one for one in nodes if one.release == self._ferry.release or (one.is_down and one.name in forth)]:
             return free, ""
         others = [one.name for one in nodes if not self._stays(one)] or list(pending)
         failed = [name for name in others if name in forth and forth[name].stage is not Stage.DONE]
-        order = self._upgrade.order
-        sequence = self._parts.sequence(order.method, back=self._back)
-        goal = self._cluster.weakest_goal()
+        sequence, goal = self._parts.sequence(order.method, back=self._back), self._cluster.weakest_goal()
         wave = next_wave(sight, failed or others, goal=goal, at_once=order.at_once, sequence=sequence)
-        blocker = not_whole(sight, redundant=self._redundant)
-        if not blocker:
-            while len(wave) > 1 and await self._objection(wave, forced=False):
-                wave = wave[: len(wave) // 2]
-        elif self._back:
-            # The new release may be why the cluster is not whole, so the way back asks for less.
-            wave = wave[:1]
-            blocker = await self._objection(wave, forced=self._forced or bool(failed))
-        return wave, blocker and f"{first_few(one.name for one in wave)} cannot leave: {blocker}"
+        while len(wave) > 1 and (not_whole(sight) or await self._objection(wave, forced=False)):
+            wave = wave[: len(wave) // 2]
+        return wave, await self._holdup(sight, wave, ())
+
+    async def _holdup(self, sight: Sight, wave: Sequence[NodeSight], gone: Collection[str]) -> str:
+        """Returns why the wave may not stop now. Those of it that are `gone` have been switched already."""
+        names = {one.name for one in wave}
+        why = not_whole(sight, apart=gone) or (not_redundant(sight) if self._redundant and not gone else "")
+        # The new release may be why the cluster is not whole, so the way back asks for less.
+        if self._back or not why:
+            if {Check.QUORUM, Check.SURVIVAL}.isdisjoint(self._upgrade.order.waived):
+                why = await self._objection(wave, forced=self._forced or not why or await self._has_failed(names))
+            else:  # the operator has accepted what one restart costs, but not what two at once do
+                silent = [name for name in sight.silent() if name not in names]
+                why = f"no answer from {first_few(silent)}" if silent and not self._forced else ""
+        return why and f"{first_few(sorted(names))} cannot leave: {why}"
+
+    async def _has_failed(self, names: Collection[str]) -> bool:
+        """Nobody waits for repair that a broken node holds up."""
+        return any(one.stage is not Stage.DONE for name, one in (await self._forth()).items() if name in names)
 
     async def _objection(self, wave: Sequence[NodeSight], *, forced: bool) -> str:
         return "; ".join(await self._cluster.objections([one.row.node for one in wave], forced=forced))

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import job_name
 from dwd.jobs.kinds import RunningJob
+from dwd.meta.core.fencing import FENCED
 from dwd.upgrade import notices
 from dwd.upgrade.core.values import Phase, Upgrade
 from dwd.upgrade.course import Course
@@ -63,10 +66,27 @@ async def go_back(parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, *, for
     return await keep(parts, job, replace(upgrade, phase=Phase.ROLLED_BACK, straggler=course.straggler))
 
 
+@asynccontextmanager
+async def stopping_on_error(parts: UpgradeParts, job: RunningJob) -> AsyncIterator[None]:
+    """An error that ends the job also stops its upgrade, so that the record tells why nothing goes on."""
+    try:
+        yield
+    except DwError as error:
+        if not error.retryable and error.code != FENCED:
+            await _stop_if_held(parts, job, error.message)
+        raise
+
+
 async def cancelled(parts: UpgradeParts, job: RunningJob) -> None:
     """Leaves each node on the release that it has, and lets all serve."""
-    upgrade = await parts.book.newest()
-    if upgrade is not None and upgrade.job == job.id:
-        await notices.withdraw(parts, job)
-        if upgrade.phase in WORKING:
-            await stop(parts, job, upgrade, f"job {job_name(job.id)} was cancelled")
+    await notices.withdraw(parts, job, own=True)
+    await _stop_if_held(parts, job, f"job {job_name(job.id)} was cancelled")
+
+
+async def _stop_if_held(parts: UpgradeParts, job: RunningJob, reason: str) -> None:
+    def change(old: Upgrade) -> Upgrade:
+        is_held = old.job == job.id and old.phase in WORKING
+        return replace(old, phase=Phase.STOPPED, reason=reason[:REASON_CHARACTERS_MAX]) if is_held else old
+
+    if (upgrade := await parts.book.newest()) is not None:
+        await parts.book.change(upgrade.number, change, fence=job.fence)

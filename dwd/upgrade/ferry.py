@@ -9,7 +9,7 @@ every node again in the end. A runner that freezes between the two can still res
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -31,7 +31,9 @@ PATIENCE_SECONDS = 420.0
 CRASHES_MAX = 3
 NODES_A_SECOND = 50
 """A look asks every node, so a large cluster is looked at less often."""
-POLL_SECONDS = 0.5
+POLL_SECONDS, POLL_SECONDS_MAX = 0.5, 10.0
+
+Holdup = Callable[[Sight, Sequence[NodeSight], Collection[str]], Awaitable[str]]
 
 _STAGE_SECONDS = metrics.histogram(
     "dwd.upgrade.stage.duration",
@@ -50,8 +52,9 @@ _NODES = metrics.counter(
 )
 
 
-def poll_seconds(sight: Sight) -> float:
-    return max(POLL_SECONDS, len(sight.nodes) / NODES_A_SECOND)
+def poll_seconds(sight: Sight, waited_seconds: float) -> float:
+    """What has taken long is looked at less often, which makes it a tenth longer at most."""
+    return max(POLL_SECONDS, len(sight.nodes) / NODES_A_SECOND, min(waited_seconds / 10, POLL_SECONDS_MAX))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -65,11 +68,17 @@ class _Waiting:
 
 
 class Ferry:
-    """Works for one runner, in one direction. `heals`: a node is done only once redundancy is restored."""
+    """Works for one runner, in one direction. `heals`: a node is done only once redundancy is restored.
 
-    def __init__(self, parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, *, back: bool, heals: bool) -> None:
+    `holdup` says why a wave may not stop now. It is asked once more at the last moment: another node may have failed.
+    """
+
+    def __init__(
+        self, parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, *, back: bool, heals: bool, holdup: Holdup
+    ) -> None:
         self._parts, self._job, self._upgrade, self._clock = parts, job, upgrade, parts.clock
-        self._back, self._heals = back, heals
+        self._back, self._heals, self._holdup = back, heals, holdup
+        self._wave: set[str] = set()
         self._switcher = parts.switcher(upgrade.order.method)
         self._waiting: dict[tuple[str, Stage], _Waiting] = {}
         self.release = upgrade.source if back else upgrade.order.target
@@ -98,7 +107,8 @@ class Ferry:
 
     async def finish(self, passages: Sequence[Passage]) -> None:
         """Returns once each of them is done or has failed, or its node was removed."""
-        self._waiting.clear()
+        self._waiting, self._wave = {}, {one.node for one in passages}
+        began = self._clock.monotonic()
         while passages:
             sight = await self._parts.cluster.sight()
             passages = [one for one in passages if one.under_way and one.node in sight.nodes]
@@ -109,7 +119,7 @@ class Ferry:
             passages = [passage for passage, _ in moved]
             if blockers := [blocker for _, blocker in moved if blocker]:
                 await self._job.report(blocker="; ".join(blockers))
-                await self._job.wait(poll_seconds(sight))
+                await self._job.wait(poll_seconds(sight, self._clock.monotonic() - began))
 
     async def fail(self, passage: Passage, reason: str) -> Passage:
         return await self._enter(passage, Stage.FAILED, reason)
@@ -133,13 +143,9 @@ class Ferry:
         if fault := _fault(passage, installation):
             return await self.fail(passage, fault), ""
         if passage.stage is Stage.SWITCHING:
-            await self._job.wait(0)  # raises where the lease is gone
-            try:
-                blocker = await self._switch(node, installation, waiting)
-            except DwError as error:
-                blocker = f"{node.name} cannot be switched: {error.message}"
-                if not error.retryable:
-                    return await self.fail(passage, blocker), ""
+            blocker, lasts = await self._switch(node, sight, installation, waiting)
+            if lasts:
+                return await self.fail(passage, blocker), ""
         else:
             blocker = self._unverified(passage, sight, waiting)
         if not blocker:
@@ -148,14 +154,25 @@ class Ferry:
             return await self.fail(passage, f"after {format_duration(PATIENCE_SECONDS)}, {blocker}"), ""
         return passage, blocker
 
-    async def _switch(self, node: NodeSight, installation: Installation | None, waiting: _Waiting) -> str:
+    async def _switch(
+        self, node: NodeSight, sight: Sight, installation: Installation | None, waiting: _Waiting
+    ) -> tuple[str, bool]:
+        """Returns why the node does not run the release, and whether that will last."""
         chosen = node.release if installation is None else str(installation.active)
         if chosen == self.release == node.release and (installation is None or installation.running):
-            return ""
+            return "", False
         if chosen != self.release and not waiting.ordered:
-            await self._switcher.switch(node.row, Release.parse(self.release))
+            wave = [one for name, one in sight.nodes.items() if name in self._wave]
+            gone = [one.name for one in wave if one.release in {"", self.release}]
+            if not node.is_down and (holdup := await self._holdup(sight, wave, gone)):
+                return holdup, False
+            await self._job.wait(0)  # raises where the lease is gone
+            try:
+                await self._switcher.switch(node.row, Release.parse(self.release))
+            except DwError as error:
+                return f"{node.name} cannot be switched: {error.message}", not error.retryable
             waiting.ordered = True
-        return f"{node.name} does not run {self.release} yet"
+        return f"{node.name} does not run {self.release} yet", False
 
     def _unverified(self, passage: Passage, sight: Sight, waiting: _Waiting) -> str:
         if passage.stage is Stage.HEALING:
@@ -170,7 +187,7 @@ class Ferry:
         if passage.stage is Stage.SWITCHING:
             return await self._enter(passage, Stage.CATCHING_UP)
         if passage.stage is Stage.CATCHING_UP:
-            await notices.withdraw(self._parts, self._job, node.row.node)
+            await notices.withdraw(self._parts, self._job, node=node.row.node)
             return await self._enter(passage, Stage.HEALING)
         return await self._enter(passage, Stage.DONE)
 

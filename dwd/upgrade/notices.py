@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from dwd.base.errors import Conflict
 from dwd.base.ids import NodeId
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
@@ -34,10 +35,14 @@ async def announce(parts: UpgradeParts, job: RunningJob, nodes: Collection[NodeI
                 await job.control(announcement(kind, node, notice))
 
 
-async def withdraw(parts: UpgradeParts, job: RunningJob, node: NodeId | None = None) -> None:
-    """Withdraws the notices about one node, or about all."""
+async def withdraw(parts: UpgradeParts, job: RunningJob, *, node: NodeId | None = None, own: bool = False) -> None:
+    """Withdraws the notices about one node, or about all. With `own`, those of other jobs stay."""
     topology = await parts.meta.read(GetTopology(), deadline=parts.deadline())
     for kind in reversed(_KINDS):
         for one in absences(topology, kind).values():
-            if one.notice.by == BY and node in {None, one.node}:
-                await job.control(one.withdrawal())
+            if one.notice.by == BY and node in {None, one.node} and (one.notice.job == job.id or not own):
+                try:
+                    await job.control(one.withdrawal())
+                except Conflict as error:
+                    if error.code != "meta.setting_changed":  # it has run out, or somebody has replaced it
+                        raise

@@ -76,16 +76,16 @@ class RollKind:
         if job.step_name == OPEN:
             await self._open(job)
             return
-        upgrade = await endings.held(self._parts, job)
-        if not upgrade.going_back:
-            trouble = await self._step(job, upgrade)
-            if trouble is None:
-                return
-            if not trouble.ours or (upgrade.soaked and upgrade.order.on_failure is OnFailure.STOP):
-                raise await endings.stop(self._parts, job, upgrade, trouble.reason)
-            turned = replace(upgrade, phase=Phase.ROLLING_BACK, going_back=True, reason=trouble.reason)
-            upgrade = await endings.keep(self._parts, job, turned)
-        raise _went_back(await endings.go_back(self._parts, job, upgrade))
+        async with endings.stopping_on_error(self._parts, job):
+            upgrade = await endings.held(self._parts, job)
+            if not upgrade.going_back:
+                if (trouble := await self._step(job, upgrade)) is None:
+                    return
+                if not trouble.ours or (upgrade.soaked and upgrade.order.on_failure is OnFailure.STOP):
+                    raise await endings.stop(self._parts, job, upgrade, trouble.reason)
+                turned = replace(upgrade, phase=Phase.ROLLING_BACK, going_back=True, reason=trouble.reason)
+                upgrade = await endings.keep(self._parts, job, turned)
+            raise _went_back(await endings.go_back(self._parts, job, upgrade))
 
     async def verify(self, job: RunningJob) -> None:
         """The last step has seen every node arrive. It is not done again, for a finalisation may have begun."""

@@ -75,12 +75,13 @@ class RollbackKind:
         if job.step_name == TAKE_OVER:
             await self._take_over(job, details)
             return
-        upgrade = await endings.held(self._parts, job)
-        if job.step_name == WAVES:
-            await endings.go_back(self._parts, job, upgrade, forced=details.forced)
-        elif upgrade.lowering and self._way_back:
-            await self._way_back.go_back(job, _version(upgrade.source))
-            await endings.keep(self._parts, job, replace(upgrade, lowering=False))
+        async with endings.stopping_on_error(self._parts, job):
+            upgrade = await endings.held(self._parts, job)
+            if job.step_name == WAVES:
+                await endings.go_back(self._parts, job, upgrade, forced=details.forced)
+            elif upgrade.lowering and self._way_back:
+                await self._way_back.go_back(job, _version(upgrade.source))
+                await endings.keep(self._parts, job, replace(upgrade, lowering=False))
 
     async def verify(self, job: RunningJob) -> None:
         upgrade = await endings.held(self._parts, job)

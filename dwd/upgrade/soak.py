@@ -42,6 +42,8 @@ class Soak:
     async def verdict(self) -> Verdict:
         if fault := await self._first_fault():
             return Verdict(passed=False, text=fault)
+        if self._watch.seconds < STEP:
+            return Verdict(passed=True, text=f"{self._canary} was watched too briefly to judge how it serves")
         served = await self._cluster.served(self._window())
         return Verdict(passed=True, text=evidence(served, self._canary, self._watch))
 
@@ -63,7 +65,7 @@ class Soak:
                 await self._job.report(blocker=blocker, cursor=to_json(self._watch), flush=self._watch.looks == 1)
             elif now - heard_at > SILENCE_SECONDS:
                 return f"it has not answered for {format_duration(SILENCE_SECONDS)}"
-            await self._job.wait(max(LOOK_SECONDS, poll_seconds(sight)))
+            await self._job.wait(max(LOOK_SECONDS, poll_seconds(sight, 0)))
 
     def _unsound(self, node: NodeSight, now_ms: int) -> str:
         if node.release != self._upgrade.order.target:
@@ -85,5 +87,5 @@ class Soak:
         return fault if confirmed else ""
 
     def _window(self) -> int:
-        """Whole samples only, so that little of the restart is in it."""
-        return max(STEP, int(self._watch.seconds) // STEP * STEP)
+        """The last sample is up to one step old. A window of one step less leaves the restart out."""
+        return max(1, int(self._watch.seconds) // STEP - 1) * STEP

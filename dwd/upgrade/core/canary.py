@@ -111,7 +111,8 @@ def ill_served(served: Sequence[Served], canary: str) -> str:
 def evidence(served: Sequence[Served], canary: str, watch: Watch) -> str:
     """Says what a canary that has passed was judged by. It also says what could not be judged."""
     requests = round(sum(one.requests for one in served if one.node == canary))
-    told = f"{canary} served {counted(requests, 'request')} in {format_duration(round(watch.seconds))} without a fault"
+    watched = format_duration(round(watch.seconds))
+    told = f"{canary} showed no fault in {watched}, judged by {counted(requests, 'request')}"
     return told if _compared(served, canary) else f"{told}; too few were served to compare its latency"
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.units import counted, first_few
 from dwd.fleet.core.facts import group_name
-from dwd.meta.core.control.rows import NodeRow
+from dwd.meta.core.control.rows import Liveness, NodeRow
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,6 +32,11 @@ class NodeSight:
     @property
     def answers(self) -> bool:
         return bool(self.release)
+
+    @property
+    def is_down(self) -> bool:
+        """Control says so too. One late answer may only mean that the asker is busy."""
+        return not self.answers and self.row.liveness is Liveness.DOWN
 
     @property
     def leads_control(self) -> bool:
@@ -90,9 +95,9 @@ def not_redundant(sight: Sight, allowed: int = 0) -> str:
     return f"repair is pending for {counted(sight.short - allowed, 'block')}" if sight.short > allowed else ""
 
 
-def not_whole(sight: Sight, *, redundant: bool) -> str:
-    """Returns why no further node should leave now, or nothing."""
-    if silent := sight.silent():
+def not_whole(sight: Sight, *, apart: Collection[str] = ()) -> str:
+    """Returns why some node does not serve as it should, or nothing. The nodes `apart` are not looked at."""
+    if silent := [name for name in sight.silent() if name not in apart]:
         return f"no answer from {first_few(silent)}"
-    faults = (not_caught_up(sight, node, {}) for node in sight.nodes.values())
-    return next(filter(None, faults), "") or (not_redundant(sight) if redundant else "")
+    faults = (not_caught_up(sight, node, {}) for name, node in sight.nodes.items() if name not in apart)
+    return next(filter(None, faults), "")
