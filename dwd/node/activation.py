@@ -14,7 +14,7 @@ from dwd.config.settings import Settings
 from dwd.node.paths import paths_of
 from dwd.rpc.channels import Channels
 from dwd.security import identity as identities
-from dwd.slots.core.tenure import ordered
+from dwd.slots.core.stint import ordered
 from dwd.slots.link import ActiveLink
 from dwd.slots.rpc.client import SupervisorClient
 from dwd.slots.shelf import Shelf

@@ -28,7 +28,7 @@ from dwd.runtime.notify import WATCHDOG_SHARE, Notifier
 from dwd.runtime.os_files import OsFiles
 from dwd.security import identity as identities
 from dwd.security.identity import Identity
-from dwd.slots.core.tenure import Tenure, ordered
+from dwd.slots.core.stint import Stint, ordered
 from dwd.slots.examining import Examiner
 from dwd.slots.link import ActiveLink
 from dwd.slots.rpc.client import supervisor_address
@@ -66,7 +66,7 @@ async def supervise(
         supervisor = Supervisor(
             shelf,
             link,
-            link.read() or _first_tenure(shelf, link, initial, clock),
+            link.read() or _first_stint(shelf, link, initial, clock),
             arguments=partial(_daemon_arguments, config),
             patience=replace(patience, watchdog_seconds=notifier.ping_seconds / WATCHDOG_SHARE),
             clock=clock,
@@ -111,7 +111,7 @@ async def _keep_up(server: RpcServer, paths: Paths, identity: Identity, notifier
         await asyncio.sleep(min(RELOAD_SECONDS, notifier.ping_seconds or RELOAD_SECONDS))
 
 
-def _first_tenure(shelf: Shelf, link: ActiveLink, initial: Release | None, clock: Clock) -> Tenure:
+def _first_stint(shelf: Shelf, link: ActiveLink, initial: Release | None, clock: Clock) -> Stint:
     """Never guesses among several releases: the newest might be an upgrade that nobody has ordered."""
     installed = shelf.releases()
     if initial is None and len(installed) != 1:
@@ -120,9 +120,9 @@ def _first_tenure(shelf: Shelf, link: ActiveLink, initial: Release | None, clock
             f"no slot is active, and {shelf.root} holds {', '.join(map(str, installed)) or 'none'}",
             hint="choose one: dwd slot activate RELEASE" if installed else "install one: dwd slot install ARTEFACT",
         )
-    tenure = ordered(None, str(shelf.slot(initial or installed[0]).release), clock.unix_ms())
-    link.write(tenure)
-    return tenure
+    stint = ordered(None, str(shelf.slot(initial or installed[0]).release), clock.unix_ms())
+    link.write(stint)
+    return stint
 
 
 def _daemon_arguments(config: Path | None, release: Release) -> list[str]:

@@ -1,10 +1,10 @@
 """Which slot a node runs. This lies beside its identity, where the daemon's user may write and the code does not lie.
 
     active          a link to the slot
-    RELEASE.json    the tenure of that release (`dwd.slots.core.tenure`); only that of the active one counts
+    RELEASE.json    the stint of that release (`dwd.slots.core.stint`); only that of the active one counts
     lock            flocked by the one who may write: the supervisor, or a command while none runs
 
-Invariants: a tenure is durable before the link names its release, so one rename switches both. Only the last part of
+Invariants: a stint is durable before the link names its release, so one rename switches both. Only the last part of
 the link's target is believed, so whoever can write here still runs nothing but what is on the shelf.
 """
 
@@ -21,7 +21,7 @@ from dwd.base.releases import Release
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import PRIVATE, write_private
 from dwd.runtime.system_errors import translated
-from dwd.slots.core.tenure import Tenure
+from dwd.slots.core.stint import Stint
 from dwd.slots.shelf import Shelf, locked
 
 
@@ -31,8 +31,8 @@ class ActiveLink:
         self._link = directory / "active"
         self.shelf = shelf
 
-    def read(self) -> Tenure | None:
-        """Returns None before the first activation. A damaged tenure counts as a settled one.
+    def read(self) -> Stint | None:
+        """Returns None before the first activation. A damaged stint counts as a settled one.
 
         Raises Corrupt for a link that names no release, PermissionDenied, StorageFailed.
         """
@@ -49,18 +49,18 @@ class ActiveLink:
             hint = "delete it, then `dwd slot activate RELEASE`"
             raise Corrupt("slot.bad_link", f"{self._link} leads to no slot", hint=hint) from error
         try:
-            tenure = from_json(Tenure, (self._directory / f"{release}.json").read_bytes())
+            stint = from_json(Stint, (self._directory / f"{release}.json").read_bytes())
         except (OSError, Corrupt):
-            return Tenure(release=release)
-        return tenure if tenure.release == release else Tenure(release=release)
+            return Stint(release=release)
+        return stint if stint.release == release else Stint(release=release)
 
-    def write(self, tenure: Tenure) -> None:
+    def write(self, stint: Stint) -> None:
         """Call it inside `claimed`. Raises StorageFailed, NoSpace."""
-        write_private(self._directory / f"{tenure.release}.json", to_json(tenure))
+        write_private(self._directory / f"{stint.release}.json", to_json(stint))
         scratch = self._directory / ".active.new"
         try:
             scratch.unlink(missing_ok=True)
-            scratch.symlink_to(self.shelf.place(Release.parse(tenure.release)).path)
+            scratch.symlink_to(self.shelf.place(Release.parse(stint.release)).path)
             scratch.replace(self._link)
         except OSError as error:
             raise translated(error, f"writing {self._link}") from error

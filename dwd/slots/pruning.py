@@ -6,36 +6,36 @@ from contextlib import suppress
 
 from dwd.base.errors import SafetyRefused
 from dwd.base.releases import Release
-from dwd.slots.core.tenure import Tenure
+from dwd.slots.core.stint import Stint
 from dwd.slots.shelf import Shelf
 
 
-def way_back(tenure: Tenure | None) -> Release | None:
+def way_back(stint: Stint | None) -> Release | None:
     """Returns the release that a rollback would bring. One that was given up or rolled back is none."""
-    if tenure is None or not tenure.previous:
+    if stint is None or not stint.previous:
         return None
-    previous = Release.parse(tenure.previous)
-    return previous if previous < Release.parse(tenure.release) else None
+    previous = Release.parse(stint.previous)
+    return previous if previous < Release.parse(stint.release) else None
 
 
-def remove(shelf: Shelf, tenure: Tenure | None, release: Release, *, force: bool) -> None:
+def remove(shelf: Shelf, stint: Stint | None, release: Release, *, force: bool) -> None:
     """Raises SafetyRefused, and whatever `Shelf.remove` raises."""
-    if tenure is not None and tenure.release == str(release):
+    if stint is not None and stint.release == str(release):
         raise SafetyRefused("slot.active", f"{release} is the active release", hint="activate another one first")
-    if release == way_back(tenure) and not force:
+    if release == way_back(stint) and not force:
         hint = "once the upgrade is finalised, give --force"
         raise SafetyRefused("slot.way_back", f"a rollback needs {release}", hint=hint)
     shelf.remove(release)
 
 
-def prune(shelf: Shelf, tenure: Tenure | None) -> list[Release]:
+def prune(shelf: Shelf, stint: Stint | None) -> list[Release]:
     """Removes what is older than both, and what unfinished changes left. Returns the releases that went."""
     with shelf.changing():
         shelf.sweep(".new-*")
         shelf.sweep(".old-*")
-    if tenure is None:
+    if stint is None:
         return []
-    oldest_kept, removed = way_back(tenure) or Release.parse(tenure.release), []
+    oldest_kept, removed = way_back(stint) or Release.parse(stint.release), []
     for release in shelf.releases():
         if release < oldest_kept:
             with suppress(SafetyRefused):  # the supervisor runs from it, or another slot borrows from it

@@ -22,8 +22,8 @@ from dwd.base.errors import DwError
 from dwd.base.installation import Installation
 from dwd.base.releases import Release
 from dwd.runtime.tasks import Tasks
-from dwd.slots.core import tenure as tenures
-from dwd.slots.core.tenure import Standing, Tenure
+from dwd.slots.core import stint as stints
+from dwd.slots.core.stint import Standing, Stint
 from dwd.slots.link import ActiveLink
 from dwd.slots.process import DaemonProcess, described_end
 from dwd.slots.shelf import Shelf
@@ -50,17 +50,17 @@ class Supervisor:
         self,
         shelf: Shelf,
         link: ActiveLink,
-        tenure: Tenure,
+        stint: Stint,
         *,
         arguments: Callable[[Release], Sequence[str]],
         patience: Patience,
         clock: Clock,
         tell: Callable[[str], None],
     ) -> None:
-        """`tenure` is what the claimed `link` says. `arguments` are for a slot's Python, and `tell` gets a status."""
+        """`stint` is what the claimed `link` says. `arguments` are for a slot's Python, and `tell` gets a status."""
         self._shelf = shelf
         self._link = link
-        self._tenure = self._written = tenure
+        self._stint = self._written = stint
         self._arguments = arguments
         self._patience = patience
         self._clock = clock
@@ -72,7 +72,7 @@ class Supervisor:
 
     @property
     def _active(self) -> Release:
-        return Release.parse(self._tenure.release)
+        return Release.parse(self._stint.release)
 
     def look(self) -> Installation:
         daemon = self._daemon
@@ -82,19 +82,19 @@ class Supervisor:
             installed=self._shelf.releases(),
             running=running,
             ready=running and daemon is not None and daemon.ready_at is not None,
-            crashes=self._tenure.crashes,
-            went_back=self._tenure.went_back,
-            switched_unix_ms=self._tenure.since_unix_ms,
+            crashes=self._stint.crashes,
+            went_back=self._stint.went_back,
+            switched_unix_ms=self._stint.since_unix_ms,
         )
 
     def switch(self, release: Release) -> None:
         """Returns once the link is durable. Raises NotFound, StorageFailed, NoSpace."""
         self._shelf.slot(release)
-        tenure = tenures.ordered(self._tenure, str(release), self._clock.unix_ms())
-        if tenure != self._written:
-            self._link.write(tenure)
-            self._written = tenure
-        self._take(tenure)
+        stint = stints.ordered(self._stint, str(release), self._clock.unix_ms())
+        if stint != self._written:
+            self._link.write(stint)
+            self._written = stint
+        self._take(stint)
         self._news.set()
 
     async def run(self) -> None:
@@ -165,32 +165,32 @@ class Supervisor:
         return described_end(successor.exit_code or 0)
 
     def _count_failed_load(self, how: str) -> None:
-        _log.error("daemon cannot load", release=self._tenure.release, how=how)
-        if self._tenure.standing is Standing.PROBATION:
-            self._note(tenures.given_up(self._tenure, f"could not load: {how}"))
+        _log.error("daemon cannot load", release=self._stint.release, how=how)
+        if self._stint.standing is Standing.PROBATION:
+            self._note(stints.given_up(self._stint, f"could not load: {how}"))
         else:
             self._pause(how)
 
     async def _count_crash(self, daemon: DaemonProcess, how: str) -> None:
-        _log.error("daemon ended unasked", release=self._tenure.release, how=how)
+        _log.error("daemon ended unasked", release=self._stint.release, how=how)
         if self._clock.monotonic() - daemon.began_at >= STEADY_SECONDS:
             self._pause_seconds = 0.0
         self._pause(how)
         await self._stop_daemon(0)
 
     def _pause(self, how: str) -> None:
-        self._pause_seconds = tenures.longer_pause(self._pause_seconds)
+        self._pause_seconds = stints.longer_pause(self._pause_seconds)
         self._start_at = self._clock.monotonic() + self._pause_seconds
-        self._tell(f"{self._tenure.release} ended with {how}; the next start is in {self._pause_seconds:g} s")
-        self._note(tenures.crashed(self._tenure, how))
+        self._tell(f"{self._stint.release} ended with {how}; the next start is in {self._pause_seconds:g} s")
+        self._note(stints.crashed(self._stint, how))
 
     def _judge_start(self, daemon: DaemonProcess) -> float | None:
         """Only a new release has a deadline. One that was ready before waits for its cluster, which may be away."""
-        if self._tenure.standing is not Standing.PROBATION or self._tenure.was_ready:
+        if self._stint.standing is not Standing.PROBATION or self._stint.was_ready:
             return math.inf
         if self._clock.monotonic() < (due := daemon.began_at + self._patience.ready_seconds):
             return due
-        self._note(tenures.given_up(self._tenure, f"was not ready within {self._patience.ready_seconds:g} s"))
+        self._note(stints.given_up(self._stint, f"was not ready within {self._patience.ready_seconds:g} s"))
         return None
 
     async def _judge_service(self, daemon: DaemonProcess, ready_at: float) -> float | None:
@@ -200,8 +200,8 @@ class Supervisor:
             await self._count_crash(daemon, f"silence for {patience.watchdog_seconds:g} s")
             return None
         self._tell(f"{daemon.slot.release}: {daemon.status}")
-        self._note(tenures.served(self._tenure, now - ready_at, probation_seconds=patience.probation_seconds))
-        if self._tenure.standing is Standing.PROBATION:
+        self._note(stints.served(self._stint, now - ready_at, probation_seconds=patience.probation_seconds))
+        if self._stint.standing is Standing.PROBATION:
             return min(silent_at, ready_at + patience.probation_seconds)
         return silent_at
 
@@ -212,25 +212,25 @@ class Supervisor:
             _log.warning("daemon had to be killed", release=str(daemon.slot.release), after_seconds=grace_seconds)
         self._daemon = None
 
-    def _note(self, tenure: Tenure) -> None:
+    def _note(self, stint: Stint) -> None:
         """Takes over a verdict, even one that cannot be written: a full disk may be why the daemon crashes."""
-        if tenure == self._tenure:
+        if stint == self._stint:
             return
-        if tenure.release != self._tenure.release:
-            _log.error("giving a release up", why=tenure.went_back)
-            tenure = replace(tenure, since_unix_ms=self._clock.unix_ms())
-        self._take(tenure)
+        if stint.release != self._stint.release:
+            _log.error("giving a release up", why=stint.went_back)
+            stint = replace(stint, since_unix_ms=self._clock.unix_ms())
+        self._take(stint)
         try:
-            self._link.write(tenure)
-            self._written = tenure
+            self._link.write(stint)
+            self._written = stint
         except DwError as error:
             _log.error("cannot record the active slot", error=error.message)
 
-    def _take(self, tenure: Tenure) -> None:
-        if tenure.release != self._tenure.release:
-            _log.info("switching", release=tenure.release, previous=self._tenure.release)
+    def _take(self, stint: Stint) -> None:
+        if stint.release != self._stint.release:
+            _log.info("switching", release=stint.release, previous=self._stint.release)
             self._pause_seconds = self._start_at = 0.0
-        self._tenure = tenure
+        self._stint = stint
 
 
 def _watch_failed(task: str, error: BaseException) -> None:

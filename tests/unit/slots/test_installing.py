@@ -21,7 +21,7 @@ from dwd.node.cli_slot import app
 from dwd.security.signing_keys import read_signing_key
 from dwd.slots import environment, installing
 from dwd.slots.core.manifest import Manifest, Wheel, signed_message
-from dwd.slots.core.tenure import Tenure
+from dwd.slots.core.stint import Stint
 from dwd.slots.shelf import Shelf
 from tests.unit.slots.conftest import NEW, NEXT, OLD, Machine
 
@@ -251,11 +251,11 @@ def test_activation_only_moves_the_link_when_no_supervisor_runs(node: tuple[obje
 
 
 def test_active_release_and_the_way_back_are_kept(machine: Machine, node: tuple[object, ...]) -> None:
-    machine.link.write(Tenure(release="1.1.0", previous="1.0.0"))
+    machine.link.write(Stint(release="1.1.0", previous="1.0.0"))
     assert slot("prune", *node) == {"removed": []}
     assert refusal("remove", NEW, "--force", *node) == "slot.active"
     assert refusal("remove", OLD, *node) == "slot.way_back"
-    machine.link.write(Tenure(release="2.0.0", previous="1.1.0"))
+    machine.link.write(Stint(release="2.0.0", previous="1.1.0"))
     (machine.shelf.root / ".new-3.0.0").mkdir()
     assert slot("prune", *node) == {"removed": ["1.0.0"]}
     assert slot("remove", NEW, "--force", *node) == {"removed": ["1.1.0"]}
@@ -268,10 +268,10 @@ def test_link_keeps_its_old_meaning_when_a_switch_dies_before_the_rename(
     def power_fails(*_: object) -> None:
         raise KeyboardInterrupt
 
-    machine.link.write(before := Tenure(release="1.0.0", crashes=2))
+    machine.link.write(before := Stint(release="1.0.0", crashes=2))
     monkeypatch.setattr(Path, "symlink_to", power_fails)
     with pytest.raises(KeyboardInterrupt):
-        machine.link.write(Tenure(release="1.1.0", previous="1.0.0"))
+        machine.link.write(Stint(release="1.1.0", previous="1.0.0"))
     assert machine.link.read() == before
     (machine.identity / "slot" / "1.0.0.json").write_text("{")
-    assert machine.link.read() == Tenure(release="1.0.0")
+    assert machine.link.read() == Stint(release="1.0.0")

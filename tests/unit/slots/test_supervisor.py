@@ -15,8 +15,8 @@ import pytest
 from dwd.base.errors import NoSpace, NotFound, SafetyRefused
 from dwd.base.releases import Release
 from dwd.runtime.clock import SystemClock
-from dwd.slots.core import tenure
-from dwd.slots.core.tenure import Standing, Tenure
+from dwd.slots.core import stint
+from dwd.slots.core.stint import Standing, Stint
 from dwd.slots.link import ActiveLink
 from dwd.slots.supervisor import Patience, Supervisor
 from tests.twins.waiting import until
@@ -35,13 +35,13 @@ class LeapingClock(SystemClock):
 
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tenure, "PAUSE_SECONDS_FIRST", 0.001)
+    monkeypatch.setattr(stint, "PAUSE_SECONDS_FIRST", 0.001)
 
 
 @asynccontextmanager
 async def supervising(machine: Machine, patience: Patience = PATIENT) -> AsyncIterator[Supervisor]:
     if machine.link.read() is None:
-        machine.link.write(Tenure(release=str(OLD)))
+        machine.link.write(Stint(release=str(OLD)))
     supervisor = Supervisor(
         machine.shelf,
         machine.link,
@@ -57,7 +57,7 @@ async def supervising(machine: Machine, patience: Patience = PATIENT) -> AsyncIt
         running.cancel()
 
 
-def recorded(machine: Machine) -> Tenure:
+def recorded(machine: Machine) -> Stint:
     found = machine.link.read()
     assert found is not None
     return found
@@ -147,7 +147,7 @@ async def test_node_goes_back_when_the_new_release_crashes_three_times(machine: 
 @pytest.mark.parametrize("behaviour", ["unready", "impersonated"])
 async def test_node_goes_back_when_the_new_daemon_itself_never_says_ready(machine: Machine, behaviour: str) -> None:
     machine.behave(NEW, behaviour)
-    machine.link.write(tenure.ordered(Tenure(release=str(OLD)), str(NEW), 1))
+    machine.link.write(stint.ordered(Stint(release=str(OLD)), str(NEW), 1))
     async with supervising(machine) as supervisor:
         await until(lambda: f"1.1.0 {'went' if behaviour == 'unready' else behaviour}" in machine.steps())
         await leap(supervisor, LONG)
@@ -156,7 +156,7 @@ async def test_node_goes_back_when_the_new_daemon_itself_never_says_ready(machin
 
 
 async def test_release_on_probation_may_wait_for_its_cluster_when_it_was_ready_before(machine: Machine) -> None:
-    machine.link.write(tenure.ordered(Tenure(release=str(OLD)), str(NEW), 1))
+    machine.link.write(stint.ordered(Stint(release=str(OLD)), str(NEW), 1))
     async with supervising(machine):
         await until(lambda: recorded(machine).was_ready)
     machine.behave(NEW, "unready")
@@ -167,7 +167,7 @@ async def test_release_on_probation_may_wait_for_its_cluster_when_it_was_ready_b
 
 
 async def test_crashes_only_restart_a_release_when_its_probation_is_over(machine: Machine) -> None:
-    machine.link.write(tenure.ordered(Tenure(release=str(OLD)), str(NEW), 1))
+    machine.link.write(stint.ordered(Stint(release=str(OLD)), str(NEW), 1))
     async with supervising(machine) as supervisor:
         await serves(supervisor, NEW)
         await leap(supervisor, LONG)
@@ -177,7 +177,7 @@ async def test_crashes_only_restart_a_release_when_its_probation_is_over(machine
 
 
 async def test_probation_goes_on_when_the_supervisor_is_restarted(machine: Machine) -> None:
-    machine.link.write(replace(tenure.ordered(Tenure(release=str(OLD)), str(NEW), 1), strikes=1, crashes=1))
+    machine.link.write(replace(stint.ordered(Stint(release=str(OLD)), str(NEW), 1), strikes=1, crashes=1))
     for expected, crashes in ((NEW, 2), (OLD, 3)):
         async with supervising(machine) as supervisor:
             await serves(supervisor, NEW, crashes=crashes - 1)
@@ -187,7 +187,7 @@ async def test_probation_goes_on_when_the_supervisor_is_restarted(machine: Machi
 
 async def test_node_returns_to_the_new_release_when_the_old_one_refuses_the_data(machine: Machine) -> None:
     machine.behave(OLD, "crashing")
-    machine.link.write(replace(tenure.ordered(Tenure(release=str(OLD)), str(NEW), 1), strikes=2))
+    machine.link.write(replace(stint.ordered(Stint(release=str(OLD)), str(NEW), 1), strikes=2))
     async with supervising(machine) as supervisor:
         await serves(supervisor, NEW)
         os.kill(machine.pid(), signal.SIGKILL)
@@ -233,7 +233,7 @@ async def test_order_changes_nothing_when_it_cannot_be_kept(machine: Machine, mo
 
 async def test_node_goes_back_although_its_disk_is_full(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     machine.behave(NEW, "crashing")
-    machine.link.write(replace(tenure.ordered(Tenure(release=str(OLD)), str(NEW), 1), strikes=2))
+    machine.link.write(replace(stint.ordered(Stint(release=str(OLD)), str(NEW), 1), strikes=2))
     monkeypatch.setattr(ActiveLink, "write", disk_full)
     async with supervising(machine) as supervisor:
         await serves(supervisor, OLD, crashes=1)
@@ -251,4 +251,4 @@ async def test_slot_cannot_be_removed_while_its_daemon_runs(machine: Machine) ->
 
 
 def test_pauses_between_starts_double_up_to_a_minute() -> None:
-    assert [tenure.longer_pause(seconds) for seconds in (0, 1, 40)] == [tenure.PAUSE_SECONDS_FIRST, 2, 60]
+    assert [stint.longer_pause(seconds) for seconds in (0, 1, 40)] == [stint.PAUSE_SECONDS_FIRST, 2, 60]

@@ -9,7 +9,7 @@
 
 The last step is for a cluster that was finalised during the probation: the release before then refuses the data.
 
-Hazard: a tenure is a file that supervisors of two releases read. It may only gain fields.
+Hazard: a stint is a file that supervisors of two releases read. It may only gain fields.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Standing(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Tenure:
+class Stint:
     release: str
     previous: str = ""
     """The release that was active before. It is empty for the first."""
@@ -44,46 +44,46 @@ class Tenure:
     since_unix_ms: int = 0
 
 
-def ordered(tenure: Tenure | None, release: str, now_unix_ms: int) -> Tenure:
+def ordered(stint: Stint | None, release: str, now_unix_ms: int) -> Stint:
     """Returns what follows an order to run `release`."""
-    if tenure is None:
-        return Tenure(release=release, since_unix_ms=now_unix_ms)
-    if tenure.release == release:
-        return tenure
-    return Tenure(release=release, previous=tenure.release, standing=Standing.PROBATION, since_unix_ms=now_unix_ms)
+    if stint is None:
+        return Stint(release=release, since_unix_ms=now_unix_ms)
+    if stint.release == release:
+        return stint
+    return Stint(release=release, previous=stint.release, standing=Standing.PROBATION, since_unix_ms=now_unix_ms)
 
 
-def crashed(tenure: Tenure, how: str) -> Tenure:
+def crashed(stint: Stint, how: str) -> Stint:
     """Counts an end that nobody asked for. `how` is like "exit code 1"."""
-    counted = replace(tenure, crashes=tenure.crashes + 1)
-    if tenure.standing is Standing.SETTLED:
+    counted = replace(stint, crashes=stint.crashes + 1)
+    if stint.standing is Standing.SETTLED:
         return counted
-    counted = replace(counted, strikes=tenure.strikes + 1)
+    counted = replace(counted, strikes=stint.strikes + 1)
     if counted.strikes < STRIKES_MAX:
         return counted
     return given_up(counted, f"ended {counted.strikes} times, last with {how}")
 
 
-def given_up(tenure: Tenure, why: str) -> Tenure:
+def given_up(stint: Stint, why: str) -> Stint:
     """Returns to the release before, unless this one has settled. `why` is a sentence without its subject."""
-    reason = f"{tenure.release} {why}"
-    back = replace(tenure, release=tenure.previous, previous=tenure.release, was_ready=False, strikes=0)
-    match tenure.standing:
+    reason = f"{stint.release} {why}"
+    back = replace(stint, release=stint.previous, previous=stint.release, was_ready=False, strikes=0)
+    match stint.standing:
         case Standing.PROBATION:
             return replace(back, standing=Standing.RETURNED, went_back=reason)
         case Standing.RETURNED:
-            return replace(back, standing=Standing.SETTLED, went_back=f"{tenure.went_back}; then {reason}")
+            return replace(back, standing=Standing.SETTLED, went_back=f"{stint.went_back}; then {reason}")
         case Standing.SETTLED:
-            return tenure
+            return stint
         case _:
-            assert_never(tenure.standing)
+            assert_never(stint.standing)
 
 
-def served(tenure: Tenure, seconds: float, *, probation_seconds: float) -> Tenure:
+def served(stint: Stint, seconds: float, *, probation_seconds: float) -> Stint:
     """Judges a release whose daemon became ready `seconds` ago."""
-    if tenure.standing is Standing.PROBATION and seconds < probation_seconds:
-        return replace(tenure, was_ready=True)
-    return replace(tenure, standing=Standing.SETTLED, was_ready=True, strikes=0)
+    if stint.standing is Standing.PROBATION and seconds < probation_seconds:
+        return replace(stint, was_ready=True)
+    return replace(stint, standing=Standing.SETTLED, was_ready=True, strikes=0)
 
 
 def longer_pause(seconds: float) -> float:
