@@ -18,7 +18,7 @@ from dwd.meta.core.control.rows import Role
 
 SERVICES = "/dwd.admin."
 PREFIX = "/dwd.admin.v1."
-NODE_SERVICES = ("/dwd.raft.", "/dwd.meta.", "/dwd.blocks.", "/dwd.addresses.")
+NODE_SERVICES = ("/dwd.raft.", "/dwd.meta.", "/dwd.blocks.", "/dwd.addresses.", "/dwd.slots.")
 """What nodes call among themselves, and nobody else."""
 
 ADMINS = frozenset({Role.ADMIN})
