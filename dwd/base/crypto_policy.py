@@ -87,7 +87,7 @@ ALGORITHMS = (
     ),
     Algorithm(
         name="Ed25519",
-        use="signatures of the trail, reports and backups",
+        use="signatures of the trail, reports, backups and releases",
         libraries=_CRYPTOGRAPHY,
         approved=True,
         spelled=("ed25519privatekey", "ed25519publickey"),
