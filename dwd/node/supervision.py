@@ -33,7 +33,7 @@ from dwd.slots.examining import Examiner
 from dwd.slots.link import ActiveLink
 from dwd.slots.rpc.client import supervisor_address
 from dwd.slots.rpc.servicer import MembersOnly, SupervisorServicer
-from dwd.slots.shelf import Shelf, in_use
+from dwd.slots.shelf import Shelf, Slot, in_use
 from dwd.slots.supervisor import Patience, Supervisor
 
 LIMITS = Limits(calls_max=64, calls_per_peer_max=16, streams_per_connection=16, connections_max=128)
@@ -125,8 +125,8 @@ def _first_stint(shelf: Shelf, link: ActiveLink, initial: Release | None, clock:
     return stint
 
 
-def _daemon_arguments(config: Path | None, release: Release) -> list[str]:
-    program = [standby.__file__] if release.series == SERIES[0].name else ["-m", "dwd.node.cli", "run"]
+def _daemon_arguments(config: Path | None, slot: Slot) -> list[str]:
+    program = [standby.__file__] if slot.release.series == SERIES[0].name else [str(slot.program), "run"]
     return [*program, "--standby", *(["--config", str(config)] if config else [])]
 
 

@@ -125,7 +125,7 @@ def _own_distribution(searched: Sequence[Path]) -> importlib.metadata.Distributi
 
 def release_of(root: Path) -> Release:
     """Asks the dwd of an environment which release it is. Raises InvalidArgument."""
-    done = _python(root, ["-m", "dwd.node.cli", "--version"], ASK_SECONDS)
+    done = _python(root, [str(root / "bin" / "dwd"), "--version"], ASK_SECONDS)
     if done.returncode != 0:
         said = done.stderr.strip()[-SAID_CHARACTERS_MAX:]
         raise InvalidArgument("slot.broken", f"dwd does not run in {root}: {said}", hint="take another build of it")

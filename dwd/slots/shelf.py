@@ -52,6 +52,11 @@ class Slot:
     def python(self) -> Path:
         return self.path / "bin" / "python"
 
+    @property
+    def program(self) -> Path:
+        """The script `dwd`. Its name is public, while the modules behind it may move in a later release."""
+        return self.path / "bin" / "dwd"
+
     def origin(self) -> Origin | None:
         try:
             return from_json(Origin, (self.path / ORIGIN).read_bytes())

@@ -26,7 +26,7 @@ from dwd.slots.core import stint as stints
 from dwd.slots.core.stint import Standing, Stint
 from dwd.slots.link import ActiveLink
 from dwd.slots.process import DaemonProcess, described_end
-from dwd.slots.shelf import Shelf
+from dwd.slots.shelf import Shelf, Slot
 
 STEADY_SECONDS = 60.0
 """A daemon that ran so long is started again without a long pause."""
@@ -52,7 +52,7 @@ class Supervisor:
         link: ActiveLink,
         stint: Stint,
         *,
-        arguments: Callable[[Release], Sequence[str]],
+        arguments: Callable[[Slot], Sequence[str]],
         patience: Patience,
         clock: Clock,
         tell: Callable[[str], None],
@@ -153,7 +153,7 @@ class Supervisor:
 
     async def _load(self, successor: DaemonProcess) -> str:
         """Returns why it does not stand by, or nothing."""
-        arguments, patience = self._arguments(successor.slot.release), self._patience
+        arguments, patience = self._arguments(successor.slot), self._patience
         try:
             async with asyncio.timeout(patience.ready_seconds):
                 if await successor.start(arguments, watchdog_seconds=patience.watchdog_seconds):

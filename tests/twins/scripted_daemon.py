@@ -56,7 +56,7 @@ def serve(behaviour: str) -> None:
 if "--standby" in arguments:
     serve(read("behaviour"))
 else:
-    note(arguments[3])
+    note(arguments[2])
     while read("behaviour") == "loading":
         signal.sigtimedwait([], 0.01)
-    sys.stdout.write(read(f"{arguments[3]}.json"))
+    sys.stdout.write(read(f"{arguments[2]}.json"))

@@ -61,7 +61,7 @@ class Publisher:
     def dwd(self, release: str = "1.1.0", *, says: str = "") -> Path:
         code = f"import library\ndef main(): print(library.NAME, '{says or release}')\n"
         files = {
-            "dwd/node/cli.py": code + "if __name__ == '__main__': main()",
+            "dwd/node/cli.py": code,
             f"dwd-{release}.dist-info/entry_points.txt": "[console_scripts]\ndwd = dwd.node.cli:main",
         }
         return wheel(self.folder, f"dwd-{release}", files, requires="library>=2")
