@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from dwd.config.document import document
-from tools import alerts, metrics, prometheus_rules, settings, sql_tables
+from tools import alerts, metrics, prometheus_rules, settings, sql_tables, versions
 from tools.commands import reference
 from tools.pages import found
 
@@ -26,6 +26,7 @@ def documents() -> dict[Path, str]:
         ROOT / "docs" / "metrics.md": metrics.reference(),
         ROOT / "docs" / "settings.md": settings.reference(),
         ROOT / "docs" / "sql-tables.md": sql_tables.reference(),
+        ROOT / "docs" / "versions.md": versions.reference(),
     }
 
 

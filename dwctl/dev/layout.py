@@ -277,6 +277,7 @@ def _port_range() -> range:
 
 def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
     """The node's dwd.toml; the same keys a real installation uses."""
+    door = _postgres_name(folder, plan, node)
     lines = [
         "# Written anew by every dwctl dev up; dev stop and dev start keep edits. deploy/dwd.toml explains every key.",
         "[node]",
@@ -302,8 +303,8 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "customer_keys_over_http = true",
         "signature_v2 = true",
         "",
-        *(["[postgres]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
-        *_tls_lines(folder, node),
+        *([f"[{door}]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
+        *_tls_lines(folder, node, door),
         "[blocks]",
         "layout_settle_seconds = 0.5",
         "layout_retire_seconds = 5.0",
@@ -316,12 +317,20 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
     write_whole(folder.config(node.name), "\n".join(lines))
 
 
-def _tls_lines(folder: DevFolder, node: DevNode) -> list[str]:
+def _postgres_name(folder: DevFolder, plan: Plan, node: DevNode) -> str:
+    """Dwd 1.0 knows the door as "sql". It may have to read the file for as long as it can read the node's data."""
+    if not (node.sql and plan.supervision and plan.supervision.release.startswith("1.0.")):
+        return "postgres"
+    marker = folder.data(node.name) / "node.json"
+    return "postgres" if marker.exists() and json.loads(marker.read_text())["format"] != 1 else "sql"
+
+
+def _tls_lines(folder: DevFolder, node: DevNode, door: str) -> list[str]:
     """Plain HTTP stays open beside TLS, so that one can see a bucket refuse it."""
     if not folder.s3_certificate.exists():
         return []
     certificate, key = (json.dumps(str(path.resolve())) for path in (folder.s3_certificate, folder.s3_key))
-    sql = [f"postgres_certificate = {certificate}", f"postgres_key = {key}"] if node.sql else []
+    sql = [f"{door}_certificate = {certificate}", f"{door}_key = {key}"] if node.sql else []
     return ["[tls]", f"s3_certificate = {certificate}", f"s3_key = {key}", "s3_plain_too = true", *sql, ""]
 
 

@@ -13,6 +13,7 @@ from dwd.devices.volumes import fragment, index
 from dwd.dr.repository.core import keys as repository
 from dwd.healing import ledger
 from dwd.journal import segments
+from dwd.meta.core.migrations import catalogue
 from dwd.meta.core.shard import extents
 from dwd.meta.store import database
 from dwd.node import data_marker, removal
@@ -22,6 +23,7 @@ from dwd.placement.core import layout
 from dwd.raft.log import records as log_records
 from dwd.raft.quorum_loss import epochs
 from dwd.security import boxes, data_keys, identity, sealing
+from dwd.slots.core import manifest
 from dwd.upgrade.offline.catalogue import OFFLINE
 
 _DATA, _IDENTITY, _DEVICE, _GROUPS, _OUTSIDE = "data_dir", "identity_dir", "devices", "groups", "outside the cluster"
@@ -59,7 +61,9 @@ FORMATS = (
     Format("keyring and its boxes", f"{_IDENTITY}, {_GROUPS}", boxes.FORMAT),
     Format("audit act", _GROUPS, acts.VERSION),
     Format("audit record", f"{_GROUPS}, {_OUTSIDE}", audit_records.VERSION),
+    Format("manifest of an artefact", _OUTSIDE, manifest.FORMAT),
     Format("backup repository", _OUTSIDE, repository.FORMAT),
     Format("evidence package", _OUTSIDE, evidence_packages.FORMAT),
 )
-MIGRATIONS = OFFLINE.descriptions
+MIGRATIONS = (*(one.description for one in catalogue.MIGRATIONS), *OFFLINE.descriptions)
+"""Those of groups, and then those of nodes."""

@@ -116,6 +116,7 @@ def test_pages_about_keys_and_certificates_work_as_they_are_written(three: Machi
     page = how_to(three, "recover-expired-certificates")
     page.skip_to("operator-issue")  # the rest takes a certificate that has expired, as in test_identities.py
     page.through()
+    how_to(three, "migrate-a-nodes-files").through()
     page = how_to(three, "put-behind-a-load-balancer")
     three.configure("n2", page.settings)
     how_to(three, "upgrade-a-cluster").through()  # it checks the settings of n2, and restarts it

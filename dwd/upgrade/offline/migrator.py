@@ -20,10 +20,10 @@ from dwd.devices.marker import lock_directory
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import rewrite
 from dwd.upgrade.offline.declared import Catalogue, Reformatting
-from dwd.upgrade.offline.draft import Draft, format_of
 from dwd.upgrade.offline.images import Images
 from dwd.upgrade.offline.ledger import Applied, Ledger
 from dwd.upgrade.offline.settings_text import renamed
+from dwd.upgrade.offline.working_copy import WorkingCopy, format_of
 
 
 class Direction(StrEnum):
@@ -64,10 +64,10 @@ class Migrator:
         """Moves the stores toward `version`, in one direction only. The caller holds the claim on the data."""
         runs = [run for store in stores for run in self._migrate(store, version, direction, self.ledger)]
         if direction is Direction.BACKWARD:
-            # A crash leaves drafts, and rows of what never took effect. A device that is gone leaves rows too.
+            # A crash leaves working copies, and rows of what never took effect. A device that is gone leaves rows too.
             for store in (store for store in stores if self.catalogue.of(store.scope)):
                 with suppress(DwError):
-                    Draft(store.path, self.files, self.vfs).discard()
+                    WorkingCopy(store.path, self.files, self.vfs).discard()
             failed = {str(run.target) for run in runs if run.error}
             for row in self.ledger.rows():
                 if row.version > version and row.scope != Scope.CONFIGURATION and row.target not in failed:
@@ -147,17 +147,17 @@ class Migrator:
         if isinstance(way, str):
             message = f"{run.migration} cannot be taken back: {way}"
             raise SafetyRefused("migration.irreversible", message, hint=f"keep dwd {THIS.series} on this node")
-        draft = Draft(run.target, self.files, self.vfs)
+        copy = WorkingCopy(run.target, self.files, self.vfs)
         on_device = migration.scope is Scope.DEVICE_INDEX
         with closing(lock_directory(run.target.parent)) if on_device else nullcontext():
             try:
-                rows = draft.write(run.migration, way, migration.format - (not forward))
+                rows = copy.write(run.migration, way, migration.format - (not forward))
                 run = replace(run, rows=rows, seconds=self.clock.monotonic() - began)
                 if ledger is not None and forward:
                     ledger.add(self._row(run))
-                draft.publish()
+                copy.publish()
             except DwError:
-                draft.discard()
+                copy.discard()
                 raise
         return run
 

@@ -8,6 +8,7 @@ import signal
 import socket
 import sys
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -16,7 +17,16 @@ import pytest
 from dwctl.dev import cluster, processes
 from dwctl.dev.cluster import unplaced
 from dwctl.dev.commands import alone
-from dwctl.dev.layout import DevFolder, daemon_names, free_ports, load_plan, make_plan, open_sql, write_config
+from dwctl.dev.layout import (
+    DevFolder,
+    Supervision,
+    daemon_names,
+    free_ports,
+    load_plan,
+    make_plan,
+    open_sql,
+    write_config,
+)
 from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.config.load import load
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -275,3 +285,5 @@ def test_door_for_postgresql_opens_only_while_the_cluster_is_down_and_stays_open
     plan = load_plan(folder)
     write_config(folder, plan, plan.nodes[1])
     assert str(load(folder.config("n2"), {}).bound["postgres.listen"]) == plan.nodes[1].sql
+    write_config(folder, replace(plan, supervision=Supervision(slots="/slots", release="1.0.0")), plan.nodes[1])
+    assert "[sql]" in folder.config("n2").read_text()

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import pytest
@@ -19,6 +21,7 @@ from dwd.base.releases import SERIES, THIS, THIS_SERIES, Series
 from dwd.config.load import load
 from dwd.devices.volumes import index
 from dwd.meta.core.since import too_early
+from dwd.node import formats
 from dwd.node.cli import app
 from dwd.node.data_marker import read_marker, write_marker
 from dwd.node.formats import FORMATS, MIGRATIONS
@@ -109,10 +112,16 @@ def test_about_tells_the_series_and_every_format(monkeypatch: pytest.MonkeyPatch
     )
 
 
+def test_table_of_formats_names_every_module_that_declares_one() -> None:
+    root, declares = Path(formats.__file__).parents[2], re.compile(r"^(FORMAT|SCHEMA)(_VERSION)? = [b\d]", re.MULTILINE)
+    listed = {Path(str(one.__file__)) for one in vars(formats).values() if isinstance(one, ModuleType)}
+    assert {path for path in root.glob("dwd/**/*.py") if declares.search(path.read_text())} <= listed
+
+
 def test_released_migrations_are_as_they_were_and_lead_to_formats_that_are_read() -> None:
     assert {one.number: one.checksum for one in OFFLINE.descriptions} == RELEASED_CHECKSUMS
-    for scope, formats in ((Scope.DEVICE_INDEX, index.FORMATS), (Scope.ARCHIVE, archive.FORMATS)):
-        assert formats[1:] == tuple(one.format for one in OFFLINE.of(scope))
+    for scope, read in ((Scope.DEVICE_INDEX, index.FORMATS), (Scope.ARCHIVE, archive.FORMATS)):
+        assert read[1:] == tuple(one.format for one in OFFLINE.of(scope))
 
 
 def test_trial_opens_everything_and_changes_nothing_when_a_release_left_it(golden: Golden) -> None:

@@ -19,7 +19,7 @@ from dwd.runtime.files import Files
 from dwd.runtime.os_files import OsFiles
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.full_vfs import FULL_VFS, FullVfs
-from dwd.upgrade.offline import draft
+from dwd.upgrade.offline import working_copy
 from dwd.upgrade.offline.declared import Catalogue, Reformatting, Way
 from dwd.upgrade.offline.images import imaging
 from dwd.upgrade.offline.ledger import Ledger
@@ -54,13 +54,13 @@ class Machine:
     def backward(self, *migrations: Reformatting) -> list[Run]:
         return self.migrator(*migrations).migrate([self.index, self.archive], NOW, BACKWARD)
 
-    def drafts(self) -> list[Path]:
-        return list(self.root.rglob(f"*{draft.SUFFIX}*"))
+    def copies(self) -> list[Path]:
+        return list(self.root.rglob(f"*{working_copy.SUFFIX}*"))
 
 
 @pytest.fixture
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
-    monkeypatch.setattr(draft, "BATCH_ROWS", 7)
+    monkeypatch.setattr(working_copy, "BATCH_ROWS", 7)
     made = Machine(tmp_path / "node")
     populate_index(made.index.path, ROWS)
     return made
@@ -100,7 +100,7 @@ def test_store_is_the_same_when_it_goes_forward_back_and_forward(machine: Machin
     assert codes(machine.backward()) == ["done"]
     assert (dump(machine.index.path), machine.ledger.rows(), machine.backward()) == (before, [], [])
     assert codes(machine.forward()) == ["done"]
-    assert (dump(machine.index.path), machine.drafts()) == (after, [])
+    assert (dump(machine.index.path), machine.copies()) == (after, [])
 
 
 def test_nothing_runs_when_the_active_version_does_not_allow_it(machine: Machine) -> None:
@@ -150,7 +150,7 @@ def test_work_goes_on_when_it_is_killed_at_any_commit(
         commits_left[0] = 1_000
         assert codes(go()) == ["done"]
         resumed_at.add(commits_left[0])
-        assert (dump(copy.index.path), copy.drafts()) == (after, [])
+        assert (dump(copy.index.path), copy.copies()) == (after, [])
     assert step >= 2
     assert len(resumed_at) >= step - 1, "each later kill has to leave fewer commits to do"
 
@@ -165,11 +165,11 @@ def test_ledger_never_lacks_a_migration_when_the_disk_dies_at_any_step(machine: 
             break
         assert dump(copy.index.path) == before or copy.ledger.rows()
         copy.backward()
-        assert (dump(copy.index.path), copy.ledger.rows(), copy.drafts()) == (before, [], [])
+        assert (dump(copy.index.path), copy.ledger.rows(), copy.copies()) == (before, [], [])
     assert step >= 5
 
 
-def test_draft_is_begun_anew_when_the_store_changed_after_a_crash(machine: Machine, commits_left: list[int]) -> None:
+def test_copy_is_begun_anew_when_the_store_changed_after_a_crash(machine: Machine, commits_left: list[int]) -> None:
     commits_left[0] = 3
     with pytest.raises(Killed):
         machine.forward()
@@ -193,14 +193,14 @@ def test_store_is_untouched_when_the_disk_fills_in_mid_migration(machine: Machin
             if outcome == ["done"]:
                 break
             assert outcome == ["migration.no_space"]
-            assert (dump(machine.index.path), machine.ledger.rows(), machine.drafts()) == (before, [], [])
+            assert (dump(machine.index.path), machine.ledger.rows(), machine.copies()) == (before, [], [])
     finally:
         vfs.unregister()
     assert full_from[0] > 30
 
 
-def test_no_draft_is_begun_when_it_would_fill_the_disk(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(OsFiles, "free_bytes", lambda _files, _path: (draft.SPACE_LEFT_BYTES, 1 << 40))
+def test_no_copy_is_begun_when_it_would_fill_the_disk(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(OsFiles, "free_bytes", lambda _files, _path: (working_copy.SPACE_LEFT_BYTES, 1 << 40))
     (refused,) = machine.forward()
     assert refused.error is not None
     assert "needs 64" in refused.error.message
@@ -215,7 +215,7 @@ def test_store_is_untouched_and_others_go_on_when_the_last_row_fails(tmp_path: P
     before = machine.index.path.read_bytes()
     assert codes(machine.forward(ENDS, PREFIXED)) == ["migration.failed", "done"]
     assert machine.index.path.read_bytes() == before
-    assert ([row.number for row in machine.ledger.rows()], machine.drafts()) == ([PREFIXED.number], [])
+    assert ([row.number for row in machine.ledger.rows()], machine.copies()) == ([PREFIXED.number], [])
 
 
 def test_store_is_untouched_when_the_verification_fails(machine: Machine) -> None:

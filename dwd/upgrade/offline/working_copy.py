@@ -1,10 +1,10 @@
-"""Migrates one SQLite file that nothing uses. The work is done on a draft beside it, which takes its place at the end.
+"""Migrates one SQLite file that nothing uses, on a working copy beside it that takes its place at the end.
 
     NAME              the store; nothing is written to it
-    NAME.migrating    the draft; its table `migrating` says of what it is a copy, and how far the work is
+    NAME.migrating    the working copy; its table `migrating` says where it came from, and how far the work is
 
 Invariants: the store is whole in the one format or the other, whatever fails. A batch and its cursor are one
-transaction, so the work goes on after a crash at any row. A draft is begun anew if the store has changed since.
+transaction, so the work goes on after a crash at any row. A copy is begun anew if the store has changed since.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from dwd.upgrade.offline.declared import Batches, Way
 SUFFIX = ".migrating"
 BATCH_ROWS = 10_000
 SPACE_LEFT_BYTES = 64 * MIB
-"""What a draft must leave free when it is begun."""
+"""What a copy must leave free when it is begun."""
 _SIDE_FILES = ("-wal", "-shm", "-journal")
 _UNHARMED = "the store is as it was, and the daemon runs on it"
 
@@ -37,7 +37,7 @@ def format_of(path: Path, vfs: str) -> int:
         return int(store.pragma("user_version"))
 
 
-class Draft:
+class WorkingCopy:
     """Call `write`, and then `publish` or `discard`. They block, and raise NoSpace, StorageFailed and Corrupt."""
 
     def __init__(self, store: Path, files: Files, vfs: str) -> None:
@@ -47,28 +47,28 @@ class Draft:
         self._vfs = vfs
 
     def write(self, migration: Description, way: Way, to_format: int) -> int:
-        """Makes a verified draft of the format asked for, and returns how many rows its batches changed."""
+        """Makes a verified copy of the format asked for, and returns how many rows its batches changed."""
         with _translated(f"applying {migration} to {self._store}"):
             origin = f"{migration.checksum} {to_format} {self._settle()}"
             if not self._is_of(origin):
                 self._begin(origin, way)
-            with closing(_connect(self._path, self._vfs)) as draft:
-                while way.batches is not None and _batch(draft, way.batches):
+            with closing(_connect(self._path, self._vfs)) as copy:
+                while way.batches is not None and _batch(copy, way.batches):
                     continue
-                rows: int = draft.execute("SELECT done FROM migrating").get
-                with _transaction(draft):
+                rows: int = copy.execute("SELECT done FROM migrating").get
+                with _transaction(copy):
                     for statement in way.finish:
-                        draft.execute(statement)
-                    if draft.execute(way.verify).fetchall():
+                        copy.execute(statement)
+                    if copy.execute(way.verify).fetchall():
                         message = f"{migration} left {self._store} with rows that fail its verification"
                         raise Corrupt("migration.unverified", message, hint=_UNHARMED)
-                    draft.execute("DROP TABLE migrating")
-                    draft.pragma("user_version", to_format)
-                draft.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+                    copy.execute("DROP TABLE migrating")
+                    copy.pragma("user_version", to_format)
+                copy.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
         return rows
 
     def publish(self) -> None:
-        # A write-ahead log that was left beside the store would be replayed into the draft.
+        # A write-ahead log that was left beside the store would be replayed into the copy.
         self._remove(self._store, _SIDE_FILES)
         with closing(self._files.open(self._path)) as file:
             file.sync()
@@ -88,8 +88,8 @@ class Draft:
         return f"{found.st_ino} {found.st_size} {found.st_mtime_ns}"
 
     def _is_of(self, origin: str) -> bool:
-        with suppress(apsw.Error), closing(_connect(self._path, self._vfs)) as draft:
-            return bool(draft.execute("SELECT origin FROM migrating").get == origin)
+        with suppress(apsw.Error), closing(_connect(self._path, self._vfs)) as copy:
+            return bool(copy.execute("SELECT origin FROM migrating").get == origin)
         return False
 
     def _begin(self, origin: str, way: Way) -> None:
@@ -98,14 +98,14 @@ class Draft:
         if free < needed:
             message = f"migrating {self._store} needs {format_bytes(needed)}, and {format_bytes(free)} are free"
             raise NoSpace("migration.no_space", message, hint=f"make room; {_UNHARMED}")
-        with closing(apsw.Connection(str(self._path), vfs=self._vfs or None)) as draft:
-            with closing(_connect(self._store, self._vfs)) as store, draft.backup("main", store, "main") as backup:
+        with closing(apsw.Connection(str(self._path), vfs=self._vfs or None)) as copy:
+            with closing(_connect(self._store, self._vfs)) as store, copy.backup("main", store, "main") as backup:
                 backup.step()
-            with _transaction(draft):
-                draft.execute("CREATE TABLE migrating (origin TEXT NOT NULL, after NOT NULL, done INTEGER NOT NULL)")
-                draft.execute("INSERT INTO migrating VALUES (?, ?, 0)", (origin, -math.inf))
+            with _transaction(copy):
+                copy.execute("CREATE TABLE migrating (origin TEXT NOT NULL, after NOT NULL, done INTEGER NOT NULL)")
+                copy.execute("INSERT INTO migrating VALUES (?, ?, 0)", (origin, -math.inf))
                 for statement in way.prepare:
-                    draft.execute(statement)
+                    copy.execute(statement)
 
     def _remove(self, path: Path, suffixes: tuple[str, ...]) -> None:
         for suffix in suffixes:
@@ -113,15 +113,15 @@ class Draft:
                 self._files.remove(side)
 
 
-def _batch(draft: apsw.Connection, batches: Batches) -> bool:
+def _batch(copy: apsw.Connection, batches: Batches) -> bool:
     """Changes the next rows. Returns whether there were any."""
-    with _transaction(draft):
-        after = draft.execute("SELECT after FROM migrating").get
-        keys: list[Any] = draft.execute(batches.keys, (after, BATCH_ROWS)).fetchall()
+    with _transaction(copy):
+        after = copy.execute("SELECT after FROM migrating").get
+        keys: list[Any] = copy.execute(batches.keys, (after, BATCH_ROWS)).fetchall()
         if keys:
-            draft.execute(batches.change, (after, keys[-1][0]))
-            changed = draft.changes()
-            draft.execute("UPDATE migrating SET after = ?, done = done + ?", (keys[-1][0], changed))
+            copy.execute(batches.change, (after, keys[-1][0]))
+            changed = copy.changes()
+            copy.execute("UPDATE migrating SET after = ?, done = done + ?", (keys[-1][0], changed))
     return bool(keys)
 
 

@@ -1,0 +1,155 @@
+"""Real binaries of two series on one node's files: the tagged release, this tree, and this tree with a new format."""
+
+from __future__ import annotations
+
+import compileall
+import json
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from itertools import count
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+import pytest
+
+from dwd.base.releases import THIS, THIS_SERIES
+from dwd.node.data_marker import read_marker, write_marker
+from dwd.runtime.os_files import OsFiles
+from perf.upgrade.wheels import ROOT, TAGGED, NotBuilt, export_commit, tagged_commit
+from tests.golden import nodes as golden
+from tests.integration.clients import client_at, content
+from tests.integration.harness import run, until
+from tests.integration.install import Node
+from tests.unit.upgrade.offline import samples
+
+pytestmark = pytest.mark.campaign
+
+
+@pytest.fixture(scope="module")
+def tagged(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    source = tmp_path_factory.mktemp("tagged")
+    try:
+        export_commit(tagged_commit(), source)
+    except NotBuilt as error:
+        pytest.skip(str(error))
+    compileall.compile_dir(source, quiet=1)
+    return source
+
+
+def from_golden(release: str, root: Path) -> tuple[Node, Any]:
+    """Returns a released node and its client. Its certificate is renewed if it has run out since."""
+    node = Node(root)
+    s3 = golden.unpack(release, root)["s3"]
+    if node.dwd("check-config").code:
+        node.dwd("recover-identity", "--clock-is-right").good()
+    return node, client_at(s3, f"http://{node.s3}")
+
+
+def require_objects(s3: Any) -> None:
+    versions = until("the bucket is listed", partial(s3.list_object_versions, Bucket=golden.BUCKET))["Versions"]
+    assert len(versions) >= 2 * len(golden.SIZES)
+    for one in versions:
+        get = partial(s3.get_object, Bucket=golden.BUCKET, Key=one["Key"], VersionId=one["VersionId"])
+        assert until("the object is read", get)["Body"].read() == golden.body(one["Key"])
+
+
+def with_new_index(target: Path, version: int) -> Path:
+    """Returns a copy of this tree that brings a format of the index with that active version."""
+    shutil.copytree(ROOT / "dwd", target / "dwd")
+    shutil.copy(samples.__file__, target / "samples.py")
+    with (target / "dwd/upgrade/offline/catalogue.py").open("a") as catalogue:
+        catalogue.write("import dataclasses, samples\n")
+        catalogue.write(
+            f"OFFLINE = Catalogue((*OFFLINE.migrations, dataclasses.replace(samples.ENDS, version={version})))\n"
+        )
+    with (target / "dwd/devices/volumes/index.py").open("a") as index:
+        index.write("FORMATS = (2, 3)\n")
+    return target
+
+
+@pytest.mark.parametrize("release", golden.RELEASES)
+def test_every_object_is_served_when_this_tree_starts_on_a_released_node(release: str, tmp_path: Path) -> None:
+    node, s3 = from_golden(release, tmp_path)
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        require_objects(s3)
+        assert daemon.end() == 0
+    assert '"level":"error"' not in daemon.text()
+
+
+def test_daemon_migrates_at_its_start_and_back_at_its_stop(tmp_path: Path) -> None:
+    """The marker says that a rollback has not happened yet, and the groups say that it has."""
+    node, s3 = from_golden(TAGGED, tmp_path / "node")
+    index, marker = node.data / "devices/d0/index.sqlite", read_marker(OsFiles(), node.data / "node.json")
+    write_marker(OsFiles(), node.data / "node.json", cluster=marker.cluster, node=marker.node, version=samples.NOW)
+    node.source = with_new_index(tmp_path / "source", samples.NOW)
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        require_objects(s3)
+        assert samples.run(index, "PRAGMA user_version") == [(3,)]
+        node.source = None
+        (fault,) = node.dwd("check-config", "--json").json["faults"]
+        assert "(ends-of-fragments)" in fault["message"]
+        assert daemon.end() == 0
+    assert "will be rebuilt" not in daemon.text()
+    assert samples.run(index, "PRAGMA user_version") == [(2,)]
+    assert read_marker(OsFiles(), node.data / "node.json") == marker
+    node.dwd("check-config").good()
+
+
+def test_tagged_release_goes_on_when_this_tree_has_tried_and_run_its_data(tagged: Path, tmp_path: Path) -> None:
+    node = Node(tmp_path, extra="[sql]\nidle_minutes = 5\n", source=tagged)
+    node.init()
+    s3, enough = client_at(node.s3_settings(), f"http://{node.s3}"), Event()
+
+    def write() -> int:
+        for number in count():
+            s3.put_object(Bucket="load", Key=str(number), Body=content(str(number), 40_000))
+            if enough.is_set():
+                break
+        return number
+
+    with node.daemon() as daemon, ThreadPoolExecutor(1) as pool:
+        node.wait_ready(daemon)
+        s3.create_bucket(Bucket="load")
+        until("objects are stored", partial(s3.put_object, Bucket="load", Key="first", Body=bytes(40_000)))
+        writing, node.source = pool.submit(write), None
+        try:
+            verdicts = [node.dwd("trial", "--json").good().json for _ in range(3)]
+        finally:
+            enough.set()
+        last = str(writing.result())
+        assert all(one["tried"]["groups"] == 3 and not one["notes"] for one in verdicts), verdicts
+        assert f"is newer than the node (dwd {TAGGED})" in run("dwctl.main", "node", "list", env=node.env).good().err
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        assert "a setting has a former name" in daemon.text()
+        old = run("dwctl.main", "bucket", "list", env=node.env, source=tagged).good()
+        assert (f"is older than the node (dwd {THIS})" in old.err, "load" in old.out) == (True, True)
+    node.source = tagged
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        read = until("the object is read", partial(s3.get_object, Bucket="load", Key=last))
+        assert read["Body"].read() == content(last, 40_000)
+    assert '"level":"error"' not in daemon.text()
+
+
+def test_tagged_release_says_why_it_neither_starts_nor_joins_when_the_cluster_is_finalised(
+    tagged: Path, tmp_path: Path
+) -> None:
+    node, newcomer = Node(tmp_path / "a"), Node(tmp_path / "b", "b", source=tagged)
+    node.init()
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        until("the data is marked", lambda: json.loads((node.data / "node.json").read_text())["format"] != 1)
+        joined = newcomer.dwd("join", "-", stdin=node.dwctl("node", "join-token").good().json["token"] + "\n")
+        assert joined.code
+        assert f"the cluster is finalised at dwd {THIS_SERIES.name}" in joined.err
+    node.source = tagged
+    before = {path: path.stat().st_mtime_ns for path in node.data.rglob("*")}
+    refused = node.dwd("run")
+    assert refused.code
+    assert f"(finalised at dwd {THIS_SERIES.name})" in refused.err
+    assert {path: path.stat().st_mtime_ns for path in node.data.rglob("*")} == before

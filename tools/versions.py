@@ -1,0 +1,108 @@
+"""Writes the page of versions from the code: window, wire range, formats, gates and migrations."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from textwrap import fill
+
+from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS, THIS_SERIES, series_at
+from dwd.meta.core.since import SINCE
+from dwd.node.formats import FORMATS, MIGRATIONS
+from dwd.rpc.wire_versions import WIRE
+from dwd.upgrade.offline.catalogue import OFFLINE
+
+COLUMNS = 120
+HEAD = f"""\
+# Versions
+
+`make docs` writes this page from the code of dwd {THIS}. `dwd about` tells the same of any binary from 1.1 on.
+
+| version | what it says | here |
+| --- | --- | --- |
+| release | which binary runs | {THIS} |
+| active version | what the groups do, whatever their binaries know beyond it | up to {THIS_SERIES.version} |
+| wire range | what nodes say to each other; two nodes need a version in common | {WIRE} |
+| format | how one kind of file or value is laid out | [below](#formats) |
+
+## The window
+
+A *series* is a release without its patch number. A binary runs clusters of its own series and of the one before it.
+So dwd {THIS} runs clusters of **{PREVIOUS_SERIES.name} and {THIS_SERIES.name}**. No series can be skipped.
+Releases of one series can replace each other at any time.
+"""
+OUTSIDE = """\
+A binary outside its window says why, and changes nothing:
+
+| case | code |
+| --- | --- |
+| it starts on data that is finalised at a later series | `release.finalized`; dwd 1.0 says `node.data_format` |
+| it starts on data that is two series behind, or joins such a cluster | `release.skipped` |
+| it joins a cluster that is finalised at a later series | `join.version_older` |
+| its cluster was finalised at a later series while it was away | `meta.version_newer` |
+| it lacks a migration that the node has applied | `migration.unknown` |
+| it has such a migration in another form | `migration.checksum_changed` |
+
+`dwctl` works with the daemons of other series. It warns, and it says so when a node lacks one of its verbs.
+"""
+
+
+def reference() -> str:
+    """Returns the text of docs/versions.md."""
+    series = ((one.name, one.follows or "", one.version) for one in SERIES)
+    parts = (
+        HEAD,
+        _table(("series", "follows", "active version once finalised"), series),
+        OUTSIDE,
+        *_migrations(),
+        "## Formats\n",
+        "A binary reads these versions. Until an upgrade is finalised, it writes what the series before can read.\n",
+        _table(("format", "where", "newest version"), ((one.name, one.place, one.version) for one in FORMATS)),
+        *_gates(),
+    )
+    return "\n".join(parts)
+
+
+def _migrations() -> Iterator[str]:
+    yield "## Migrations\n"
+    yield _table(
+        ("number", "name", "kind", "changes", "active version", "way back", "checksum"),
+        (
+            (
+                one.number,
+                one.name,
+                one.kind,
+                ", ".join(one.scopes),
+                one.version,
+                "none" if one.irreversible else "yes",
+                f"`{one.checksum[:12]}`",
+            )
+            for one in MIGRATIONS
+        ),
+    )
+    for one in MIGRATIONS:
+        if one.irreversible:
+            yield fill(f"There is no way back from {one}. {one.irreversible}", COLUMNS) + "\n"
+    yield "These names of `dwd.toml` have changed. A former name works, with a warning, for one series.\n"
+    yield _table(
+        ("former name", "name", "since"),
+        (
+            (f"`{former}`", f"`{now}`", series_at(renaming.version).name)
+            for renaming in OFFLINE.renamings
+            for former, now in renaming.names
+        ),
+    )
+
+
+def _gates() -> Iterator[str]:
+    yield "## Gates\n"
+    yield "A feature exists once its active version is reached. Before that it fails with `meta.version_needed`."
+    yield f"Versions up to {SERIES[0].version} become active by themselves. Later ones need `dwctl upgrade finalize`.\n"
+    gates = (
+        f"* **{version}**: " + ", ".join(sorted(kind.__name__ for kind, since in SINCE.items() if since == version))
+        for version in sorted(set(SINCE.values()), reverse=True)
+    )
+    yield "".join(fill(gate, COLUMNS, subsequent_indent="  ") + "\n" for gate in gates)
+
+
+def _table(head: tuple[str, ...], rows: Iterable[tuple[object, ...]]) -> str:
+    return "".join(f"| {' | '.join(map(str, row))} |\n" for row in (head, ("---",) * len(head), *rows))
