@@ -18,7 +18,14 @@ from dwd.meta.core.control.rows import Role
 
 SERVICES = "/dwd.admin."
 PREFIX = "/dwd.admin.v1."
-NODE_SERVICES = ("/dwd.raft.", "/dwd.meta.", "/dwd.blocks.", "/dwd.addresses.", "/dwd.slots.")
+NODE_SERVICES = (
+    "/dwd.raft.",
+    "/dwd.meta.",
+    "/dwd.blocks.",
+    "/dwd.addresses.",
+    "/dwd.slots.",
+    "/dwd.upgrade.v1.Migrating/",
+)
 """What nodes call among themselves, and nobody else."""
 
 ADMINS = frozenset({Role.ADMIN})

@@ -45,6 +45,7 @@ JOBS: Mapping[str, frozenset[Role]] = {
     "shard.merge": RUNNING,
     "shard.move": RUNNING,
     "shard.split": RUNNING,
+    "upgrade.finalize": RUNNING,
     "upgrade.regions": RUNNING,
     "upgrade.roll": RUNNING,
     "upgrade.rollback": RUNNING,

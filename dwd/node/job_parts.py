@@ -58,7 +58,7 @@ def job_parts(
         trail=metadata.trail,
         trail_reader=metadata.trail_reader,
         failover=failover,
-        upgrades=node_upgrades(essentials, network, failover, regions, dr, history),
+        upgrades=node_upgrades(essentials, network, metadata, failover, regions, dr, history),
     )
 
 

@@ -26,7 +26,7 @@ data_dir/      node.json           whose data this is, and its active version (d
                last-scan.json      this node's last scan for vulnerabilities (dwd.advisories.watch)
                slo/                counts of SLOs that control does not have yet (dwd.slo.spool)
                audit/              acts that the audit trail does not have yet (dwd.audit.spool)
-               scratch/            what backups and drills need for a while (dwd.dr)
+               scratch/            what backups, drills and rehearsals of migrations need for a while
                sql/                what queries put aside when their memory is full (dwd.sql.engine)
 """
 

@@ -12,6 +12,7 @@ from dwd.dr.parts import DrParts
 from dwd.failover.local.parts import LocalParts
 from dwd.jobs.kinds import JobKind
 from dwd.node.essentials import Essentials
+from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.observability.history.query import MetricHistory
 from dwd.slots.switcher import SlotSwitcher
@@ -20,7 +21,11 @@ from dwd.upgrade.cluster import LiveCluster
 from dwd.upgrade.core.burns import breach
 from dwd.upgrade.core.values import Finding, Method, Order
 from dwd.upgrade.desk import UpgradeDesk
+from dwd.upgrade.finalize import FinalizeKind
 from dwd.upgrade.hook import HookSwitcher
+from dwd.upgrade.migrations.engine import MigrationEngine
+from dwd.upgrade.migrations.local import LocalMigrations
+from dwd.upgrade.offline.catalogue import OFFLINE
 from dwd.upgrade.parts import UpgradeParts
 from dwd.upgrade.ports import Switcher
 from dwd.upgrade.preflight import Preflight
@@ -31,6 +36,7 @@ from dwd.upgrade.regions.steward import Steward
 from dwd.upgrade.regions.weight import Weight
 from dwd.upgrade.roll import RollKind
 from dwd.upgrade.rollback import RollbackKind
+from dwd.upgrade.rpc.migrating import GrpcMigrating, MigratingService
 from dwd.upgrade.rpc.vitals import GrpcVitals
 from dwd.upgrade.tending import Tending
 
@@ -46,6 +52,7 @@ class NodeUpgrades:
 def node_upgrades(
     essentials: Essentials,
     network: Network,
+    metadata: Metadata,
     failover: LocalParts,
     regions: RegionParts,
     dr: DrParts,
@@ -75,7 +82,7 @@ def node_upgrades(
     )
     return NodeUpgrades(
         parts=parts,
-        desk=UpgradeDesk(parts, jobs=dr.jobs, findings=findings),
+        desk=UpgradeDesk(parts, jobs=dr.jobs, findings=findings, migrations=_migrations(essentials, network, metadata)),
         tending=Tending(parts, copy=meta.view, jobs=dr.jobs),
         regions=_of_regions(parts, regions, dr),
     )
@@ -87,7 +94,8 @@ def upgrade_kinds(upgrades: NodeUpgrades, dr: DrParts) -> tuple[JobKind, ...]:
             upgrades.parts, findings=upgrades.desk.findings, series=lambda: series_at(dr.meta.version(CONTROL_GROUP))
         ),
         RegionsKind(upgrades.regions.steward, upgrades.regions.itineraries, upgrades.regions.failover),
-        RollbackKind(upgrades.parts, None),
+        RollbackKind(upgrades.parts, upgrades.desk.migrations),
+        FinalizeKind(upgrades.parts, upgrades.desk.migrations),
     )
 
 
@@ -105,6 +113,17 @@ def _of_regions(parts: UpgradeParts, regions: RegionParts, dr: DrParts) -> Regio
         weight=Weight(meta, clock),
         failover=regions.failover,
     )
+
+
+def _migrations(essentials: Essentials, network: Network, metadata: Metadata) -> MigrationEngine:
+    """Also registers this node's part in the migrations that others run."""
+    clock, scratch = essentials.clock, essentials.paths.scratch
+    local = LocalMigrations(
+        host=metadata.host, databases=metadata.databases, files=essentials.files, scratch=scratch, clock=clock
+    )
+    network.server.add(MigratingService(local).register)
+    nodes = GrpcMigrating(network.channels)
+    return MigrationEngine(meta=metadata.client, nodes=nodes, clock=clock, offline=OFFLINE.descriptions)
 
 
 def _switchers(essentials: Essentials, network: Network) -> dict[Method, Switcher]:

@@ -9,6 +9,7 @@ from dwd.jobs.book import JobBook
 from dwd.meta.core.control.job_rows import JobRow, JobWish
 from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Finding, Order, Phase
 from dwd.upgrade.endings import WORKING
+from dwd.upgrade.migrations.engine import MigrationEngine
 from dwd.upgrade.parts import UpgradeParts
 from dwd.upgrade.roll import RESUME
 
@@ -24,8 +25,9 @@ class UpgradeDesk:
         *,
         jobs: Callable[[], JobBook],
         findings: Callable[[Order], Awaitable[tuple[Finding, ...]]],
+        migrations: MigrationEngine,
     ) -> None:
-        self._parts, self._jobs = parts, jobs
+        self._parts, self._jobs, self.migrations = parts, jobs, migrations
         self.book, self.method, self.switcher, self.findings = parts.book, parts.method, parts.switcher, findings
 
     async def pause(self) -> JobRow:

@@ -44,7 +44,7 @@ class Details:
 class RollbackKind:
     name = ROLLBACK
 
-    def __init__(self, parts: UpgradeParts, way_back: WayBack | None) -> None:
+    def __init__(self, parts: UpgradeParts, way_back: WayBack) -> None:
         self._parts, self._book, self._way_back = parts, parts.book, way_back
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
@@ -54,7 +54,7 @@ class RollbackKind:
         _require_not_back(upgrade)
         await self._require_no_finalizing(upgrade)
         lowers = _is_raised(upgrade)
-        lowering = await self._way_back.way_back(_version(upgrade.source)) if lowers and self._way_back else ()
+        lowering = await self._way_back.way_back(_version(upgrade.source)) if lowers else ()
         await self._require_installed(upgrade)
         last = f"{upgrade.source} cannot run this job, so the last node changes after the job has ended"
         return JobPlan(
@@ -79,7 +79,7 @@ class RollbackKind:
             upgrade = await endings.held(self._parts, job)
             if job.step_name == WAVES:
                 await endings.go_back(self._parts, job, upgrade, forced=details.forced)
-            elif upgrade.lowering and self._way_back:
+            elif upgrade.lowering:
                 await self._way_back.go_back(job, _version(upgrade.source))
                 await endings.keep(self._parts, job, replace(upgrade, lowering=False))
 

@@ -32,7 +32,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.answer import answer
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.tx import At
-from dwd.meta.core.versions import OLDEST
+from dwd.meta.core.versions import OLDEST, Versions
 from dwd.meta.store.database import SqliteTx, create
 from dwd.runtime.tasks import Tasks
 from tests.twins.virtual_time import LIFE, Life, SeededRng, VirtualClock, VirtualLoop
@@ -66,6 +66,10 @@ class MemoryMachine:
         self._topology: tuple[int, Topology] | None = None
         self._sequence = 0
         self.send(RegisterSession(), None, unix_ms=0)
+
+    def knows(self, versions: Versions) -> None:
+        """Another binary goes on with these rows."""
+        self._engine = Engine(self.tx, self.commands, lambda _definition: None, lambda _: None, versions=versions)
 
     def topology(self) -> Topology:
         """Of control; read once a command."""

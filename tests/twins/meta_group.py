@@ -47,14 +47,20 @@ class Group:
     """`send` applies one command as the next entry of the log, in a batch of its own."""
 
     def __init__(
-        self, directory: Path, group: GroupId = SHARD, *, on_changed: Any = None, versions: Versions = KNOWN
+        self,
+        directory: Path,
+        group: GroupId = SHARD,
+        *,
+        on_changed: Any = None,
+        versions: Versions = KNOWN,
+        vfs: str = "",
     ) -> None:
         self.directory = directory
         self.group = group
         self.machine = SqliteMachine(
-            directory, cluster=CLUSTER, group=group, files=OsFiles(), on_changed=on_changed, versions=versions
+            directory, cluster=CLUSTER, group=group, files=OsFiles(), on_changed=on_changed, versions=versions, vfs=vfs
         )
-        self.reader = GroupReader(group, lambda: self.machine.live, vfs="")
+        self.reader = GroupReader(group, lambda: self.machine.live, vfs=vfs)
         self.sequence = 0
         self.now_ms = EPOCH_MS
         if self.machine.position().index == 0:

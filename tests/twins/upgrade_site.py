@@ -334,7 +334,8 @@ class Site:
         parts, series = self._parts(node), next(one for one in SERIES if self.source.startswith(one.name))
         kinds = (RollKind(parts, findings=findings, series=lambda: series), RollbackKind(parts, self), _Finalize())
         jobs = JobBook(meta=parts.meta, kinds=kinds, clock=self.clock)
-        return jobs, UpgradeDesk(parts, jobs=lambda: jobs, findings=findings), kinds
+        unasked: Any = None
+        return jobs, UpgradeDesk(parts, jobs=lambda: jobs, findings=findings, migrations=unasked), kinds
 
 
 class _Finalize:

@@ -110,6 +110,10 @@ class Databases:
             self._just_made.add(child)
         return first
 
+    def copy(self, group: GroupId, target: Path) -> None:
+        """Writes a copy of the group's database. It blocks. Raises Unavailable, NoSpace, StorageFailed, Corrupt."""
+        self._machine(group).copy_snapshot(target)
+
     def mirrors(self, group: GroupId) -> Mirrors:
         """For work on the group's lane (`Host.examine`). Raises Unavailable when the group is not on this node."""
         return self._machine(group).mirrors

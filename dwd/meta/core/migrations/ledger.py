@@ -43,6 +43,11 @@ def rows(reader: Reader) -> tuple[LedgerRow, ...]:
     return tuple(map(_decoded, reader.rows("SELECT * FROM migrations ORDER BY number")))
 
 
+def read(reader: Reader) -> Ledger:
+    ((version, index),) = reader.rows("SELECT version, log_index FROM position")
+    return Ledger(version=version, index=index, rows=rows(reader))
+
+
 def has_rows(reader: Reader, table: str) -> bool:
     return reader.row(f"SELECT 1 FROM {identifier(table)}") is not None
 
@@ -59,8 +64,7 @@ def absorb(tx: Tx) -> None:
 
 def answer(reader: Reader, query: GetLedger | CountRows) -> Ledger | RowCount:
     if isinstance(query, GetLedger):
-        ((version, index),) = reader.rows("SELECT version, log_index FROM position")
-        return Ledger(version=version, index=index, rows=rows(reader))
+        return read(reader)
     present = [table for table in query.tables if has_table(reader, table)]
     return RowCount(rows=sum(next(reader.rows(f"SELECT count(*) FROM {identifier(table)}"))[0] for table in present))
 

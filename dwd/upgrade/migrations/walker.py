@@ -1,0 +1,69 @@
+"""Takes one group to a version under a job's lease, a paced batch at a time.
+
+It keeps nothing: where the group stands is in its ledger, so any runner goes on where another one died.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict
+from dwd.base.ids import GroupId
+from dwd.jobs.kinds import RunningJob
+from dwd.meta.core.migrations.commands import VERSION_ACTIVE, GetLedger, Ledger, MigrateRows
+from dwd.meta.core.migrations.stepper import Stepper
+from dwd.meta.core.since import TOO_EARLY
+from dwd.meta.core.versions import Versions
+from dwd.runtime.pacing import TokenBucket
+from dwd.upgrade.migrations.ports import CALL_SECONDS, MigratingMeta
+
+ROWS_PER_SECOND = 40_000
+BATCH_ROWS = 250
+"""A client's command waits for one batch at most, and this many rows take about as long as a sync of the disk."""
+BATCHES_PER_SECOND_MIN = 10
+
+Walked = Callable[[int], Awaitable[None]]
+"""Is told how many rows a batch has walked. It is also called before each entry, so it has to check the lease."""
+
+
+class Walker:
+    """Its coroutine raises what asking and proposing raise, and what a migration earns."""
+
+    def __init__(
+        self, meta: MigratingMeta, clock: Clock, known: Versions, job: RunningJob, *, rows_per_second: int, by: str = ""
+    ) -> None:
+        self._meta, self._clock, self._known, self._job, self._by = meta, clock, known, job, by
+        self._batch_rows = max(1, min(BATCH_ROWS, rows_per_second // BATCHES_PER_SECOND_MIN))
+        self._pace = TokenBucket(clock, rate=rows_per_second, burst=2 * self._batch_rows)
+
+    async def take(self, group: GroupId, target: int, walked: Walked, *, version_only: bool = False) -> bool:
+        """Returns whether there was anything to do. With `version_only` it leaves the walks of `target` for later."""
+        stepper = Stepper(self._known, target, batch_rows=self._batch_rows, by=self._by)
+        ledger, moved = await self._ledger(group), False
+        while (command := stepper.next(ledger)) and not (version_only and ledger.version == target):
+            moved = True
+            if isinstance(command, MigrateRows):
+                while seconds := self._pace.take(command.limit):
+                    await self._job.wait(max(seconds, 0.001))
+            await walked(0)
+            try:
+                receipt = await self._meta.migrate(
+                    group, command, active=ledger.version, deadline=self._soon(), fence=self._job.fence
+                )
+            except Conflict as error:  # the first two say that a worker, or an earlier try, has changed the version
+                if error.code not in {VERSION_ACTIVE, TOO_EARLY} and not stepper.narrows(command, error):
+                    raise Conflict(error.code, f"in group {group}, {error.message}", hint=error.hint) from error
+            else:
+                stepper.passed()
+                await walked(receipt.count)
+                if receipt.more:
+                    continue
+            ledger = await self._ledger(group)
+        return moved
+
+    async def _ledger(self, group: GroupId) -> Ledger:
+        return await self._meta.read_group(group, GetLedger(), deadline=self._soon())
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS
