@@ -23,11 +23,13 @@ NUMBERED = frozenset({"group", "shard", "epoch"})
 COLOURS = {
     "acknowledged": "yellow",
     "active": "green",
+    "applied": "green",
     "at risk": "yellow",
     "backing_off": "yellow",
     "blocks": "red",
     "burning": "red",
     "busy": "green",
+    "changed": "red",
     "clean": "green",
     "critical": "bold red",
     "current": "green",

@@ -55,6 +55,7 @@ READING = frozenset(
         "topology autopilot",
         "topology goals",
         "topology tree",
+        "upgrade migrations",
         "upgrade plan",
         "validate test",
         "wait",

@@ -354,6 +354,8 @@ METHODS: Mapping[str, Access] = {
         "Upgrades/ListUpgrades": _LOOK,
         "Upgrades/PauseUpgrade": _RUN,
         "Upgrades/ResumeUpgrade": _RUN,
+        "Upgrades/ListMigrations": _READ,
+        "Upgrades/RehearseMigrations": Access(roles=RUNNING, effect=Effect.INSPECT),
         "DataClasses/ListClasses": _READ,
         "DataClasses/Classify": _RUN,
         "DataClasses/SetClassRetention": _ADMIN,

@@ -50,6 +50,14 @@ QUERIES: dict[str, Any] = {
 }
 QUERIES |= {"QueryInfo.user": "user/ann", "QueryInfo.state": "done", "QueryInfo.door": "rest"}
 QUERIES |= {"QueryInfo.code": "", "QueryInfo.techniques": []}
+CHECK: dict[str, Any] = {"UpgradeCheck.check": "backups", "UpgradeCheck.state": "waived"}
+CHECK |= {"UpgradeCheck.found": "the cluster has no backup policy"}
+UPGRADE: dict[str, Any] = {"UpgradeInfo.source": "1.0.0", "UpgradeInfo.target": "1.1.0", "UpgradeInfo.phase": "stopped"}
+UPGRADE |= {"UpgradeNode.name": "n2", "UpgradeNode.state": "up", "UpgradeNode.release": "1.1.0"}
+UPGRADE |= {"UpgradePassage.release": "1.1.0", "UpgradePassage.stage": "done", "UpgradePassage.back": False}
+UPGRADE |= {"UpgradePassage.reason": "", "UpgradePassage.seconds": {"leaving": 5.2, "switching": 1.6}}
+MIGRATION: dict[str, Any] = {"MigrationInfo.kind": "online", "MigrationInfo.state": "running"}
+MIGRATION |= {"MigrationInfo.irreversible": "the old index is dropped", "ListMigrationsReply.release": "1.1.0"}
 
 
 @dataclass(frozen=True)
@@ -149,6 +157,12 @@ INSTEAD = (
     Line("top --once", BUSY),
     Line("top --since 1h", SERIES | {"QueryMetricsReply.results": range(20)}),
     Line("top", IDLE, piped=True),
+    Line("upgrade history", UPGRADE),
+    Line("upgrade migrations", MIGRATION),
+    Line("upgrade migrations --dry-run", MIGRATION | {"MigrationRehearsal.faults": []}),
+    Line("upgrade plan 1.1.0", CHECK),
+    Line("upgrade plan 1.1.0 --canary n3", CHECK | {"UpgradeCheck.state": "blocks"}),
+    Line("upgrade status", UPGRADE),
     Line("validate explain"),
     Line("validate explain bucket"),
     Line("wait node/n2=up job/j142=done"),

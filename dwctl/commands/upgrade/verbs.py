@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl import watching
-from dwctl.commands.upgrade import beginning, regions
+from dwctl.commands.upgrade import beginning, migrations, regions
 from dwctl.jobs import DryRunFlag, WaitFlag, concluded, follow_job, run_job
 from dwctl.plans import plan_seconds
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(beginning.app)
+app.add_typer(migrations.app)
 app.add_typer(regions.app, name="regions")
 NUMBER_MAX = 2**32 - 1
 
@@ -101,6 +102,10 @@ def rollback(
 
 @app.command(epilog="Example: dwctl upgrade finalize --dry-run; dwctl upgrade finalize")
 def finalize(
+    rows_per_second: Annotated[
+        int | None, typer.Option(min=1, metavar="N", help="The pace of migrations beside the clients.")
+    ] = None,
+    force: Annotated[bool, typer.Option("--force", help="Do not try the migrations on copies first.")] = False,
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
@@ -111,8 +116,11 @@ def finalize(
 
     The plan says what a rollback can still do afterwards.
     """
+    arguments = {"rows_per_second": str(rows_per_second)} if rows_per_second else {}
     with knowing(context) as client:
-        run_job(client, "upgrade.finalize", {}, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+        run_job(
+            client, "upgrade.finalize", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json
+        )
 
 
 @app.command(epilog="Example: dwctl upgrade history")

@@ -171,6 +171,15 @@ def test_resume_follows_the_job_and_says_how_to_go_on_when_it_stops_again(dwctl:
     assert (ran.code, "n2 does not start" in ran.err, "dwctl upgrade rollback" in ran.err) == (1, True, True)
 
 
+def test_a_dry_run_of_migrations_exits_1_when_one_would_fail(dwctl: Dwctl, node: Node) -> None:
+    final = {"number": 2, "name": "new-index", "irreversible": "the old index is dropped", "rows_left": 9_000}
+    node.answers["ListMigrations"] = pb.ListMigrationsReply(migrations=[final])
+    assert "migration 2 cannot be undone: the old index is dropped" in dwctl("upgrade", "migrations").out
+    node.answers["RehearseMigrations"] = pb.MigrationRehearsal(groups=1, rows=9_000, faults=["row 7 has no key"])
+    ran = dwctl("upgrade", "migrations", "--dry-run")
+    assert (ran.code, "9,000 rows in 1 group" in ran.out, "row 7 has no key" in ran.err) == (1, True, True)
+
+
 @pytest.mark.parametrize("verb", ["rollback", "finalize"])
 def test_the_plan_is_shown_and_nothing_is_started_without_a_yes(dwctl: Dwctl, node: Node, verb: str) -> None:
     ends(node, state="done")

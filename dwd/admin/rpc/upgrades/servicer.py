@@ -9,7 +9,9 @@ import grpc
 from dwd.admin.context import AdminContext
 from dwd.admin.job_access import require_job
 from dwd.admin.rpc.jobs import job_info
+from dwd.admin.rpc.upgrades.migrations import list_migrations, rehearse
 from dwd.admin.rpc.upgrades.status import history, upgrade_info, upgrade_status
+from dwd.base.ids import CONTROL_GROUP
 from dwd.pb.admin.v1 import jobs_pb2, upgrades_pb2_grpc
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
 from dwd.rpc.guard import peer_of
@@ -55,6 +57,14 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
     async def ResumeUpgrade(self, request: pb.ResumeUpgradeRequest, context: Context) -> jobs_pb2.JobInfo:
         await self._require_say(context)
         return job_info(self._context, await self._context.upgrades.resume(by=str(peer_of(context))))
+
+    async def ListMigrations(self, request: pb.ListMigrationsRequest, context: Context) -> pb.ListMigrationsReply:
+        return await list_migrations(self._context.upgrades.migrations, self._context.meta.version(CONTROL_GROUP))
+
+    async def RehearseMigrations(
+        self, request: pb.RehearseMigrationsRequest, context: Context
+    ) -> pb.MigrationRehearsal:
+        return await rehearse(self._context.upgrades.migrations)
 
     async def _require_say(self, context: Context) -> None:
         """Resuming may start a job, and must not be a way around who may finalise."""

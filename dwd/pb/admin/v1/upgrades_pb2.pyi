@@ -421,3 +421,162 @@ class ResumeUpgradeRequest(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ResumeUpgradeRequest: _TypeAlias = ResumeUpgradeRequest  # noqa: Y015
+
+@_typing.final
+class ListMigrationsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListMigrationsRequest: _TypeAlias = ListMigrationsRequest  # noqa: Y015
+
+@_typing.final
+class ListMigrationsReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RELEASE_FIELD_NUMBER: _builtins.int
+    ACTIVE_VERSION_FIELD_NUMBER: _builtins.int
+    MIGRATIONS_FIELD_NUMBER: _builtins.int
+    release: _builtins.str
+    """of the node that answers"""
+    active_version: _builtins.int
+    @_builtins.property
+    def migrations(self) -> _containers.RepeatedCompositeFieldContainer[Global___MigrationInfo]: ...
+    def __init__(
+        self,
+        *,
+        release: _builtins.str = ...,
+        active_version: _builtins.int = ...,
+        migrations: _abc.Iterable[Global___MigrationInfo] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["active_version", b"active_version", "migrations", b"migrations", "release", b"release"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListMigrationsReply: _TypeAlias = ListMigrationsReply  # noqa: Y015
+
+@_typing.final
+class MigrationInfo(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    SCOPES_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    CHECKSUM_FIELD_NUMBER: _builtins.int
+    IRREVERSIBLE_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    GROUPS_DONE_FIELD_NUMBER: _builtins.int
+    ROWS_DONE_FIELD_NUMBER: _builtins.int
+    ROWS_LEFT_FIELD_NUMBER: _builtins.int
+    BY_FIELD_NUMBER: _builtins.int
+    STARTED_UNIX_MS_FIELD_NUMBER: _builtins.int
+    SECONDS_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    name: _builtins.str
+    kind: _builtins.str
+    """"command", "online", "offline" """
+    version: _builtins.int
+    """the active version that brings it"""
+    checksum: _builtins.str
+    irreversible: _builtins.str
+    """why there is no way back; empty where there is one"""
+    state: _builtins.str
+    """"pending", "running", "going back", "applied", "changed" (its checksum), "on each node" (which keeps its own ledger)"""
+    groups: _builtins.int
+    groups_done: _builtins.int
+    rows_done: _builtins.int
+    rows_left: _builtins.int
+    """an estimate"""
+    by: _builtins.str
+    started_unix_ms: _builtins.int
+    seconds: _builtins.float
+    @_builtins.property
+    def scopes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        name: _builtins.str = ...,
+        kind: _builtins.str = ...,
+        scopes: _abc.Iterable[_builtins.str] | None = ...,
+        version: _builtins.int = ...,
+        checksum: _builtins.str = ...,
+        irreversible: _builtins.str = ...,
+        state: _builtins.str = ...,
+        groups: _builtins.int = ...,
+        groups_done: _builtins.int = ...,
+        rows_done: _builtins.int = ...,
+        rows_left: _builtins.int = ...,
+        by: _builtins.str = ...,
+        started_unix_ms: _builtins.int = ...,
+        seconds: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "checksum", b"checksum", "groups", b"groups", "groups_done", b"groups_done", "irreversible", b"irreversible", "kind", b"kind", "name", b"name", "number", b"number", "rows_done", b"rows_done", "rows_left", b"rows_left", "scopes", b"scopes", "seconds", b"seconds", "started_unix_ms", b"started_unix_ms", "state", b"state", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MigrationInfo: _TypeAlias = MigrationInfo  # noqa: Y015
+
+@_typing.final
+class RehearseMigrationsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RehearseMigrationsRequest: _TypeAlias = RehearseMigrationsRequest  # noqa: Y015
+
+@_typing.final
+class MigrationRehearsal(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUPS_FIELD_NUMBER: _builtins.int
+    ROWS_FIELD_NUMBER: _builtins.int
+    SECONDS_FIELD_NUMBER: _builtins.int
+    ESTIMATED_SECONDS_FIELD_NUMBER: _builtins.int
+    FAULTS_FIELD_NUMBER: _builtins.int
+    groups: _builtins.int
+    """that were copied"""
+    rows: _builtins.int
+    seconds: _builtins.float
+    """on the copies"""
+    estimated_seconds: _builtins.float
+    """of finalising, at its pace"""
+    @_builtins.property
+    def faults(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        groups: _builtins.int = ...,
+        rows: _builtins.int = ...,
+        seconds: _builtins.float = ...,
+        estimated_seconds: _builtins.float = ...,
+        faults: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["estimated_seconds", b"estimated_seconds", "faults", b"faults", "groups", b"groups", "rows", b"rows", "seconds", b"seconds"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MigrationRehearsal: _TypeAlias = MigrationRehearsal  # noqa: Y015

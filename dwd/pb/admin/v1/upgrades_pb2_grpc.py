@@ -60,6 +60,16 @@ class UpgradesStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_upgrades__pb2.ResumeUpgradeRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_jobs__pb2.JobInfo.FromString,
                 _registered_method=True)
+        self.ListMigrations = channel.unary_unary(
+                '/dwd.admin.v1.Upgrades/ListMigrations',
+                request_serializer=dwd_dot_admin_dot_v1_dot_upgrades__pb2.ListMigrationsRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_upgrades__pb2.ListMigrationsReply.FromString,
+                _registered_method=True)
+        self.RehearseMigrations = channel.unary_unary(
+                '/dwd.admin.v1.Upgrades/RehearseMigrations',
+                request_serializer=dwd_dot_admin_dot_v1_dot_upgrades__pb2.RehearseMigrationsRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_upgrades__pb2.MigrationRehearsal.FromString,
+                _registered_method=True)
 
 
 class UpgradesServicer:
@@ -99,6 +109,20 @@ class UpgradesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListMigrations(self, request, context):
+        """The migrations that the node which answers knows, and how far each is.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RehearseMigrations(self, request, context):
+        """Runs the pending migrations on a copy of each group, and changes nothing. It takes as long as they do.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_UpgradesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -126,6 +150,16 @@ def add_UpgradesServicer_to_server(servicer, server):
                     servicer.ResumeUpgrade,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_upgrades__pb2.ResumeUpgradeRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_jobs__pb2.JobInfo.SerializeToString,
+            ),
+            'ListMigrations': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListMigrations,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_upgrades__pb2.ListMigrationsRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_upgrades__pb2.ListMigrationsReply.SerializeToString,
+            ),
+            'RehearseMigrations': grpc.unary_unary_rpc_method_handler(
+                    servicer.RehearseMigrations,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_upgrades__pb2.RehearseMigrationsRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_upgrades__pb2.MigrationRehearsal.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -263,6 +297,60 @@ class Upgrades:
             '/dwd.admin.v1.Upgrades/ResumeUpgrade',
             dwd_dot_admin_dot_v1_dot_upgrades__pb2.ResumeUpgradeRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_jobs__pb2.JobInfo.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListMigrations(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Upgrades/ListMigrations',
+            dwd_dot_admin_dot_v1_dot_upgrades__pb2.ListMigrationsRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_upgrades__pb2.ListMigrationsReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RehearseMigrations(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Upgrades/RehearseMigrations',
+            dwd_dot_admin_dot_v1_dot_upgrades__pb2.RehearseMigrationsRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_upgrades__pb2.MigrationRehearsal.FromString,
             options,
             channel_credentials,
             insecure,

@@ -43,6 +43,10 @@ class UpgradesStub:
     """Errors: NotFound, Conflict (nothing runs)."""
     ResumeUpgrade: _grpc.UnaryUnaryMultiCallable[_upgrades_pb2.ResumeUpgradeRequest, _jobs_pb2.JobInfo]
     """Goes on with an upgrade or a rollback that is paused or has stopped. Errors: NotFound, Conflict."""
+    ListMigrations: _grpc.UnaryUnaryMultiCallable[_upgrades_pb2.ListMigrationsRequest, _upgrades_pb2.ListMigrationsReply]
+    """The migrations that the node which answers knows, and how far each is."""
+    RehearseMigrations: _grpc.UnaryUnaryMultiCallable[_upgrades_pb2.RehearseMigrationsRequest, _upgrades_pb2.MigrationRehearsal]
+    """Runs the pending migrations on a copy of each group, and changes nothing. It takes as long as they do."""
 
 @_typing.type_check_only
 class UpgradesAsyncStub(UpgradesStub):
@@ -56,6 +60,10 @@ class UpgradesAsyncStub(UpgradesStub):
     """Errors: NotFound, Conflict (nothing runs)."""
     ResumeUpgrade: _aio.UnaryUnaryMultiCallable[_upgrades_pb2.ResumeUpgradeRequest, _jobs_pb2.JobInfo]  # type: ignore[assignment]
     """Goes on with an upgrade or a rollback that is paused or has stopped. Errors: NotFound, Conflict."""
+    ListMigrations: _aio.UnaryUnaryMultiCallable[_upgrades_pb2.ListMigrationsRequest, _upgrades_pb2.ListMigrationsReply]  # type: ignore[assignment]
+    """The migrations that the node which answers knows, and how far each is."""
+    RehearseMigrations: _aio.UnaryUnaryMultiCallable[_upgrades_pb2.RehearseMigrationsRequest, _upgrades_pb2.MigrationRehearsal]  # type: ignore[assignment]
+    """Runs the pending migrations on a copy of each group, and changes nothing. It takes as long as they do."""
 
 class UpgradesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -96,5 +104,21 @@ class UpgradesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_jobs_pb2.JobInfo, _abc.Awaitable[_jobs_pb2.JobInfo]]:
         """Goes on with an upgrade or a rollback that is paused or has stopped. Errors: NotFound, Conflict."""
+
+    @_abc_1.abstractmethod
+    def ListMigrations(
+        self,
+        request: _upgrades_pb2.ListMigrationsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_upgrades_pb2.ListMigrationsReply, _abc.Awaitable[_upgrades_pb2.ListMigrationsReply]]:
+        """The migrations that the node which answers knows, and how far each is."""
+
+    @_abc_1.abstractmethod
+    def RehearseMigrations(
+        self,
+        request: _upgrades_pb2.RehearseMigrationsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_upgrades_pb2.MigrationRehearsal, _abc.Awaitable[_upgrades_pb2.MigrationRehearsal]]:
+        """Runs the pending migrations on a copy of each group, and changes nothing. It takes as long as they do."""
 
 def add_UpgradesServicer_to_server(servicer: UpgradesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
