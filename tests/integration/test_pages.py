@@ -119,7 +119,7 @@ def test_pages_about_keys_and_certificates_work_as_they_are_written(three: Machi
     how_to(three, "migrate-a-nodes-files").through()
     page = how_to(three, "put-behind-a-load-balancer")
     three.configure("n2", page.settings)
-    how_to(three, "upgrade-a-cluster").through()  # it checks the settings of n2, and restarts it
+    how_to(three, "upgrade-by-hand").through("node list")  # it checks the settings of n2, and restarts it
     page.through()
     page = how_to(three, "serve-s3-over-tls")
     three.configure("n1", page.settings)
