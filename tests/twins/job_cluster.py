@@ -128,7 +128,7 @@ class JobCluster:
         self.nodes: dict[NodeId, JobNode] = {}
         for number in range(1, nodes + 1):
             node = NodeId(number)
-            self.apply(node, CONTROL_GROUP, _admission(node), None)
+            self.apply(node, CONTROL_GROUP, admission(node), None)
             self.nodes[node] = JobNode(self, node)
             self.nodes[node].start(kinds(self.nodes[node]))
 
@@ -300,7 +300,7 @@ class JobNode:
         self.failures.append(error)
 
 
-def _admission(node: NodeId) -> AddNode:
+def admission(node: NodeId) -> AddNode:
     return AddNode(
         node=node,
         name=f"n{node}",
