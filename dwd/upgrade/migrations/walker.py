@@ -18,9 +18,10 @@ from dwd.meta.core.versions import Versions
 from dwd.runtime.pacing import TokenBucket
 from dwd.upgrade.migrations.ports import CALL_SECONDS, MigratingMeta
 
-ROWS_PER_SECOND = 40_000
+ROWS_PER_SECOND = 30_000
+"""The pass that verifies takes a fifth of this pace."""
 BATCH_ROWS = 250
-"""A client's command waits for one batch at most, and this many rows take about as long as a sync of the disk."""
+"""A client's command waits for one batch at most. This many rows cost about as much as three small writes."""
 BATCHES_PER_SECOND_MIN = 10
 
 Walked = Callable[[int], Awaitable[None]]

@@ -33,10 +33,12 @@ MEND = "mend or delete that row and finalise again, or roll the upgrade back"
 class _Batch:
     """The rows behind a cursor. The `condition` holds for those of them that are not done, with `bindings`."""
 
-    keys: Sequence[Row]
+    rows: int
+    first: Row
+    end: Row
+    """The key of its last row. It is empty where the table ends before the batch is full."""
     condition: LiteralString
     bindings: Row
-    last: bool
 
 
 def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, at: At) -> Receipt:
@@ -49,24 +51,24 @@ def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, 
         row = replace(row, backward=command.backward, stage=MigrationStage.WALKING, rows=0, cursor="")
     walks = row.stage is MigrationStage.WALKING
     batch = _batch(tx, walk, row.cursor, command.limit * (1 if walks else LOOKS_A_ROW))
-    count = len(batch.keys) if walks else 0
+    count = batch.rows if walks else 0
     row = replace(
         row,
         duration_ms=stamp_ms(at.stamp) - row.started_unix_ms,
-        stage=MigrationStage(row.stage + batch.last),
+        stage=MigrationStage(row.stage + (not batch.end)),
         rows=row.rows + count,
-        cursor="" if batch.last else _encoded(batch.keys[-1]),
+        cursor=_encoded(batch.end) if batch.end else "",
     )
     try:
         with tx.tentatively():
             ledger.keep(tx, row)  # first, as triggers look there for the direction
-            if batch.keys and walks:
+            if walks:
                 _change(tx, walk, batch)
-            elif batch.keys:
+            else:
                 _verify(tx, migration, walk, batch)
     except StatementFailed as error:
-        where = "at the row" if len(batch.keys) == 1 else f"in the {len(batch.keys)} rows from"
-        message = f"{migration.description} fails {where} {_shown(batch.keys[0])} of {walk.table}: {error.message}"
+        where = "at the row" if batch.rows == 1 else f"in the {batch.rows} rows from"
+        message = f"{migration.description} fails {where} {_shown(batch.first)} of {walk.table}: {error.message}"
         raise Conflict(commands.FAILED, message, hint=MEND) from error
     return Receipt(index=at.index, stamp=at.stamp, count=count, more=row.stage is not MigrationStage.DONE)
 
@@ -99,15 +101,19 @@ def _judge(tx: Tx, migrations: Sequence[Migration], command: MigrateRows) -> tup
 
 
 def _batch(tx: Tx, walk: Walk, cursor: str, limit: int) -> _Batch:
+    """Only the keys at its ends leave SQLite, as handing a row out costs more than passing over it."""
     after, columns, marks = _decoded(cursor), _columns(walk), placeholders(len(walk.key))
     behind = f"({columns}) > ({marks})" if after else "TRUE"
-    statement = f"SELECT {columns} FROM {identifier(walk.table)} WHERE {behind} ORDER BY {columns} LIMIT ?"
-    keys = list(tx.rows(statement, (*after, limit)))
+    rest = f"FROM {identifier(walk.table)} WHERE {behind}"
+    at_offset = f"SELECT {columns} {rest} ORDER BY {columns} LIMIT 1 OFFSET ?"
+    first, end = (tx.row(at_offset, (*after, offset)) or () for offset in (0, limit - 1))
+    within = f"({columns}) <= ({marks})" if end else "TRUE"
     return _Batch(
-        keys=keys,
-        condition=f"({behind} AND ({columns}) <= ({marks}) AND ({walk.done}) IS NOT TRUE)",
-        bindings=(*after, *(keys[-1] if keys else ())),
-        last=len(keys) < limit,
+        rows=limit if end else next(tx.rows(f"SELECT count(*) {rest}", after))[0],
+        first=first,
+        end=end,
+        condition=f"({behind} AND {within} AND ({walk.done}) IS NOT TRUE)",
+        bindings=(*after, *end),
     )
 
 
