@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -17,7 +18,7 @@ from dwd.meta.core.migrations.catalogue import MIGRATIONS
 from dwd.meta.core.migrations.commands import IRREVERSIBLE
 from dwd.meta.core.migrations.migration import Migration
 from dwd.meta.core.migrations.stepper import Stepper
-from dwd.meta.core.versions import Versions
+from dwd.meta.core.versions import NEWEST, Versions
 from dwd.meta.store.databases import folder_of
 from dwd.testing.full_vfs import FullVfs
 from tests.golden.nodes import RELEASES, unpack
@@ -56,7 +57,13 @@ class Case:
 CASES = [Case(version, group) for version in sorted({one.version for one in KNOWN.migrations}) for group in GROUPS]
 
 
-@pytest.fixture(scope="module", params=[case for case in CASES if case.migrations], ids=str)
+def _param(case: Case) -> Any:
+    """Of the samples, only the audit group's is tried in every run: it is online, and its database is small."""
+    rarely = case.version > NEWEST and case.group != AUDIT_GROUP
+    return pytest.param(case, id=str(case), marks=[pytest.mark.campaign] if rarely else [])
+
+
+@pytest.fixture(scope="module", params=[_param(case) for case in CASES if case.migrations])
 def case(request: pytest.FixtureRequest) -> Case:
     found: Case = request.param
     return found
@@ -165,7 +172,7 @@ def test_databases_of_every_release_are_migrated(release: str, tmp_path: Path) -
     for number in GROUPS:
         with Subject.of_release(folder_of(tmp_path / "data" / "groups", number), number, KNOWN) as group:
             assert group.machine.version() == released
-            for version in range(released + 1, KNOWN.newest + 1):
+            for version in range(released + 1, NEWEST + 1):
                 _forward_back_forward(group, Case(version, number))
 
 
