@@ -31,6 +31,7 @@ QUICK = {
     "buckets": "--rounds 2 --keys 100_000 --seconds 3",
     "bulk": "--objects 30_000",
     "split": "--objects 50_000 --seconds 4",
+    "migrations": "--objects 200_000",
     "policies": "",
     "topology": "",
     "groups": "--groups 50 100",
