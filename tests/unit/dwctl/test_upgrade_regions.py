@@ -10,13 +10,12 @@ from dwd.upgrade.regions.core.wishes import wishes_of
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
+APPROVAL = pb.WeightApproval(percent=5, by="ann")
 HELD = pb.RegionUpgrade(
     target="1.1.0",
-    job={"job": "j7", "state": "running", "blocker": "an approval"},
-    legs=[
-        {"region": "us", "stage": "returning", "percent": 25, "awaits": 50, "approvals": [{"percent": 5, "by": "ann"}]}
-    ],
-    here={"percent": 100, "steered_by": "j7 of region eu"},
+    job=jobs_pb2.JobInfo(job="j7", state="running", blocker="an approval"),
+    legs=[pb.RegionLeg(region="us", stage="returning", percent=25, awaits=50, approvals=[APPROVAL])],
+    here=pb.RegionConsent(percent=100, steered_by="j7 of region eu"),
 )
 
 
