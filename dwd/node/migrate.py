@@ -50,7 +50,7 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
     runs = [] if config is None else migrator.rename(config.resolve(), marker.version, dry_run=dry_run)
     become_owner(paths.identity)
     if dry_run:
-        with imaging(paths.images) as images:
+        with imaging(paths.images, patient=True) as images:
             runs += migrator.rehearse(stores_of(settings), marker.version, images)
     else:
         migrator.record(runs)

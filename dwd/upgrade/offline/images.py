@@ -81,10 +81,11 @@ class Images:
 
 
 @contextmanager
-def imaging(directory: Path) -> Iterator[Images]:
+def imaging(directory: Path, *, patient: bool = False) -> Iterator[Images]:
     """Keeps images in `directory` until the block ends, and clears what a killed process left there.
 
-    Raises Busy while another process uses the directory, and StorageFailed.
+    Only free space limits the copies of a `patient` caller. Raises Busy while another process uses the directory, and
+    StorageFailed.
     """
     with ExitStack() as stack:
         with _translating(directory):
@@ -98,8 +99,8 @@ def imaging(directory: Path) -> Iterator[Images]:
             shutil.rmtree(taken, ignore_errors=True)
             taken.mkdir()
             stack.callback(shutil.rmtree, taken, ignore_errors=True)
-            budget = min(COPY_BYTES_MAX, int(shutil.disk_usage(taken).free * FREE_SHARE))
-        yield Images(taken, budget)
+            room = int(shutil.disk_usage(taken).free * FREE_SHARE)
+        yield Images(taken, room if patient else min(room, COPY_BYTES_MAX))
 
 
 @contextmanager

@@ -80,14 +80,16 @@ class Migrator:
         for number, store in enumerate(stores):
             if not (known := self.catalogue.of(store.scope)) or not self.files.exists(store.path):
                 continue
+            done = list[Run]()
             try:
                 image = replace(store, path=images.of_database(store.path, f"store-{number}/{store.path.name}"))
+                done += self._migrate(image, version, Direction.BACKWARD, None)
+                done = done or list(self._migrate(image, known[-1].version, Direction.FORWARD, None))
+                if done:  # the image may lie on another disk
+                    WorkingCopy(store.path, self.files, self.vfs).require_room()
             except DwError as error:
-                last = known[-1].description
-                runs.append(Run(migration=last, direction=Direction.FORWARD, target=store.path, error=error))
-                continue
-            done = list(self._migrate(image, version, Direction.BACKWARD, None))
-            done = done or list(self._migrate(image, known[-1].version, Direction.FORWARD, None))
+                last = Run(migration=known[-1].description, direction=Direction.FORWARD, target=store.path)
+                done = [replace(done[0] if done else last, error=error)]
             runs += [replace(run, target=store.path) for run in done]
         return runs
 

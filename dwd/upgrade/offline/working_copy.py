@@ -67,6 +67,13 @@ class WorkingCopy:
                 copy.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
         return rows
 
+    def require_room(self) -> None:
+        with _translated(f"measuring {self._store}"):
+            needed, free = self._store.stat().st_size + SPACE_LEFT_BYTES, self._files.free_bytes(self._store.parent)[0]
+        if free < needed:
+            message = f"migrating {self._store} needs {format_bytes(needed)}, and {format_bytes(free)} are free"
+            raise NoSpace("migration.no_space", message, hint=f"make room; {_UNHARMED}")
+
     def publish(self) -> None:
         # A write-ahead log that was left beside the store would be replayed into the copy.
         self._remove(self._store, _SIDE_FILES)
@@ -94,10 +101,7 @@ class WorkingCopy:
 
     def _begin(self, origin: str, way: Way) -> None:
         self.discard()
-        needed, free = self._store.stat().st_size + SPACE_LEFT_BYTES, self._files.free_bytes(self._store.parent)[0]
-        if free < needed:
-            message = f"migrating {self._store} needs {format_bytes(needed)}, and {format_bytes(free)} are free"
-            raise NoSpace("migration.no_space", message, hint=f"make room; {_UNHARMED}")
+        self.require_room()
         with closing(apsw.Connection(str(self._path), vfs=self._vfs or None)) as copy:
             with closing(_connect(self._store, self._vfs)) as store, copy.backup("main", store, "main") as backup:
                 backup.step()

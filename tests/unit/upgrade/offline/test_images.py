@@ -55,6 +55,9 @@ def test_budget_binds_copies_but_not_shared_blocks(tmp_path: Path, monkeypatch: 
             images.of_file(original, "b")
         monkeypatch.setattr(fcntl, "ioctl", share)
         assert images.of_file(original, "c").read_bytes() == b"123456"
+    monkeypatch.setattr(fcntl, "ioctl", cannot_share)
+    with imaging(tmp_path / "images", patient=True) as images:
+        assert images.of_file(original, "a").read_bytes() == images.of_file(original, "b").read_bytes()
 
 
 def test_images_go_when_their_maker_ends_or_was_killed(tmp_path: Path) -> None:

@@ -264,3 +264,10 @@ def test_dry_run_counts_and_changes_nothing_when_the_daemon_has_the_store(machin
         (tried,) = machine.migrator().rehearse([machine.index, machine.archive], NOW, images)
     assert (tried.direction, tried.target, tried.rows, tried.error) == (FORWARD, machine.index.path, ROWS, None)
     assert (dump(machine.index.path), machine.ledger.rows()) == (before, [])
+
+
+def test_dry_run_fails_when_only_the_device_lacks_room(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    device = machine.index.path.parent
+    monkeypatch.setattr(OsFiles, "free_bytes", lambda _files, path: (0 if path == device else 1 << 40, 1 << 40))
+    with imaging(machine.root / "images") as images:
+        assert codes(machine.migrator().rehearse([machine.index], NOW, images)) == ["migration.no_space"]
