@@ -27,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man dist deb check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -230,6 +230,12 @@ docs: $(READY) ## write deploy/dwd.toml and docs/commands.md from the code
 man: $(READY) ## write the man pages of dwd and dwctl into dist/man
 	rm -rf dist/man
 	$(PY) tools/man.py dist/man
+
+dist: $(READY) ## wheel, sdist, lock, SBOM and checksums into dist/release (KEY=file signs them, and adds the artefact for slots)
+	$(PY) -m tools.release.dist dist/release $(if $(KEY),--key "$(KEY)")
+
+deb: $(READY) ## the Debian packages into dist/release, for the system that builds them
+	$(PY) -m tools.release.deb dist/release
 
 # Exactly what CI runs. The tests come last: their closing line ends the output.
 check: $(READY) fmt-check lint type generated analyse ## everything that must hold before a change lands

@@ -1,0 +1,46 @@
+"""Builds the wheel and the sdist of this tree, and fetches the locked wheels that it needs to run."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+from dwd.base.releases import THIS
+from dwd.slots import environment
+
+ROOT = Path(__file__).resolve().parents[2]
+WHEEL = f"dwd-{THIS}-py3-none-any.whl"
+LOCK = f"dwd-{THIS}.lock"
+
+
+def build(out: Path) -> None:
+    """Writes the sdist, the wheel and the lock of its dependencies. The same tree always gives the same bytes."""
+    python("-m", "hatchling", "build", "--directory", str(out))
+    (out / LOCK).write_bytes(python("tools/lock.py", "--runtime"))
+
+
+def fetch_dependencies(lock: Path, out: Path) -> list[Path]:
+    """Returns their wheels, for this Python and this machine. pip checks every hash."""
+    options = ("--quiet", "--disable-pip-version-check", "--require-hashes", "--no-deps", "--only-binary", ":all:")
+    python("-m", "pip", "download", *options, "--requirement", str(lock), "--dest", str(out))
+    return sorted(out.glob("*.whl"))
+
+
+def make_slot(wheels: list[Path], root: Path, home: Path) -> None:
+    """Makes a slot in `root` as `dwd slot install` does. It will be used at `home`."""
+    environment.create(root, None)
+    for wheel in wheels:
+        environment.unpack(wheel, root)
+    environment.finish(root, home, THIS, None)
+
+
+def sbom_of(slot: Path) -> bytes:
+    """Returns the CycloneDX document of what a slot holds. Only its own Python can tell the libraries in its wheels."""
+    command = [slot / "bin" / "python", "-I", Path(__file__).with_name("sbom.py")]
+    return subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
+
+
+def python(*arguments: str) -> bytes:
+    """Returns what this interpreter prints for the arguments, in the root of the tree."""
+    return subprocess.run([sys.executable, *arguments], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
