@@ -1,0 +1,28 @@
+- name: Get a certificate for dwctl
+  ansible.builtin.import_tasks: operator.yaml
+
+- name: Wait until the cluster can spare {{ dwd_node }}
+  ansible.builtin.command: "{{ dwd_as_daemon }} dwctl wait cluster=healthy heal=done --context {{ dwd_operator_dir }}"
+  changed_when: false
+
+- name: Restart {{ dwd_node }}
+  ansible.builtin.systemd:
+    name: dwd
+    state: restarted
+  delegate_to: "{{ dwd_node }}"
+
+- name: Wait for the return of {{ dwd_node }}
+  ansible.builtin.uri:
+    url: "{{ hostvars[dwd_node].dwd_probe }}"
+    validate_certs: false
+  delegate_to: "{{ dwd_node }}"
+  register: dwd_back
+  until: dwd_back.status == 200
+  retries: 150
+  delay: 2
+
+- name: Take the note away from {{ dwd_node }}
+  ansible.builtin.file:
+    path: "{{ dwd_restart_marker }}"
+    state: absent
+  delegate_to: "{{ dwd_node }}"

@@ -1,0 +1,7 @@
+# Installs dwd on the hosts of the group `dwd`, and makes them one cluster. See docs/how-to/install-with-ansible.md.
+- name: Set up a dwd cluster
+  hosts: dwd
+  become: true
+  any_errors_fatal: true
+  roles:
+    - dwd
