@@ -59,7 +59,7 @@ class Examiner:
 
 async def _ask(slot: Slot, command: str, *options: str) -> Any:
     """Returns the JSON that the command prints, whatever its exit code."""
-    arguments = ("-P", slot.program, command, *options, "--json")
+    arguments = ("-P", str(slot.program), command, *options, "--json")
     process = await asyncio.create_subprocess_exec(
         slot.python, *arguments, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=variables_for_child()
     )

@@ -71,7 +71,7 @@ class DaemonProcess:
         if watchdog_seconds:
             variables["WATCHDOG_USEC"] = str(round(watchdog_seconds * 1_000_000))
         self._process = await asyncio.create_subprocess_exec(
-            self.slot.python, "-P", *arguments, stdin=self._child_turn, env=variables
+            self.slot.python, "-P", *arguments, stdin=self._child_turn.fileno(), env=variables
         )
         self._child_turn.close()
         if await loop.sock_recv(self._turn, 1):
