@@ -25,7 +25,7 @@ from dwd.meta.core.control.tallies.commands import MINUTE
 from dwd.upgrade import endings, notices
 from dwd.upgrade.book import require_closed
 from dwd.upgrade.core.arguments import bad_arguments, order_of
-from dwd.upgrade.core.preflight import require_clear
+from dwd.upgrade.core.preflight import Check, require_clear
 from dwd.upgrade.core.sight import Sight
 from dwd.upgrade.core.values import ROLL, Finding, OnFailure, Order, Phase, Upgrade
 from dwd.upgrade.core.waves import choose_canary, forecast
@@ -124,7 +124,9 @@ class RollKind:
         minute = now // MINUTE * MINUTE
         if not planned.number:
             row = await self._parts.live_job(job.id)
-            await self._book.open(job, replace(planned, by=row.asked_by if row else "", judged_since=minute))
+            # Whoever waives the budget knows of trouble, some of which may lie in this very minute.
+            since = minute + MINUTE if Check.ERROR_BUDGET in planned.order.waived else minute
+            await self._book.open(job, replace(planned, by=row.asked_by if row else "", judged_since=since))
             return
 
         def take_over(old: Upgrade) -> Upgrade:

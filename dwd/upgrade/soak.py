@@ -16,7 +16,7 @@ from dwd.upgrade.ferry import poll_seconds
 from dwd.upgrade.parts import UpgradeParts
 
 LOOK_SECONDS = 2.0
-SILENCE_SECONDS = 20.0
+SILENCE_SECONDS = 30.0
 RECENT_SECONDS = 60
 """A fault that begins late would drown in the whole soak, so the last minute is also judged by itself."""
 

@@ -16,7 +16,7 @@ from dwd.rpc.channels import Channels
 from dwd.runtime.abreast import abreast
 from dwd.upgrade.core.sight import GroupSight, NodeSight, Sight
 
-ASK_SECONDS = 3.0
+ASK_SECONDS = 5.0
 ASKED_AT_ONCE = 64
 _SERVING = frozenset({"active", "full", "read_only"})
 _GIVEN_UP = frozenset({DeviceState.LOST, DeviceState.RETIRED})
