@@ -35,7 +35,7 @@ FILES = {
     "usr/lib/tmpfiles.d/dwd.conf": "deploy/systemd/dwd.tmpfiles",
 }
 """What the package `dwd` installs, and where each file comes from."""
-COPYRIGHT = f"Copyright {MAINTAINER}\n\nLicensed under Apache-2.0: see /usr/share/common-licenses/Apache-2.0.\n"
+COPYRIGHT = f"Copyright 2026 {MAINTAINER}\n\nLicensed under Apache-2.0: see /usr/share/common-licenses/Apache-2.0.\n"
 
 
 def main() -> None:
@@ -53,7 +53,7 @@ def main() -> None:
         stage_service(scratch / "dwd")
         for part, package in (("slot", f"dwd-{THIS}"), ("dwd", "dwd")):
             describe(scratch / part, part, package)
-            subprocess.run(["dpkg-deb", "--root-owner-group", "-Zzstd", "-z9", "-b", scratch / part, out], check=True)
+            subprocess.run(["dpkg-deb", "--root-owner-group", "-Zxz", "-z1", "-b", scratch / part, out], check=True)
 
 
 def stage_slot(root: Path, needed: list[Path]) -> None:
