@@ -19,6 +19,8 @@ HOUR_SECONDS = 3_600
 DAY_SECONDS = 86_400
 HOUR_MS = 1_000 * HOUR_SECONDS
 DAY_MS = 1_000 * DAY_SECONDS
+UNIX_MS_MAX = 253_402_300_799_999
+"""The end of the year 9999."""
 
 _SCALE = {"": 1, "B": 1, "KIB": KIB, "MIB": MIB, "GIB": GIB, "TIB": TIB}
 _SCALE |= {"KB": 10**3, "MB": 10**6, "GB": 10**9, "TB": 10**12}

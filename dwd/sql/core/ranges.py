@@ -6,10 +6,8 @@ from bisect import bisect_right
 from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
+from dwd.base.units import UNIX_MS_MAX
 from dwd.meta.core.shard.ranges import LAST, successor
-
-UNIX_MS_MAX = 253_402_300_799_999
-"""The end of the year 9999."""
 
 
 class Range(NamedTuple):

@@ -7,15 +7,13 @@ from dwd.base.audit.acts import TEXT_FIELDS, Kind, Outcome, split_act
 from dwd.base.choices import parse_choice
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import hex_id
-from dwd.base.units import MIB
+from dwd.base.units import MIB, UNIX_MS_MAX
 from dwd.base.work import Work
 from dwd.custody.anchors.ports import AnchorRow
 from dwd.custody.segments import PIECE_RECORDS
 from dwd.pb.admin.v1 import audit_pb2 as pb
 
 PAGE_BYTES_MAX = MIB
-UNIX_MS_MAX = 253_402_300_799_999
-"""The end of the year 9999."""
 
 
 def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:

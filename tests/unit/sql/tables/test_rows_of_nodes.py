@@ -16,11 +16,11 @@ import pytest
 from dwd.admin.rpc.sql import ledger
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.ids import BlockId, GroupId, NodeId
-from dwd.base.units import DAY_MS
+from dwd.base.units import DAY_MS, UNIX_MS_MAX
 from dwd.healing.ledger import Entry, Ledger, RepairState
 from dwd.observability.history.query import Answer, Query, Span
 from dwd.sql.core.pages import Row
-from dwd.sql.core.ranges import UNIX_MS_MAX, Range, complement, point, time_value
+from dwd.sql.core.ranges import Range, complement, point, time_value
 from dwd.sql.core.scans import Scan
 from dwd.sql.tables.metrics import metric_rows, spans
 from tests.twins.history_node import MIDNIGHT_MS, HistoryNode
