@@ -19,6 +19,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from scramp import ScramException, ScramMechanism
 
+from dwd.runtime.threads import started_pool
 from dwd.sql.postgres.core.frontend import violation
 
 PLAIN, BOUND = "SCRAM-SHA-256", "SCRAM-SHA-256-PLUS"
@@ -75,17 +76,17 @@ class Verifier:
 
     def __init__(self) -> None:
         self._kept: dict[tuple[bytes, str], Keys] = {}
-        self._deriving = asyncio.Semaphore(DERIVATIONS_MAX)
+        self._deriving = started_pool(DERIVATIONS_MAX, "dwd-scram")
+        """A pool of its own, because a derivation goes on when its client hangs up."""
 
     async def signature(self, exchange: Exchange, final: str, secret: str | None) -> str | None:
         """Returns the server's last message, or None for a wrong proof. `secret` is None for an unknown key."""
         name = exchange.salt, secret or secrets.token_urlsafe()
         if signature := exchange.signature(final, self._kept.get(name) or (b"", b"")):
             return signature
-        async with self._deriving:
-            _, stored, server, _ = await asyncio.to_thread(
-                ScramMechanism(PLAIN).make_auth_info, name[1], ITERATIONS, name[0]
-            )
+        _, stored, server, _ = await asyncio.get_running_loop().run_in_executor(
+            self._deriving, ScramMechanism(PLAIN).make_auth_info, name[1], ITERATIONS, name[0]
+        )
         if signature := exchange.signature(final, (stored, server)):
             if len(self._kept) >= KEPT_MAX:
                 self._kept.clear()
