@@ -45,7 +45,7 @@ JOBS: Mapping[str, frozenset[Role]] = {
     "shard.merge": RUNNING,
     "shard.move": RUNNING,
     "shard.split": RUNNING,
-    "upgrade.finalize": RUNNING,
+    "upgrade.finalize": ADMINS,
     "upgrade.regions": RUNNING,
     "upgrade.roll": RUNNING,
     "upgrade.rollback": RUNNING,
