@@ -64,5 +64,5 @@ def require_job(role: Role, kind: str, arguments: Collection[str] = ()) -> None:
     roles = JOBS.get(kind, ADMINS)
     if role not in roles:
         raise denied(role, f"has no say over jobs of kind {kind[:64]}", roles)
-    if kind == "upgrade.roll" and "auto_finalize" in arguments:
+    if kind in {"upgrade.regions", "upgrade.roll"} and "auto_finalize" in arguments:
         require_job(role, "upgrade.finalize")

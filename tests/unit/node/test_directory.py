@@ -304,3 +304,11 @@ def test_a_nodes_own_word_is_called_before_control_knows_it_and_kept_until_contr
     membership.update(members(1))
     with pytest.raises(NotFound):
         membership.address(NodeId(2))
+
+
+@pytest.mark.parametrize("kind", ["upgrade.roll", "upgrade.regions"])
+def test_only_admins_start_an_upgrade_that_finalises_by_itself(kind: str) -> None:
+    require_job(Role.OPERATOR, kind, ("target",))
+    require_job(Role.ADMIN, kind, ("target", "auto_finalize"))
+    with pytest.raises(PermissionDenied):
+        require_job(Role.OPERATOR, kind, ("target", "auto_finalize"))
