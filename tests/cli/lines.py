@@ -162,6 +162,8 @@ INSTEAD = (
     Line("upgrade migrations --dry-run", MIGRATION | {"MigrationRehearsal.faults": []}),
     Line("upgrade plan 1.1.0", CHECK),
     Line("upgrade plan 1.1.0 --canary n3", CHECK | {"UpgradeCheck.state": "blocks"}),
+    Line("upgrade regions allow 1.1.0"),
+    Line("upgrade regions withdraw"),
     Line("upgrade status", UPGRADE),
     Line("validate explain"),
     Line("validate explain bucket"),
