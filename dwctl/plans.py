@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import jobs_pb2
 
 PLAN_SECONDS = 60.0
-_SLOW_PLANS = {"upgrade.roll": 200.0, "upgrade.regions": 600.0}
+_SLOW_PLANS = {"upgrade.roll": 330.0, "upgrade.regions": 600.0}
 """The plan of an upgrade has the new release tried on every node."""
 HASH_CHARS_SHOWN = 16
 JOBS_NAMED_MAX = 5

@@ -51,7 +51,7 @@ def status_lines(found: upgrades_pb2.UpgradeStatus) -> Iterator[str]:
 
 def nodes_table(found: upgrades_pb2.UpgradeStatus) -> Table:
     """Shows each node with its latest change of release."""
-    columns = (
+    columns: tuple[str | Column, ...] = (
         "node",
         Column(name="zone", rank=2),
         Column(name="state", is_state=True),

@@ -1536,7 +1536,7 @@ COMMENTS = {
     'dwd.admin.v1.UpgradeStatus.stale': 'control has no leader, so this is the copy of the node that answers',
     'dwd.admin.v1.UpgradeStatus.upgrade': 'absent where none was started',
     'dwd.admin.v1.UpgradeStatus.way_back': 'what a rollback would do now',
-    'dwd.admin.v1.Upgrades.CheckUpgrade': 'Runs the pre-flight checks, and changes nothing. It may take three minutes. Errors: InvalidArgument.',
+    'dwd.admin.v1.Upgrades.CheckUpgrade': 'Runs the pre-flight checks, and changes nothing. It may take five minutes. Errors: InvalidArgument.',
     'dwd.admin.v1.Upgrades.ListMigrations': 'The migrations that the node which answers knows, and how far each is.',
     'dwd.admin.v1.Upgrades.PauseUpgrade': 'Errors: NotFound, Conflict (nothing runs).',
     'dwd.admin.v1.Upgrades.RehearseMigrations': 'Runs the pending migrations on a copy of each group, and changes nothing. It takes as long as they do.',

@@ -23,6 +23,7 @@ from dwd.fleet.gather import Survey
 from dwd.meta.core.control.rows import NodeRow
 from dwd.runtime.abreast import abreast
 from dwd.slo.ledger import Ledger
+from dwd.slots.examining import EXAMINE_SECONDS
 from dwd.survival.assessor import Assessor
 from dwd.upgrade.core import candidate
 from dwd.upgrade.core import preflight as checks
@@ -32,7 +33,7 @@ from dwd.upgrade.core.values import Finding, Method, Order
 from dwd.upgrade.ports import Switcher
 
 SOURCE_SECONDS = 30.0
-RELEASE_SECONDS = 150.0
+RELEASE_SECONDS = EXAMINE_SECONDS + SOURCE_SECONDS
 """The new release opens an image of each node's data in this time."""
 AGAIN_SECONDS = 2.0
 ASKED_AT_ONCE = 64
@@ -130,7 +131,7 @@ async def _fetching_site(row: NodeRow, target: Release, switcher: Switcher) -> S
     """Asks again for as long as the release is being fetched, and then says what was still in the way."""
     silence = "it gave no answer"
     with suppress(TimeoutError):
-        async with asyncio.timeout(RELEASE_SECONDS - SOURCE_SECONDS):
+        async with asyncio.timeout(EXAMINE_SECONDS):
             while True:
                 try:
                     return Site(node=row.name, fitness=await switcher.examine(row, target))

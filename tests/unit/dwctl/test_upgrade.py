@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -12,21 +13,25 @@ import pytest
 from dwctl import watching
 from dwctl.commands.upgrade import beginning
 from dwctl.context import ClusterContext, read_cluster
+from dwctl.plans import plan_seconds
 from dwctl.upgrades.page import STAGES
 from dwd.base.errors import Unavailable
 from dwd.pb.admin.v1 import admin_pb2, jobs_pb2
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
 from dwd.upgrade.core.arguments import order_of
 from dwd.upgrade.core.values import Method, OnFailure, Order, Stage
+from dwd.upgrade.preflight import RELEASE_SECONDS, SOURCE_SECONDS
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
 PLAN = jobs_pb2.JobPlanInfo(steps=["canary"], lines=["n2 goes first"], hash="ab" * 32)
 ROLLING = pb.UpgradeStatus(
     summary="the upgrade goes from node to node",
-    upgrade={"number": 1, "source": "1.0.0", "target": "1.1.0", "phase": "rolling"},
-    nodes=[{"name": "n1", "release": "1.0.0"}, {"name": "n2", "release": "1.1.0"}, {"name": "n3"}],
-    passages=[{"node_name": "n2", "release": "1.1.0", "stage": "done", "seconds": {"leaving": 5, "switching": 1.5}}],
+    upgrade=pb.UpgradeInfo(number=1, source="1.0.0", target="1.1.0", phase="rolling"),
+    nodes=[pb.UpgradeNode(name=f"n{n}", release=release) for n, release in enumerate(("1.0.0", "1.1.0", ""), start=1)],
+    passages=[
+        pb.UpgradePassage(node_name="n2", release="1.1.0", stage="done", seconds={"leaving": 5, "switching": 1.5})
+    ],
 )
 
 
@@ -67,8 +72,12 @@ def old(node: Node, cluster: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
 
 
 def test_the_words_of_dwctl_are_those_of_the_daemon() -> None:
-    assert (list(beginning.Method), list(beginning.OnFailure)) == (list(Method), list(OnFailure))
+    assert list(map(str, (*beginning.Method, *beginning.OnFailure))) == list(map(str, (*Method, *OnFailure)))
     assert [*STAGES, "done", "failed"] == list(Stage)
+
+
+def test_dwctl_waits_longer_for_a_plan_than_pre_flight_may_take() -> None:
+    assert plan_seconds("upgrade.roll") > SOURCE_SECONDS + RELEASE_SECONDS
 
 
 def test_every_option_of_start_reaches_the_order(dwctl: Dwctl, node: Node) -> None:
@@ -93,12 +102,13 @@ def test_a_malformed_release_is_refused_before_a_node_is_asked(dwctl: Dwctl, nod
 
 
 def test_plan_shows_every_check_and_exits_4_when_one_blocks(dwctl: Dwctl, node: Node) -> None:
-    fine, late = {"check": "nodes", "state": "passed"}, {"check": "backups", "hint": "take one", "waivable": True}
-    node.answers = {"CheckUpgrade": pb.CheckUpgradeReply(checks=[fine, late | {"state": "blocks"}]), "PlanJob": PLAN}
+    fine = pb.UpgradeCheck(check="nodes", state="passed")
+    late = partial(pb.UpgradeCheck, check="backups", hint="take one", waivable=True)
+    node.answers = {"CheckUpgrade": pb.CheckUpgradeReply(checks=[fine, late(state="blocks")]), "PlanJob": PLAN}
     ran = dwctl("upgrade", "plan", "1.1.0")
     assert (ran.code, "nodes\tpassed" in ran.out) == (4, True)
     assert "backups: take one; or accept it with --waive backups" in ran.err
-    node.answers["CheckUpgrade"] = pb.CheckUpgradeReply(checks=[fine, late | {"state": "waived"}])
+    node.answers["CheckUpgrade"] = pb.CheckUpgradeReply(checks=[fine, late(state="waived")])
     ran = dwctl("upgrade", "plan", "1.1.0", "--waive", "backups", "--json")
     assert (ran.code, ran.document["hash"], len(ran.document["checks"]), node.changed) == (0, PLAN.hash, 2, [])
 
@@ -172,7 +182,7 @@ def test_resume_follows_the_job_and_says_how_to_go_on_when_it_stops_again(dwctl:
 
 
 def test_a_dry_run_of_migrations_exits_1_when_one_would_fail(dwctl: Dwctl, node: Node) -> None:
-    final = {"number": 2, "name": "new-index", "irreversible": "the old index is dropped", "rows_left": 9_000}
+    final = pb.MigrationInfo(number=2, name="new-index", irreversible="the old index is dropped", rows_left=9_000)
     node.answers["ListMigrations"] = pb.ListMigrationsReply(migrations=[final])
     assert "migration 2 cannot be undone: the old index is dropped" in dwctl("upgrade", "migrations").out
     node.answers["RehearseMigrations"] = pb.MigrationRehearsal(groups=1, rows=9_000, faults=["row 7 has no key"])

@@ -41,7 +41,7 @@ async def upgrade_status(context: AdminContext, number: int) -> pb.UpgradeStatus
         needs_operator=found.waits is Waits.OPERATOR,
         next=found.next,
         finalized=finalized.name,
-        job=job and job_info(context, job),
+        job=job_info(context, job) if job else None,
         nodes=[pb.UpgradeNode(name=one.name, zone=one.zone, state=one.state, release=one.version) for one in nodes],
         stale=stale,
     )
@@ -76,7 +76,7 @@ def upgrade_info(upgrade: Upgrade) -> pb.UpgradeInfo:
         by=upgrade.by,
         started_unix_ms=upgrade.started_unix_ms,
         phase_unix_ms=upgrade.phase_unix_ms,
-        finalize_unix_ms=upgrade.finalize_unix_ms,
+        finalize_unix_ms=upgrade.finalize_unix_ms or 0,
     )
 
 

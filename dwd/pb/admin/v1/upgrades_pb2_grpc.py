@@ -76,7 +76,7 @@ class UpgradesServicer:
     """Missing associated documentation comment in .proto file."""
 
     def CheckUpgrade(self, request, context):
-        """Runs the pre-flight checks, and changes nothing. It may take three minutes. Errors: InvalidArgument.
+        """Runs the pre-flight checks, and changes nothing. It may take five minutes. Errors: InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

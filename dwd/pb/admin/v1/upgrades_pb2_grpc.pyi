@@ -35,7 +35,7 @@ class UpgradesStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> UpgradesAsyncStub: ...
     CheckUpgrade: _grpc.UnaryUnaryMultiCallable[_upgrades_pb2.CheckUpgradeRequest, _upgrades_pb2.CheckUpgradeReply]
-    """Runs the pre-flight checks, and changes nothing. It may take three minutes. Errors: InvalidArgument."""
+    """Runs the pre-flight checks, and changes nothing. It may take five minutes. Errors: InvalidArgument."""
     ShowUpgrade: _grpc.UnaryUnaryMultiCallable[_upgrades_pb2.ShowUpgradeRequest, _upgrades_pb2.UpgradeStatus]
     """How an upgrade stands, and what each node runs now. It needs no quorum. Errors: NotFound."""
     ListUpgrades: _grpc.UnaryUnaryMultiCallable[_upgrades_pb2.ListUpgradesRequest, _upgrades_pb2.ListUpgradesReply]
@@ -52,7 +52,7 @@ class UpgradesStub:
 class UpgradesAsyncStub(UpgradesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     CheckUpgrade: _aio.UnaryUnaryMultiCallable[_upgrades_pb2.CheckUpgradeRequest, _upgrades_pb2.CheckUpgradeReply]  # type: ignore[assignment]
-    """Runs the pre-flight checks, and changes nothing. It may take three minutes. Errors: InvalidArgument."""
+    """Runs the pre-flight checks, and changes nothing. It may take five minutes. Errors: InvalidArgument."""
     ShowUpgrade: _aio.UnaryUnaryMultiCallable[_upgrades_pb2.ShowUpgradeRequest, _upgrades_pb2.UpgradeStatus]  # type: ignore[assignment]
     """How an upgrade stands, and what each node runs now. It needs no quorum. Errors: NotFound."""
     ListUpgrades: _aio.UnaryUnaryMultiCallable[_upgrades_pb2.ListUpgradesRequest, _upgrades_pb2.ListUpgradesReply]  # type: ignore[assignment]
@@ -72,7 +72,7 @@ class UpgradesServicer(metaclass=_abc_1.ABCMeta):
         request: _upgrades_pb2.CheckUpgradeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_upgrades_pb2.CheckUpgradeReply, _abc.Awaitable[_upgrades_pb2.CheckUpgradeReply]]:
-        """Runs the pre-flight checks, and changes nothing. It may take three minutes. Errors: InvalidArgument."""
+        """Runs the pre-flight checks, and changes nothing. It may take five minutes. Errors: InvalidArgument."""
 
     @_abc_1.abstractmethod
     def ShowUpgrade(
