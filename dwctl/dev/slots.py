@@ -16,7 +16,7 @@ def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Super
         if release:
             raise InvalidArgument("dev.bad_release", "--release names a slot", hint="give --slots too")
         return None
-    shelf, installed = slots.resolve(), releases_among(python.parents[1].name for python in slots.glob("*/bin/python"))
+    shelf, installed = slots.resolve(), releases_among(folder.parent.name for folder in slots.glob("*/bin"))
     if not installed or (release and Release.parse(release) not in installed):
         hint = f"install it: dwd slot install ARTEFACT --slots {slots}"
         raise NotFound("dev.no_slot", f"{slots} holds no slot {release}".rstrip(), hint=hint)

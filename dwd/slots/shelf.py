@@ -69,8 +69,8 @@ class Shelf:
         self.root = root.absolute()
 
     def releases(self) -> tuple[Release, ...]:
-        """Returns the installed releases, the oldest first."""
-        return releases_among(python.parents[1].name for python in self.root.glob("*/bin/python"))
+        """Returns the installed releases, the oldest first. One whose Python is gone counts, and is found unfit."""
+        return releases_among(folder.parent.name for folder in self.root.glob("*/bin"))
 
     def place(self, release: Release) -> Slot:
         """Returns where the release is, or would be."""

@@ -207,3 +207,5 @@ async def test_release_is_unfit_when_it_fails_hangs_or_talks_nonsense(machine: M
     assert "`dwd about` of 1.1.0 ended with exit code 1: " in await fault()
     machine.behave(NEW, "loading")
     assert "did not answer" in await fault(0.05)
+    machine.shelf.slot(NEW).python.unlink()
+    assert "cannot be asked: FileNotFoundError" in await fault()
