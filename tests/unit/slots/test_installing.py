@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import errno
+import io
 import json
 import os
 import stat
 import subprocess
 import zipfile
 from collections.abc import Callable
+from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
+import typer
 
 from dwd.base.errors import DwError
 from dwd.base.json_form import to_json
@@ -26,10 +28,17 @@ from dwd.slots.shelf import Shelf
 from tests.unit.slots.conftest import NEW, NEXT, OLD, Machine
 
 Entries = dict[str, bytes]
+COMMAND = typer.main.get_command(app)
+
+
+def printed(*words: object) -> str:
+    with redirect_stdout(io.StringIO()) as out:
+        COMMAND.main(list(map(str, words)), standalone_mode=False)
+    return out.getvalue()
 
 
 def slot(*words: object) -> Any:
-    return json.loads(CliRunner().invoke(app, [*map(str, words), "--json"], catch_exceptions=False).stdout)
+    return json.loads(printed(*words, "--json"))
 
 
 def refusal(*words: object) -> str:
@@ -246,7 +255,7 @@ def test_activation_only_moves_the_link_when_no_supervisor_runs(node: tuple[obje
         assert slot("activate", release, *node) == {"active": str(release), "serves": False}
     listed = slot("list", *node)
     assert [listed[key] for key in ("active", "previous", "on_probation", "pid")] == ["1.1.0", "1.0.0", True, None]
-    lines = CliRunner().invoke(app, ["list", *map(str, node)]).stdout.splitlines()
+    lines = printed("list", *node).splitlines()
     assert [line[11:33].strip() for line in lines[:3]] == ["the way back", "active, on probation", "installed"]
 
 
