@@ -11,6 +11,7 @@ from dwd.base.units import MIB, format_bytes
 from dwd.config.advisories_section import Advisories
 from dwd.config.api_sections import S3, Console, Gateway, Rest
 from dwd.config.faults import Fault
+from dwd.config.kubernetes_section import Kubernetes
 from dwd.config.postgres_section import Postgres
 from dwd.config.rpc_section import Rpc
 from dwd.config.sections import (
@@ -58,6 +59,7 @@ class Settings(Section):
     gc: Gc = Field(default_factory=Gc)
     telemetry: Telemetry = Field(default_factory=Telemetry)
     advisories: Advisories = Field(default_factory=Advisories)
+    kubernetes: Kubernetes = Field(default_factory=Kubernetes)
     limits: Limits = Field(default_factory=Limits)
     stop: Stop = Field(default_factory=Stop)
     upgrade: Upgrade = Field(default_factory=Upgrade)

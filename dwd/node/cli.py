@@ -21,6 +21,7 @@ from dwd.base.version import VERSION
 from dwd.node import cli_slot
 from dwd.node.cli_formats import about, migrate, trial
 from dwd.node.cli_io import ConfigOption, JsonFlag, say
+from dwd.node.cli_pod import pod
 from dwd.node.cli_quickstart import quickstart
 from dwd.runtime.importing import importing
 
@@ -40,6 +41,7 @@ app.command()(about)
 app.command()(trial)
 app.command()(migrate)
 app.add_typer(cli_slot.app)
+app.add_typer(pod)
 
 
 @app.callback()

@@ -40,6 +40,7 @@ from dwd.node.gateway_workers.outside.desk import Desk
 from dwd.node.history import NodeHistory
 from dwd.node.installation import installation_of, s3_listener
 from dwd.node.keyring import KeyringKeeper
+from dwd.node.kubernetes import add_usher
 from dwd.node.metadata import Metadata
 from dwd.node.monitor import monitoring
 from dwd.node.network import Network
@@ -103,6 +104,7 @@ class Listeners:
             rest = rest_server(essentials, metadata, background.objects, services, queries, health, admin_tls)
             mount_console(rest, settings, admin_context, services, seam)
             background.workers.add(await stack.enter_async_context(siem_courier(essentials, metadata)))
+            add_usher(essentials, admin_context, metadata.trail)
             rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
             _heed(background.survival.door, rest, s3, crew)
             await stack.enter_async_context(_postgres_door(background, admin_context, queries))

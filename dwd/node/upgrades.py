@@ -12,6 +12,7 @@ from dwd.dr.parts import DrParts
 from dwd.failover.local.parts import LocalParts
 from dwd.jobs.kinds import JobKind
 from dwd.node.essentials import Essentials
+from dwd.node.kubernetes import kubernetes_switcher
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.observability.history.query import MetricHistory
@@ -131,4 +132,6 @@ def _switchers(essentials: Essentials, network: Network) -> dict[Method, Switche
     found: dict[Method, Switcher] = {Method.SLOTS: SlotSwitcher(network.channels)}
     if (hook := essentials.settings.upgrade.hook) is not None:
         found[Method.HOOK] = HookSwitcher(hook)
+    if essentials.settings.kubernetes.stateful_set:
+        found[Method.KUBERNETES] = kubernetes_switcher(essentials)
     return found

@@ -1,0 +1,1 @@
+"""Reads the documents of Kubernetes, and decides what to change in them."""

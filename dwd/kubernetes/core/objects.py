@@ -1,0 +1,132 @@
+"""Reads what dwd needs to know of a StatefulSet and of its pods. The tag of their image is their release."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+from enum import Enum
+from typing import Any
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.releases import Release
+
+Document = dict[str, Any]
+"""An object of Kubernetes, or a patch for one, as its JSON has it."""
+
+DAEMON = "dwd"
+PREPARE = "prepare"
+"""The chart gives these names to the container and to the init container."""
+
+
+class Resource(Enum):
+    STATEFUL_SET = ("StatefulSet", "/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}")
+    POD = ("pod", "/api/v1/namespaces/{namespace}/pods/{name}")
+    EPHEMERAL_CONTAINERS = ("pod", "/api/v1/namespaces/{namespace}/pods/{name}/ephemeralcontainers")
+    SECRET = ("Secret", "/api/v1/namespaces/{namespace}/secrets/{name}")
+    MACHINE = ("Node", "/api/v1/nodes/{name}")
+
+    def __init__(self, kind: str, pattern: str) -> None:
+        self.kind = kind
+        self._pattern = pattern
+
+    def path(self, namespace: str, name: str) -> str:
+        return self._pattern.format(namespace=namespace, name=name)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StatefulSet:
+    name: str
+    resource_version: str
+    replicas: int
+    repository: str
+    release: Release
+    """The release in its template."""
+    partition: int | None
+    """The controller brings pods from this ordinal up to the template. None under the strategy OnDelete."""
+    observed: bool
+    """Whether the controller has seen the last change."""
+
+    def image(self, release: Release) -> str:
+        return f"{self.repository}:{release}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pod:
+    uid: str
+    release: Release
+    created_unix_ms: int
+    ending: bool
+    running: bool
+    ready: bool
+    restarts: int
+
+
+def stateful_set_of(document: Document) -> StatefulSet:
+    """Raises InvalidArgument where it does not look as the chart made it."""
+    metadata, spec = document["metadata"], document["spec"]
+    repository, release = _split(daemon_of(spec["template"]["spec"])["image"])
+    strategy = spec["updateStrategy"]
+    return StatefulSet(
+        name=metadata["name"],
+        resource_version=metadata["resourceVersion"],
+        replicas=spec["replicas"],
+        repository=repository,
+        release=release,
+        partition=None if strategy["type"] == "OnDelete" else strategy.get("rollingUpdate", {}).get("partition", 0),
+        observed=document.get("status", {}).get("observedGeneration", 0) >= metadata["generation"],
+    )
+
+
+def pod_of(document: Document) -> Pod:
+    """Raises InvalidArgument where it does not look as the chart made it."""
+    status = document.get("status", {})
+    daemon = named(status.get("containerStatuses", ()), DAEMON) or {}
+    prepare = named(status.get("initContainerStatuses", ()), PREPARE) or {}
+    return Pod(
+        uid=document["metadata"]["uid"],
+        release=_split(daemon_of(document["spec"])["image"])[1],
+        created_unix_ms=unix_ms_of(document["metadata"]["creationTimestamp"]),
+        ending="deletionTimestamp" in document["metadata"],
+        running="running" in daemon.get("state", {}),
+        ready=daemon.get("ready", False),
+        restarts=daemon.get("restartCount", 0) + prepare.get("restartCount", 0),
+    )
+
+
+def daemon_of(pod_spec: Document) -> Document:
+    """Returns the daemon's container. Raises InvalidArgument."""
+    if (found := named(pod_spec["containers"], DAEMON)) is None:
+        raise InvalidArgument(
+            "kubernetes.foreign", f"the pods have no container named {DAEMON}", hint="install them with the Helm chart"
+        )
+    return found
+
+
+def named(entries: list[Document], name: str) -> Document | None:
+    return next((entry for entry in entries if entry["name"] == name), None)
+
+
+def unix_ms_of(timestamp: str) -> int:
+    return int(datetime.fromisoformat(timestamp).timestamp() * 1000)
+
+
+def ordinal_of(stateful_set: str, node: str) -> int:
+    """Returns 2 for the node `dwd-2`. Raises InvalidArgument where the node is no pod of the StatefulSet."""
+    owner, _, number = node.rpartition("-")
+    if owner != stateful_set or not (number.isascii() and number.isdigit()):
+        raise InvalidArgument(
+            "kubernetes.foreign",
+            f"node {node} is no pod of the StatefulSet {stateful_set}",
+            hint="remove the node, or upgrade with another method",
+        )
+    return int(number)
+
+
+def _split(image: str) -> tuple[str, Release]:
+    repository, _, tag = image.rpartition(":")
+    try:
+        return repository, Release.parse(tag)
+    except InvalidArgument:
+        raise InvalidArgument(
+            "kubernetes.image_tag", f"the tag of the image {image} is no release", hint="tag images like dwd:1.1.0"
+        ) from None

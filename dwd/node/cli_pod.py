@@ -1,0 +1,70 @@
+"""The commands `dwd pod`, which the Helm chart and upgrades run in pods."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from dwd.base.errors import DwError
+from dwd.node.cli_io import ConfigOption, say
+from dwd.runtime.importing import importing
+
+pod = typer.Typer(name="pod", help="What the Helm chart runs in its pods: prepare, examine.", no_args_is_help=True)
+
+
+@pod.command()
+def prepare(
+    *,
+    config: ConfigOption = None,
+    cluster_name: Annotated[str, typer.Option(help="What people call the cluster.")] = "dwd",
+    machine: Annotated[str, typer.Option(help="The Node of Kubernetes that runs this pod.")] = "",
+    zone_label: Annotated[str, typer.Option(help="The label of that machine which names its zone.")] = "",
+    zone_file: Annotated[Path | None, typer.Option(help="Write the zone there, for the daemon's container.")] = None,
+) -> None:
+    """Found the cluster in the first pod, and join it in the others. Starts nothing; repeating it is safe."""
+    with importing():
+        from dwd.config.load import load
+        from dwd.kubernetes.api import PodApi
+        from dwd.node.pod import Preparation, in_zone_of
+        from dwd.runtime.clock import SystemClock, SystemRng
+        from dwd.runtime.private_files import write_private
+
+    settings = load(config, os.environ)
+    api = PodApi(settings.kubernetes.account_dir, os.environ)
+    if machine and zone_label:
+        settings = asyncio.run(in_zone_of(settings, api, machine=machine, label=zone_label))
+    if zone_file is not None:
+        write_private(zone_file, settings.node.zone.encode())
+    clock, rng = SystemClock(), SystemRng()
+    asyncio.run(Preparation(settings=settings, api=api, cluster_name=cluster_name, clock=clock, rng=rng, say=say).run())
+
+
+@pod.command()
+def examine(
+    *,
+    config: ConfigOption = None,
+    report: Annotated[Path, typer.Option(help="The file for the container's termination message.")],
+) -> None:
+    """Report this release, and why it could not run in this pod, to the upgrade that asks."""
+    from dwd.base.installation import Fitness
+    from dwd.base.releases import THIS_SERIES
+    from dwd.config.load import load
+    from dwd.kubernetes.core import examining
+    from dwd.node.check import faults_of
+    from dwd.runtime.clock import SystemClock
+    from dwd.runtime.os_files import OsFiles
+    from dwd.runtime.system_errors import translated
+
+    try:
+        faults = tuple(map(str, faults_of(load(config, os.environ), OsFiles(), clock=SystemClock())))
+    except DwError as error:
+        faults = (" ".join(error.message.split()),)
+    say("\n".join(faults) or "the settings are good")
+    try:
+        report.write_bytes(examining.report(Fitness(series=THIS_SERIES, faults=faults)))
+    except OSError as error:
+        raise translated(error, f"writing {report}") from error

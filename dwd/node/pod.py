@@ -1,0 +1,130 @@
+"""`dwd pod prepare`: makes a pod of the Helm chart a node, before its daemon starts.
+
+The first pod founds the cluster, unless the lobby names one. Every other pod asks there for a token, and joins.
+Each step may be repeated: Kubernetes runs this at every start of the pod, and again whenever it fails.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.config.load import fault_of
+from dwd.config.settings import Settings
+from dwd.kubernetes.core.objects import Resource, ordinal_of
+from dwd.kubernetes.lobby import Lobby, secret_patch
+from dwd.kubernetes.ports import ApiServer
+from dwd.node.initialise import initialise
+from dwd.node.joining import join
+from dwd.runtime.private_files import PRIVATE
+from dwd.runtime.system_errors import translated
+from dwd.security import identity as identities
+
+POLL_SECONDS = 1.0
+TOKEN_SECONDS = 300.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Preparation:
+    settings: Settings
+    api: ApiServer
+    cluster_name: str
+    clock: Clock
+    rng: Rng
+    say: Callable[[str], None]
+
+    async def run(self) -> None:
+        """Raises SafetyRefused for the volume of another cluster, and what `initialise`, `join` and the API raise."""
+        node, stateful_set = self.settings.node, self.settings.kubernetes.stateful_set
+        first = ordinal_of(stateful_set, node.name) == 0
+        lobby, operator_dir = Lobby(self.api, stateful_set), node.identity_dir.parent / "operator"
+        _make_private(node.identity_dir, operator_dir)
+        if not identities.exists(node.identity_dir):
+            if first and not (await lobby.read()).cluster:
+                initialise(
+                    self.settings,
+                    cluster_name=self.cluster_name,
+                    operator_dir=operator_dir,
+                    clock=self.clock,
+                    rng=self.rng,
+                )
+            else:
+                await join(self.settings, await self._token(lobby), clock=self.clock, rng=self.rng)
+        cluster = identities.load(node.identity_dir, clock=self.clock, although_expired=True).cluster_id
+        await self._sign_in(lobby, cluster)
+        await self._publish_key(_first_key(operator_dir / "s3.json"))
+        self.say(f"{node.name} is a node of cluster {cluster}, in zone {node.zone}")
+
+    async def _token(self, lobby: Lobby) -> str:
+        name = self.settings.node.name
+        self.say(f"{name} waits for a join token in the Secret {lobby.name}")
+        await lobby.ask(name)  # a token of an earlier attempt may be used or too old
+        with suppress(TimeoutError):
+            async with asyncio.timeout(TOKEN_SECONDS):
+                while True:
+                    token = (await lobby.read()).tokens.get(name)
+                    if token:
+                        return token
+                    if token is None:  # the Secret was made anew
+                        await lobby.ask(name)
+                    await asyncio.sleep(POLL_SECONDS)
+        raise Unavailable(
+            "kubernetes.no_token",
+            f"no node has given {name} a join token within {TOKEN_SECONDS:g} s",
+            hint="the cluster needs a quorum; if all its volumes are gone, uninstall the chart and install it anew",
+        )
+
+    async def _sign_in(self, lobby: Lobby, cluster: str) -> None:
+        notices = await lobby.claim(cluster)
+        if self.settings.node.name in notices.tokens:
+            await lobby.leave(self.settings.node.name)
+
+    async def _publish_key(self, values: dict[str, str]) -> None:
+        """Puts the first access key where applications can take it from, unless somebody has put another there."""
+        name = f"{self.settings.kubernetes.stateful_set}-s3"
+        if values and not (await self.api.get(Resource.SECRET, name)).get("data"):
+            await self.api.patch(Resource.SECRET, name, secret_patch(values))
+
+
+async def in_zone_of(settings: Settings, api: ApiServer, *, machine: str, label: str) -> Settings:
+    """Returns the settings with the zone that this label of the machine names, if it has the label.
+
+    Raises InvalidArgument where that is no name for a zone.
+    """
+    zone = (await api.get(Resource.MACHINE, machine))["metadata"].get("labels", {}).get(label, "").lower()
+    if not zone:
+        return settings
+    if fault := fault_of("node", "zone", zone):
+        raise InvalidArgument(
+            "kubernetes.zone", f"the label {label} of {machine} {fault.message}", hint="choose another zoneLabel"
+        )
+    return settings.model_copy(update={"node": settings.node.model_copy(update={"zone": zone})})
+
+
+def _first_key(file: Path) -> dict[str, str]:
+    """Returns the variables of AWS clients. Only the founder has the file, and an operator may have removed it."""
+    if not file.exists():
+        return {}
+    key = json.loads(file.read_bytes())
+    return {
+        "AWS_ACCESS_KEY_ID": key["access_key"],
+        "AWS_SECRET_ACCESS_KEY": key["secret_key"],
+        "AWS_DEFAULT_REGION": key["region"],
+    }
+
+
+def _make_private(*folders: Path) -> None:
+    """Some storage drivers open all files to the pod's group at each mount, and dwd refuses keys that others read."""
+    try:
+        for folder in folders:
+            for file in folder.glob("*"):
+                if file.is_file() and file.stat().st_mode & 0o077:
+                    file.chmod(PRIVATE)
+    except OSError as error:
+        raise translated(error, "making the keys private") from error

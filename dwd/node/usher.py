@@ -1,0 +1,46 @@
+"""Hands join tokens to the pods that ask for one in the lobby."""
+
+from __future__ import annotations
+
+from dwd.admin.context import AdminContext
+from dwd.admin.joins import create_token
+from dwd.audit.ports import Trail
+from dwd.base.audit.acts import Act, Kind, Outcome
+from dwd.base.ids import CONTROL_GROUP
+from dwd.kubernetes.lobby import Lobby
+from dwd.runtime.worker import Progress
+
+TOKEN_MINUTES = 5
+
+
+class Usher:
+    """Is a worker. Only the leader of control looks, so a cluster of any size costs the API server the same."""
+
+    name = "kubernetes.usher"
+    idle_seconds = 5.0
+
+    def __init__(self, context: AdminContext, lobby: Lobby, trail: Trail) -> None:
+        self._context = context
+        self._lobby = lobby
+        self._trail = trail
+
+    async def work(self) -> Progress:
+        if not self._context.meta.leads(CONTROL_GROUP):
+            return Progress.IDLE
+        notices = await self._lobby.claim(self._context.cluster)  # somebody may have made the Secret anew
+        if not notices.asking:
+            return Progress.IDLE
+        pod = notices.asking[0]
+        made = await create_token(self._context, minutes=TOKEN_MINUTES)
+        self._trail.note(
+            Act(
+                at_ms=self._context.clock.unix_ms(),
+                kind=Kind.SYSTEM,
+                outcome=Outcome.OK,
+                action="kubernetes:InvitePod",
+                target=pod,
+                detail=f"join token {made.token_id}",
+            )
+        )
+        await self._lobby.hand(pod, made.token)
+        return Progress.BUSY
