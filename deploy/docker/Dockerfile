@@ -1,34 +1,55 @@
-# dwd and dwctl in one image, without compilers, run by a user without rights.
-#   docker build -f deploy/docker/Dockerfile -t dwd .
+# dwd and dwctl in one image, without compilers or pip, run by a user without rights on a root that may be read-only.
+#   make image                      (docs/how-to/run-in-containers.md)
+# BASE is any Debian with Python 3.11 or newer as `python`. Name it by its digest to build the same image again.
+ARG BASE=docker.io/library/python:3.13-slim
 
-FROM python:3.13-slim AS build
+FROM $BASE AS build
 WORKDIR /src
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ONLY_BINARY=:all:
 COPY requirements.lock pyproject.toml ./
 COPY tools/lock.py tools/
 # Everything with its hash checked; then what the daemon needs of it, once more, for the image.
-RUN python -m venv /build && /build/bin/pip install --quiet --require-hashes -r requirements.lock \
+RUN python -m venv /build && /build/bin/pip install --quiet --no-compile --require-hashes -r requirements.lock \
  && /build/bin/python tools/lock.py --runtime >/runtime.lock \
- && python -m venv /opt/dwd && /opt/dwd/bin/pip install --quiet --require-hashes -r /runtime.lock
+ && python -m venv --without-pip /opt/dwd \
+ && /build/bin/pip --python /opt/dwd/bin/python install --quiet --require-hashes -r /runtime.lock
 COPY README.md LICENSE ./
 COPY dwd dwd
 COPY dwctl dwctl
 RUN /build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /dist . \
- && /opt/dwd/bin/pip install --quiet --no-index --no-deps /dist/*.whl
+ && /build/bin/pip --python /opt/dwd/bin/python install --quiet --no-index --no-deps /dist/*.whl
+COPY deploy/docker/sbom.py ./
+RUN /opt/dwd/bin/python -I sbom.py >/sbom.cdx.json
 
-FROM python:3.13-slim
-RUN useradd --system --uid 7400 --home-dir /var/lib/dwd --shell /usr/sbin/nologin dwd \
+FROM $BASE
+# The base comes without the compiled form of Python's own library, and a read-only root could never keep it.
+RUN groupadd --gid 7400 dwd \
+ && useradd --uid 7400 --gid dwd --home-dir /var/lib/dwd --shell /usr/sbin/nologin dwd \
  && install -d -o dwd -g dwd -m 0700 /var/lib/dwd /operator /tokens \
- && install -d /etc/dwd
+ && install -d /etc/dwd /usr/share/dwd \
+ && rm -rf /usr/local/bin/pip* /usr/local/lib/python3*/site-packages/* /usr/local/lib/python3*/ensurepip \
+ && python -m compileall -q -x '/(tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
+      "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')" \
+ && find / -xdev -type f -perm /6000 -exec chmod a-s {} +
 COPY --from=build /opt/dwd /opt/dwd
+COPY --from=build /sbom.cdx.json /usr/share/dwd/sbom.cdx.json
 COPY deploy/dwd.toml /etc/dwd/dwd.toml
 COPY --chmod=0755 deploy/docker/node.sh /usr/local/bin/dwd-node
-ENV PATH=/opt/dwd/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
-USER dwd
+COPY --chmod=0755 deploy/docker/health.py /usr/local/bin/dwd-health
+ARG RELEASE
+ARG REVISION
+LABEL org.opencontainers.image.title=dwd \
+      org.opencontainers.image.description="A distributed storage cluster: S3 objects on Raft and erasure coding" \
+      org.opencontainers.image.licenses=Apache-2.0 \
+      org.opencontainers.image.version=$RELEASE \
+      org.opencontainers.image.revision=$REVISION
+ENV PATH=/opt/dwd/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
+# By number, so that Kubernetes can tell that it is not root.
+USER 7400:7400
 WORKDIR /var/lib/dwd
 VOLUME /var/lib/dwd
 EXPOSE 7400 7480 7490
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=5s --timeout=3s --start-period=60s --retries=6 \
-  CMD ["python", "-c", "import urllib.request as u; u.urlopen('http://127.0.0.1:7490/health/started', timeout=2)"]
+HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=6 CMD ["dwd-health"]
 ENTRYPOINT ["dwd-node"]
+CMD ["dwd", "run", "--config", "/etc/dwd/dwd.toml"]

@@ -1,15 +1,16 @@
 #!/bin/sh
-# One node of the compose cluster: becomes a node once, then runs. Its arguments say how it becomes one:
+# The image's entry point. It becomes a node once, then runs. Its arguments say how it becomes one:
 #   first                 create the cluster
 #   join                  take this node's token from /tokens, waiting for it
 #   invite NAME...        (not a node) make the tokens of the others, once
+# Anything else is run as it is, like `dwd check-config` or `dwctl status`.
 set -eu
 
 config=/etc/dwd/dwd.toml
 identity=/var/lib/dwd/identity/identity.json
 tokens=/tokens
 
-case "${1:?first, join or invite}" in
+case "${1:?first, join, invite or a command}" in
 first)
   [ -e "$identity" ] || dwd init --config "$config" --operator-dir /operator
   ;;
@@ -36,8 +37,7 @@ invite)
   exit 0
   ;;
 *)
-  echo "first, join or invite" >&2
-  exit 2
+  exec "$@"
   ;;
 esac
 

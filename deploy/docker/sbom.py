@@ -1,0 +1,35 @@
+"""Prints the image's SBOM in CycloneDX: what `dwctl security scan` lists, and the packages of Debian below it."""
+
+import json
+import platform
+import subprocess
+import sys
+from collections.abc import Iterator
+
+from packageurl import PackageURL
+
+from dwd.advisories.core.sbom import sbom
+from dwd.advisories.inventory import installed
+from dwd.runtime.clock import SystemClock
+
+QUERY = ("/usr/bin/dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package} ${Version} ${Architecture}\n")
+
+
+def system_packages() -> Iterator[dict[str, str]]:
+    system = platform.freedesktop_os_release()
+    distro = f"{system['ID']}-{system['VERSION_ID']}"
+    for line in subprocess.run(QUERY, check=True, capture_output=True, text=True).stdout.splitlines():  # noqa: S603
+        if line.startswith("installed "):
+            _, name, version, arch = line.split()
+            purl = str(PackageURL("deb", system["ID"], name, version, {"arch": arch, "distro": distro}))
+            yield {"type": "library", "bom-ref": purl, "name": name, "version": version, "purl": purl}
+
+
+def main() -> None:
+    document = json.loads(sbom(installed(), now_unix_ms=SystemClock().unix_ms()))
+    document["components"] += system_packages()
+    json.dump(document, sys.stdout, indent=1)
+
+
+if __name__ == "__main__":
+    main()
