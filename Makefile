@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
 #   users        setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust tour-sql test
-#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man check lock clean
+#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -27,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards man dist deb check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -226,6 +226,19 @@ perf-cost: $(READY) ## what a request costs, beside its budget (AGAINST=tree com
 
 docs: $(READY) ## write deploy/dwd.toml and docs/commands.md from the code
 	$(PY) tools/docs.py
+
+ENGINE ?= docker
+REPOSITORY ?= dwd
+image: ## build the image REPOSITORY:RELEASE (ENGINE=podman or buildah; BASE=another base image)
+	release=$$(sed -n 's/^VERSION = "\(.*\)"/\1/p' dwd/base/version.py); \
+	BUILDAH_FORMAT=docker $(ENGINE) build --file deploy/docker/Dockerfile --tag "$(REPOSITORY):$$release" \
+		--build-arg RELEASE="$$release" --build-arg REVISION="$$(git rev-parse HEAD)" $(if $(BASE),--build-arg BASE="$(BASE)") .
+
+helm: $(READY) ## lint and test the chart, against Kubernetes' own programs where they are installed; packs it into dist/
+	@command -v helm > /dev/null || { echo "helm is needed (docs/development.md, \"Tests\")"; exit 2; }
+	helm lint --strict --kube-version 1.30.0 deploy/helm/dwd
+	$(PYTEST) -rs tests/kubernetes
+	helm package --destination dist deploy/helm/dwd
 
 man: $(READY) ## write the man pages of dwd and dwctl into dist/man
 	rm -rf dist/man

@@ -41,6 +41,7 @@ _EXAMPLES = {
     "public_key": f'"{"0" * 64}"',
     "ignore": '"/etc/dwd/ignore.toml"',
     "path": '"/srv/disk1"',
+    "hook": '"/usr/local/bin/switch-dwd"',
 }
 """Shown where there is no default, or one that differs from machine to machine."""
 

@@ -90,8 +90,8 @@ def test_a_node_serves_as_the_first_process_on_a_read_only_root_and_stops_in_goo
         assert Path(f"/proc/{first}").stat().st_uid == 7400
         assert "Read-only file system" in run("touch", "/var/tmp/file").stderr
         story = (
-            "dwctl bucket create kept && dwctl cp /opt/dwd/bin/dwd s3://kept/file && dwctl cp s3://kept/file /tmp/file"
-            " && cmp /opt/dwd/bin/dwd /tmp/file && dwctl sql 'SELECT 6 * 7'"
+            "dwctl bucket create kept && dwctl object put kept file /opt/dwd/bin/dwd"
+            " && dwctl object get kept file /tmp/file && cmp /opt/dwd/bin/dwd /tmp/file && dwctl sql 'SELECT 6 * 7'"
         )
         done = run("sh", "-c", story)
         assert done.returncode == 0, done.stderr

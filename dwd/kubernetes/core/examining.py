@@ -49,7 +49,7 @@ def addition(pod: Document, image: str) -> Document:
             f"pod {metadata['name']} has examined {count} images, and has room for no more",
             hint=f"`kubectl delete pod {metadata['name']}` replaces it",
         )
-    container = {
+    container: Document = {
         "name": f"{PREFIX}{count + 1}",
         "image": image,
         "command": ["dwd", "pod", "examine", "--config", CONFIG, "--report", REPORT],

@@ -1,0 +1,24 @@
+{{- if .Values.networkPolicy.enabled -}}
+# Only what comes in is limited: backups, alerts and other regions are wherever operators say.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "dwd.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "dwd.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "dwd.selector" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {{- include "dwd.selector" . | nindent 14 }}
+    {{- /* A rule with an empty `from` would let everybody in. */}}
+    {{- range $who, $port := dict "clients" "s3" "operators" "grpc" "monitors" "admin" }}
+    {{- with get $.Values.networkPolicy $who }}
+    - ports: [{port: {{ $port }}}]
+      from: {{- toYaml . | nindent 8 }}
+    {{- end }}
+    {{- end }}
+{{- end }}

@@ -1,0 +1,32 @@
+# Clients of S3 reach the pods that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "dwd.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "dwd.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "dwd.selector" . | nindent 4 }}
+  ports:
+    - {name: s3, port: {{ .Values.service.port }}, targetPort: s3}
+---
+# Gives each pod its name. A pod needs its peers to get ready, so the names do not wait for that.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "dwd.name" . }}-nodes
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "dwd.labels" . | nindent 4 }}
+    app.kubernetes.io/component: nodes
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "dwd.selector" . | nindent 4 }}
+  ports:
+    - {name: grpc, port: 7400, targetPort: grpc}
+    - {name: admin, port: 7490, targetPort: admin}
