@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
-#   users        setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust tour-sql test
-#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man check lock clean
+#   users        setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test
+#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -27,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
 WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery demo-attack tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -59,6 +59,9 @@ demo-recovery: $(READY) ## a cluster is deleted under its clients, restored from
 
 demo-attack: $(READY) ## an intruder guesses, sprays, probes and deletes, and is stopped at each step
 	$(PY) -m perf.demo_attack
+
+demo-upgrade: $(READY) ## v1.0.0 to this tree, back, again and finalised, under clients; writes docs/tour-upgrade.md
+	$(PY) -m perf.tour.upgrade
 
 OBJECTS ?= 100000
 tour: $(READY) ## a drain, a split, a lost zone and the doctor on six nodes; writes docs/tour.md (OBJECTS=5000 is quicker)
@@ -155,6 +158,9 @@ s3-conformance: $(S3_READY) ## the public suite in S3_TESTS=DIR (a checkout of c
 
 campaign: $(READY) $(SECURITY_READY) ## the long ones: damaged disks, logs and databases, rude clients, lying devices
 	$(PYTEST) -m campaign
+
+upgrade-campaign: $(READY) ## upgrades between real wheels under clients: killed nodes and runners, faulty releases, two operators
+	$(PYTEST) -m campaign tests/integration/test_upgrades.py tests/integration/test_upgrade_faults.py
 
 console: $(READY) ## every page of the console in Chromium, against a cluster with faults (PICTURES=folder keeps screenshots)
 	CONSOLE_PICTURES=$(PICTURES) $(PYTEST) -m campaign tests/console

@@ -44,6 +44,7 @@ QUICK = {
     "audit": "--records 200_000",
     "sql": "--mib 240 --rounds 2 --rows 200_000",
     "console": "--objects 50_000 --rounds 2 --seconds 10",
+    "upgrade": "--nodes 3 --only second",
     "regions": "--quick",
     "backup": "--large 16 --small 3_000 --no-small-peers",
 }

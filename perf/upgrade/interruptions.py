@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from perf.percentiles import percentiles_ms
-from perf.upgrade.traffic import Door, Request, Seen
+from perf.upgrade.traffic import Door, Request, Seen, Traffic
 
 WINDOW_SECONDS = 5
+WARM_UP_SECONDS, CALM_SECONDS = 5, 20
 SLOWER_MAX = 3.0
 """The aim for the clients' p99, as a multiple of their p99 before the upgrade."""
 LEAD_SECONDS = 1.0
@@ -64,6 +66,13 @@ def p99_ms(requests: Sequence[Request]) -> float:
     return percentiles_ms(request.seconds for request in requests if request.verb != "multipart")[2]
 
 
+def calm_p99_ms(traffic: Traffic) -> float:
+    """Lets the clients work undisturbed for a while, and returns their p99."""
+    began = time.monotonic() + WARM_UP_SECONDS
+    time.sleep(WARM_UP_SECONDS + CALM_SECONDS + LEAD_SECONDS)
+    return p99_ms(between(traffic.seen, began, began + CALM_SECONDS))
+
+
 def absences(seen: Seen, began: float = 0.0, ended: float = math.inf) -> list[Absence]:
     """Returns the times that a daemon was away, oldest first. One that has not come back is back at infinity."""
     found = (one for node in {change.node for change in seen.changes} for one in _absences_of(seen, node))
@@ -89,14 +98,14 @@ def most_away(away: Sequence[Absence]) -> int:
     return max((sum(other.closed <= one.closed < other.back for other in away) for one in away), default=0)
 
 
-def interruptions(seen: Seen, began: float, ended: float, *, calm_p99_ms: float) -> list[Interruption]:
+def interruptions(seen: Seen, began: float, ended: float, *, calm_ms: float) -> list[Interruption]:
     """Returns the rows of that time. Each of its requests counts in exactly one row."""
     away = absences(seen, began, ended)
     edges = [began, *(one.unready - LEAD_SECONDS for one in away[1:]), ended]
-    return [_row(seen, one, edges[at], edges[at + 1], calm_p99_ms) for at, one in enumerate(away)]
+    return [_row(seen, one, edges[at], edges[at + 1], calm_ms) for at, one in enumerate(away)]
 
 
-def _row(seen: Seen, absence: Absence, began: float, ended: float, calm_p99_ms: float) -> Interruption:
+def _row(seen: Seen, absence: Absence, began: float, ended: float, calm_ms: float) -> Interruption:
     requests = between(seen, began, ended)
     misses = [miss for request in requests for miss in request.misses]
     seconds: list[list[Request]] = [[] for _ in range(max(1, math.ceil(ended - began)))]
@@ -112,6 +121,6 @@ def _row(seen: Seen, absence: Absence, began: float, ended: float, calm_p99_ms: 
         refused=sum(miss.refused for miss in misses),
         broken=sum(not miss.refused for miss in misses),
         failed=sum(request.failed for request in requests),
-        slower=max(map(p99_ms, windows)) / calm_p99_ms,
-        slow_seconds=sum(p99_ms(second) > SLOWER_MAX * calm_p99_ms for second in seconds),
+        slower=max(map(p99_ms, windows)) / calm_ms,
+        slow_seconds=sum(p99_ms(second) > SLOWER_MAX * calm_ms for second in seconds),
     )

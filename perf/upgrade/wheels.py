@@ -8,7 +8,6 @@ A wheel is kept in dist/proof under the hash of all that went into it, so it is 
 from __future__ import annotations
 
 import hashlib
-import os
 import shutil
 import subprocess
 import sys
@@ -22,13 +21,13 @@ from dwd.base.releases import THIS as THIS_RELEASE
 ROOT = Path(__file__).resolve().parents[2]
 CACHE = ROOT / "dist" / "proof"
 PATCHES = Path(__file__).with_name("patches")
-NOT_PACKED = ("docs/", "perf/", "tests/")
+PACKED = ("dwd", "dwctl", "pyproject.toml", "README.md", "LICENSE")
 
 TAGGED, TAGGED_COMMIT = "1.0.0", "7b550ad2"
 THIS = str(THIS_RELEASE)
 NEXT = "2.0.0"
 SLOW, LEAKING, CRASHING, FAILING = (f"{THIS_RELEASE.series}.{THIS_RELEASE.patch + step}" for step in range(1, 5))
-PATCHED = {SLOW: "slow", LEAKING: "leaking", CRASHING: "crashing", FAILING: "failing"}
+PATCHED = {NEXT: "next", SLOW: "slow", LEAKING: "leaking", CRASHING: "crashing", FAILING: "failing"}
 """The releases that were never made, with the names of their patches."""
 POISON = "poison"
 """A daemon of CRASHING ends when it is asked for an object of this name."""
@@ -70,7 +69,7 @@ def tagged_commit() -> str:
 
 def export_commit(commit: str, target: Path) -> None:
     """Writes the source of a commit into a directory."""
-    archive = _run("git", "archive", commit, ".", *(f":!{folder}" for folder in NOT_PACKED), cwd=ROOT)
+    archive = _run("git", "archive", commit, *PACKED, cwd=ROOT)
     _run("tar", "-x", cwd=target, stdin=archive)
 
 
@@ -83,8 +82,8 @@ def apply_patch(release: str, source: Path, *options: str) -> None:
 
 
 def _files_of_tree() -> list[str]:
-    listed = _run("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", cwd=ROOT).decode()
-    return sorted({name for name in listed.split("\0") if not name.startswith(NOT_PACKED) and (ROOT / name).is_file()})
+    listed = _run("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", *PACKED, cwd=ROOT).decode()
+    return sorted({name for name in listed.split("\0") if (ROOT / name).is_file()})
 
 
 def _export_tree(names: list[str], release: str, target: Path) -> None:
@@ -96,8 +95,6 @@ def _export_tree(names: list[str], release: str, target: Path) -> None:
     apply_patch(release, target)
     version = target / "dwd" / "base" / "version.py"
     version.write_text(version.read_text().replace(f'"{THIS}"', f'"{release}"'))
-    if ".proto" in patch_of(release).read_text():
-        _run(sys.executable, "tools/protos.py", cwd=target)
 
 
 def _cached(release: str, digest: str, export: Callable[[Path], None]) -> Path:
@@ -117,8 +114,7 @@ def _cached(release: str, digest: str, export: Callable[[Path], None]) -> Path:
 
 
 def _run(*command: str, cwd: Path, stdin: bytes = b"") -> bytes:
-    environment = {**os.environ, "PYTHONPATH": str(cwd)}
-    done = subprocess.run(command, cwd=cwd, input=stdin, env=environment, capture_output=True, check=False)
+    done = subprocess.run(command, cwd=cwd, input=stdin, capture_output=True, check=False)
     if done.returncode:
         raise NotBuilt(f"`{' '.join(command)}` failed:\n{done.stderr.decode(errors='replace')}")
     return done.stdout

@@ -1,5 +1,5 @@
-"""Daemons of an earlier commit and of this tree in one cluster: it serves through each of them, in either role, all the
-way of an upgrade of one node after another. The earlier source comes out of git and runs in the same interpreter.
+"""Daemons of the tagged release and of this tree in one cluster, switched by hand. It serves through each of them, in
+either role, all the way of an upgrade. The earlier source comes out of git and runs in the same interpreter.
 """
 
 from __future__ import annotations
@@ -7,10 +7,8 @@ from __future__ import annotations
 import compileall
 import itertools
 import json
-import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
@@ -18,30 +16,28 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from dwd.meta.core.versions import NEWEST, OLDEST
+from dwd.base.exits import Exit
+from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES
+from perf.upgrade.wheels import export_commit
 from tests.integration.clients import SIZES, Load, bucket, client_at, content, verify
 from tests.integration.harness import Cluster, empty, until
 from tests.integration.install import Node
+from tests.integration.upgrading import require_tag
 
-EARLIER = "2b94c24"
-"""Before operators had rows, addresses were told, and versions of commands were raised for the first time."""
-REPOSITORY = Path(__file__).resolve().parents[2]
 GROUPS = (0, 1)
 """Control and the first shard."""
 WRITTEN = 6
+UNFINALIZED = [PREVIOUS_SERIES.version] * 3
+"""The active versions of control, the shard and the audit trail."""
 
 
 @pytest.fixture(scope="session")
 def earlier(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The source of EARLIER. Skips where the repository lacks it: a shallow clone, or no clone at all."""
-    archive = subprocess.run(
-        ["git", "-C", str(REPOSITORY), "archive", EARLIER, "dwd", "dwctl", "proto"], capture_output=True, check=False
-    )
-    if archive.returncode:
-        pytest.skip(f"no commit {EARLIER} here: {archive.stderr.decode(errors='replace').strip()}")
+    """The source of the tagged release."""
     root = tmp_path_factory.mktemp("earlier")
-    subprocess.run(["tar", "-x", "-C", str(root)], input=archive.stdout, check=True)
-    compileall.compile_dir(root, quiet=1)  # where Python may not cache, each start would do it again
+    export_commit(require_tag(), root)
+    for package in ("dwd", "dwctl"):  # where Python may not cache, each start would compile them again
+        compileall.compile_dir(root / package, quiet=1)
     return root
 
 
@@ -53,7 +49,6 @@ class Mixed:
         self.bucket = bucket_name
         self.loaded = Load(cluster, bucket_name)
         self.written: dict[str, int] = {}
-        self.newer: dict[str, bool] = {}
 
     @contextmanager
     def load(self) -> Iterator[None]:
@@ -102,7 +97,6 @@ class Mixed:
         pid = (self.cluster.root / name / "dwd.pid").read_text().strip()
         path = f"PYTHONPATH={source}".encode()
         assert (path in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")) == (source is not None)
-        self.newer[name] = source is None
 
     def state(self, name: str) -> str:
         return next(str(n["state"]) for n in self.cluster.status()["nodes"] if n["name"] == name)
@@ -130,14 +124,8 @@ class Mixed:
                 self.written[key] = size
         for name, s3 in clients.items():
             for key in (k for k in self.written if k.startswith(f"{step}/")):
-                body = self.given(name, s3, key)
+                body = s3.get_object(Bucket=self.bucket, Key=key)["Body"].read()
                 assert body == content(key, self.written[key]), f"{name} gives something else for {key}"
-
-    def given(self, name: str, s3: Any, key: str) -> bytes:
-        """Read an object. An earlier daemon may be asked again: it refuses requests while control changes leaders."""
-        ask = partial(s3.get_object, Bucket=self.bucket, Key=key)
-        answer = ask() if self.newer.get(name) else until(f"{name} gives {key}", ask)
-        return bytes(answer["Body"].read())
 
     def taken(self, s3: Any, key: str, size: int) -> bool:
         """Whether the node stores it; False when it asks to come again."""
@@ -165,6 +153,12 @@ class Mixed:
         """The active versions of the groups' commands."""
         return [group["version"] for group in self.cluster.dwctl("raft", "status").good().json["groups"]]
 
+    def finalize(self) -> None:
+        """No version rises before an operator asks for it. A node that has just started may not be known yet."""
+        until("no version has risen", lambda: self.versions() == UNFINALIZED)
+        until("it is finalised", lambda: self.cluster.dwctl("upgrade", "finalize", "--yes").good())
+        assert self.versions() == [THIS_SERIES.version] * 3
+
     def check(self) -> None:
         """What was written at any step is there."""
         verify(self.cluster, self.bucket, self.written)
@@ -184,9 +178,8 @@ def test_cluster_serves_while_its_nodes_are_upgraded_in_turn(
         mixed.serves("an-earlier-node-leads")
         mixed.lead("n1")
         mixed.serves("a-newer-node-leads")
-        until("no version is raised yet", lambda: mixed.versions() == [OLDEST, OLDEST])
         mixed.renew("n2", "n3")
-        until("versions are raised, and the audit trail begins", lambda: mixed.versions() == [NEWEST] * 3)
+        mixed.finalize()
         mixed.serves("all-are-newer")
         mixed.check()
         cluster.wait_whole(pages=True)
@@ -216,10 +209,10 @@ def test_cluster_serves_through_every_node_at_each_step_of_an_upgrade(
         cluster.wait_whole()
         until("all tell the same count", lambda: mixed.counts_alike(None, earlier))
         until("it is healthy", lambda: cluster.status()["health"] == "healthy")
-        assert mixed.versions() == [OLDEST, OLDEST]
+        assert mixed.versions() == UNFINALIZED
         with mixed.load():
             mixed.renew("n2")
-            until("versions are raised, and the audit trail begins", lambda: mixed.versions() == [NEWEST] * 3)
+            mixed.finalize()
             mixed.serves("all-are-newer")
         mixed.check()
         cluster.wait_whole(pages=True)
@@ -246,8 +239,7 @@ def test_nodes_of_both_kinds_join_go_back_and_rebuild_each_others_devices(
             mixed.loses_device("n4", source=earlier)
             mixed.serves("rebuilt")
         cluster.wait_whole(pages=True)
-        refused = cluster.dwctl("operator", "add", "auditor", "--role", "auditor", "--out", str(tmp_path / "auditor"))
-        assert refused.json["error"]["code"] == "meta.version_needed"
+        assert cluster.dwctl("upgrade", "finalize", "--yes").code == Exit.SAFETY_REFUSED
         mixed.join(older, by="n1")  # newer
         mixed.join(newer, by="n3")  # earlier
         with older.daemon() as joined, newer.daemon() as other:
@@ -256,12 +248,12 @@ def test_nodes_of_both_kinds_join_go_back_and_rebuild_each_others_devices(
             until("both have devices", lambda: sum(d["state"] == "active" for d in cluster.status()["devices"]) == 6)
             mixed.renew("n3", "n4")
             mixed.serves("one-joined-is-earlier")
-            assert mixed.versions() == [OLDEST, OLDEST]
+            assert mixed.versions() == UNFINALIZED
             joined.end()
             older.source = None
             with older.daemon() as renewed:
                 older.wait_ready(renewed)
-                until("versions are raised, and the audit trail begins", lambda: mixed.versions() == [NEWEST] * 3)
+                mixed.finalize()
                 late = Node(tmp_path / "late", "late", source=earlier)
                 told = mixed.join(late, by="n1", code=None)
                 assert "join.version_older" in told

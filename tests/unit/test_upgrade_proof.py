@@ -48,6 +48,6 @@ def test_every_request_counts_in_one_row() -> None:
     seen = Seen(changes=changes("n1", unready=10, closed=11, ready=13) + changes("n2", closed=20, ready=21))
     seen.requests = [request(at / 10) for at in range(300)]
     seen.requests += [request(11, 0.02, REFUSED), request(19.5, 0.5, RESET, RESET, REFUSED), request(25, 0.04)]
-    first, second = interruptions(seen, 0, 30, calm_p99_ms=10)
+    first, second = interruptions(seen, 0, 30, calm_ms=10)
     assert first.cells() == ("n1", "3.0", "2.0", "191", "1", "0", "0", "2.0x", "0")
     assert second.cells() == ("n2", "1.0", "1.0", "112", "1", "2", "1", "50.0x", "2")

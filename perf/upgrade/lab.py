@@ -1,0 +1,144 @@
+"""A development cluster under supervisors, whose slots hold real wheels."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from dwctl.context import read_cluster
+from dwctl.dev import processes
+from dwctl.dev.layout import DevFolder
+from dwctl.session import as_document, cluster_status, connected
+from dwctl.upgrades.finding import upgrade_status
+from perf.cluster import DWCTL, Cluster, dwctl
+from perf.upgrade import wheels
+from perf.upgrade.traffic import Traffic
+
+DWD = [sys.executable, "-m", "dwd.node.cli"]
+BUCKET = "shop"
+COMMAND_SECONDS = 1_200.0
+SHELF = wheels.CACHE / "slots"
+KEY = wheels.CACHE / "proof.key"
+
+
+def dwd(*arguments: object, check: bool = True) -> subprocess.CompletedProcess[str]:
+    """Runs `dwd` of this tree. With `check`, a failure ends the program."""
+    words = [str(argument) for argument in arguments]
+    done = subprocess.run([*DWD, *words], capture_output=True, text=True, check=False, timeout=COMMAND_SECONDS)
+    if check and done.returncode:
+        sys.exit(f"dwd {' '.join(words)} failed ({done.returncode}):\n{done.stdout}{done.stderr}")
+    return done
+
+
+def stock(*releases: str) -> Path:
+    """Returns a directory of slots that has these releases. They are signed and installed as an operator does it.
+
+    The slots borrow this environment's libraries, and are kept until their wheels change. Raises NotBuilt.
+    """
+    wheels.CACHE.mkdir(parents=True, exist_ok=True)
+    with (wheels.CACHE / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not KEY.exists():
+            dwd("slot", "keygen", KEY)
+        for release in releases:
+            wheel, slot = wheels.wheel(release), SHELF / release
+            artefact, installed = wheel.with_name(f"dwd-{release}.slot"), wheel.with_name("installed")
+            if installed.exists() and slot.exists():
+                continue
+            shutil.rmtree(slot, ignore_errors=True)
+            artefact.unlink(missing_ok=True)
+            dwd("slot", "pack", wheel, "--key", KEY, "--out", artefact)
+            dwd("slot", "trust", f"{KEY}.pub", "--slots", SHELF)
+            dwd("slot", "install", artefact, "--slots", SHELF, "--libraries", sys.prefix)
+            installed.touch()
+    return SHELF
+
+
+class Lab:
+    """A cluster that runs. `status` and `upgrade` are polled, so they start no process. They raise DwError."""
+
+    def __init__(self, folder: Path, slots: Path) -> None:
+        self.folder, self.slots = folder, slots
+        self.document = json.loads((folder / "cluster.json").read_text())
+        self.names: list[str] = [node["name"] for node in self.document["nodes"]]
+
+    def dwctl(self, *words: str, operator: Path | None = None) -> subprocess.Popen[str]:
+        """Starts dwctl with --json, as the first operator or as the one with that directory."""
+        own = {"DWCTL_CLUSTER": str(operator or self.folder), "XDG_CONFIG_HOME": str(self.folder / "home")}
+        pipes: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        return subprocess.Popen([*DWCTL, *words, "--json"], env={**os.environ, **own}, text=True, **pipes)
+
+    def ask(self, *words: str, code: int = 0, operator: Path | None = None) -> Any:
+        """Returns what dwctl printed last, or its error. Another exit code ends the program."""
+        ended, answer = outcome(self.dwctl(*words, operator=operator))
+        if ended != code:
+            sys.exit(f"dwctl {' '.join(words)} ended with {ended}, not {code}: {answer}")
+        return answer
+
+    def act(self, verb: str, name: str) -> None:
+        """Kills, stops, starts, pauses or resumes a node's supervisor together with its daemon."""
+        self.ask("dev", verb, name, "--dir", str(self.folder))
+
+    def kill_and_start(self, name: str) -> None:
+        """Kills a node at once. Starting dwctl for that would take longer than some stages of an upgrade do."""
+        processes.signal_node(DevFolder(root=self.folder), name, signal.SIGKILL)
+        processes.wait_gone(DevFolder(root=self.folder), [name], processes.STOP_SECONDS)
+        self.act("start", name)
+
+    def activate(self, name: str, release: str, *options: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+        return dwd("slot", "activate", release, "-c", self.config(name), "--slots", self.slots, *options, check=check)
+
+    def config(self, name: str) -> Path:
+        return self.folder / name / "dwd.toml"
+
+    def status(self) -> dict[str, Any]:
+        with connected(read_cluster(self.folder / "cluster.json")) as client:
+            return as_document(cluster_status(client))
+
+    def upgrade(self) -> dict[str, Any]:
+        with connected(read_cluster(self.folder / "cluster.json")) as client:
+            return as_document(upgrade_status(client))
+
+    def releases(self) -> dict[str, str]:
+        """Returns what each node runs. It is empty for one that does not answer."""
+        return {node["name"]: node["version"] for node in self.status()["nodes"]}
+
+    def traffic(self, rate: float) -> Traffic:
+        """Makes the bucket, and returns its clients."""
+        Cluster.existing(self.folder).make_bucket(BUCKET)
+        return Traffic(self.document, BUCKET, rate=rate)
+
+
+def outcome(process: subprocess.Popen[str]) -> tuple[int, Any]:
+    """Waits for dwctl. Returns its exit code, and its last document: the error where there is one."""
+    try:
+        out, err = process.communicate(timeout=COMMAND_SECONDS)
+    finally:
+        process.kill()
+    for text in (*(err.splitlines()[-1:] if process.returncode else ()), out, *out.splitlines()[-1:]):
+        try:
+            return process.returncode, json.loads(text)
+        except ValueError:
+            continue
+    return process.returncode, out + err
+
+
+@contextmanager
+def founded(folder: Path, slots: Path, release: str, *, nodes: int) -> Iterator[Lab]:
+    """Runs a new cluster of that release for the time of the block."""
+    folder.mkdir(parents=True, exist_ok=True)
+    where = ("--dir", str(folder))
+    try:
+        dwctl(folder, "dev", "up", "--nodes", str(nodes), "--slots", str(slots), "--release", release, *where)
+        yield Lab(folder, slots)
+    finally:
+        dwctl(folder, "dev", "down", *where, check=False)

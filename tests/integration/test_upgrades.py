@@ -1,0 +1,189 @@
+"""Upgrades of real daemons between real wheels, while clients work: `make upgrade-campaign`."""
+
+from __future__ import annotations
+
+import json
+import sys
+import zipfile
+from contextlib import closing, suppress
+from pathlib import Path
+
+import apsw
+import pytest
+from obstore.exceptions import BaseError
+
+from perf.federation import store_of
+from perf.upgrade import wheels
+from perf.upgrade.interruptions import absences, most_away
+from perf.upgrade.lab import BUCKET, KEY, Lab, dwd, outcome, stock
+from perf.upgrade.wheels import CRASHING, FAILING, LEAKING, NEXT, SLOW, TAGGED, THIS
+from tests.integration.upgrading import (
+    AT_ONCE,
+    QUICKLY,
+    await_healthy,
+    await_release,
+    await_requests,
+    await_rest,
+    await_upgrade,
+    eventually,
+    phase,
+    require_no_failure,
+    serving,
+    versions,
+)
+
+pytestmark = pytest.mark.campaign
+WENT_BACK, BLOCKED = 1, 4
+SOAK_SECONDS = 60
+
+
+def upgrade_from_tag(lab: Lab) -> None:
+    lab.activate("n1", THIS)
+    await_healthy(lab)
+    lab.ask("upgrade", "start", THIS, *AT_ONCE)
+    assert set(lab.releases().values()) == {THIS}
+
+
+def roll_back(lab: Lab, release: str) -> None:
+    lab.ask("upgrade", "rollback", "--yes")
+    assert set(lab.releases().values()) == {release}
+    await_healthy(lab)
+
+
+def ask_database(path: Path, statement: str) -> int:
+    with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as database:
+        return int(database.execute(statement).get)
+
+
+def test_no_request_fails_when_the_tagged_release_is_upgraded_taken_back_and_finalized(tmp_path: Path) -> None:
+    with serving(tmp_path, TAGGED, THIS, NEXT) as (lab, traffic):
+        assert "dwd slot activate" in json.dumps(outcome(lab.dwctl("upgrade", "plan", THIS)))
+        upgrade_from_tag(lab)
+        assert versions(lab) == {17}
+        roll_back(lab, TAGGED)
+        upgrade_from_tag(lab)
+        assert lab.ask("upgrade", "start", NEXT, *AT_ONCE, code=8)["error"]["code"] == "upgrade.under_way"
+        lab.ask("upgrade", "finalize", "--yes")
+        assert versions(lab) == {18}
+        history = lab.ask("upgrade", "history")["upgrades"]
+        assert [one["phase"] for one in history] == ["finalized", "rolled back"]
+    require_no_failure(traffic)
+    assert most_away(absences(traffic.seen)) == 1
+
+
+def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_that(tmp_path: Path) -> None:
+    with serving(tmp_path, TAGGED, THIS) as (lab, traffic):
+        upgrade_from_tag(lab)
+        lab.ask("upgrade", "finalize", "--yes")
+        lab.act("stop", "n2")
+        refused = lab.activate("n2", TAGGED, check=False)
+        assert refused.returncode
+        assert "finalised" in refused.stderr
+        lab.act("start", "n2")
+        await_healthy(lab)
+        roll_back(lab, TAGGED)
+        assert versions(lab) == {17}
+    require_no_failure(traffic)
+
+
+def test_next_release_migrates_online_and_has_no_way_back_once_finalized(tmp_path: Path) -> None:
+    with serving(tmp_path, THIS, NEXT) as (lab, traffic):
+        lab.ask("upgrade", "start", NEXT, *AT_ONCE)
+        roll_back(lab, THIS)
+        lab.ask("upgrade", "start", NEXT, *AT_ONCE)
+        assert "no way back" in json.dumps(lab.ask("upgrade", "finalize", "--dry-run"))
+        lab.ask("upgrade", "finalize", "--yes")
+        assert versions(lab) == {19}
+        await_requests(traffic)
+        (shard,) = (lab.folder / "n2" / "data" / "groups").glob("*1/*.db")
+        assert ask_database(shard, "SELECT count(*) FROM sizes")
+        assert ask_database(shard, "SELECT (SELECT sum(size) FROM sizes) = (SELECT sum(size) FROM objects)")
+        assert "no way back" in json.dumps(lab.ask("upgrade", "rollback", "--yes", code=BLOCKED))
+        assert lab.activate("n2", THIS, check=False).returncode
+        lab.act("stop", "n2")
+        lab.act("start", "n2")
+        (index,) = (lab.folder / "n2" / "data" / "devices").rglob("index*.db")
+        assert ask_database(index, "PRAGMA user_version") == 3
+    require_no_failure(traffic)
+
+
+def test_version_cannot_be_skipped(tmp_path: Path) -> None:
+    with serving(tmp_path, TAGGED, THIS, NEXT) as (lab, _):
+        refused = lab.activate("n1", NEXT, check=False)
+        assert refused.returncode
+        assert "skipped" in refused.stderr
+        lab.activate("n1", THIS)
+        blocked = lab.ask("upgrade", "start", NEXT, *AT_ONCE, code=BLOCKED)
+        assert "versions" in blocked["error"]["message"]
+        assert lab.releases() == {"n1": THIS, "n2": TAGGED, "n3": TAGGED}
+
+
+@pytest.mark.parametrize(
+    ("release", "reason"), [(SLOW, "it is slow"), (LEAKING, "memory keeps growing"), (FAILING, "of its requests")]
+)
+def test_canary_goes_back_by_itself_when_its_release_has_a_fault(tmp_path: Path, release: str, reason: str) -> None:
+    with serving(tmp_path, THIS, release) as (lab, traffic):
+        lab.ask("upgrade", "start", release, "--canary", "n2", "--soak", f"{SOAK_SECONDS}s", *QUICKLY, code=WENT_BACK)
+        found = lab.upgrade()["upgrade"]
+        assert (found["phase"], reason in found["reason"]) == ("rolled back", True), found
+        await_release(lab, THIS)
+    assert {one.node for one in absences(traffic.seen)} == {"n2"}
+    require_no_failure(traffic)
+
+
+def test_canary_goes_back_by_itself_when_it_crashes_late_in_its_soak(tmp_path: Path) -> None:
+    with serving(tmp_path, THIS, CRASHING) as (lab, traffic):
+        lab.ask("upgrade", "start", CRASHING, "--canary", "n2", "--soak", f"{SOAK_SECONDS}s", *QUICKLY, "--no-wait")
+        last = {f"n2 is watched for another {seconds} s" for seconds in range(SOAK_SECONDS // 4)}
+        await_upgrade(lab, "the soak is nearly over", lambda found: found["job"]["blocker"] in last)
+        with suppress(BaseError):
+            store_of({**lab.document["s3"], "endpoint": lab.document["s3"]["endpoints"][1]}, BUCKET).get(wheels.POISON)
+        assert phase(await_rest(lab)) == "rolled back"
+        await_release(lab, THIS)
+    assert {one.node for one in absences(traffic.seen)} == {"n2"}
+
+
+def test_one_of_two_operators_upgrades_and_the_other_resumes_what_was_left(tmp_path: Path) -> None:
+    with serving(tmp_path, THIS, NEXT) as (lab, traffic):
+        operators = {name: tmp_path / name for name in ("ada", "bob")}
+        for name, folder in operators.items():
+            lab.ask("operator", "add", name, "--role", "admin", "--out", str(folder))
+        start = ("upgrade", "start", NEXT, "--soak", "20s", *QUICKLY, "--no-wait")
+        started = {name: lab.dwctl(*start, operator=folder) for name, folder in operators.items()}
+        codes = {name: outcome(process)[0] for name, process in started.items()}
+        first, second = sorted(codes, key=codes.__getitem__)
+        assert (codes[first], bool(codes[second])) == (0, True)
+        await_upgrade(lab, "the canary soaks", lambda found: found["job"]["step_name"] == "soak")
+        lab.ask("upgrade", "pause", operator=operators[first])
+
+        def left() -> dict[str, str]:
+            found = lab.ask("upgrade", "status", operator=operators[second])
+            return found["needs_operator"] and found
+
+        found = eventually("it waits for an operator", left)
+        assert first in found["upgrade"]["by"]
+        assert "dwctl upgrade resume" in found["next"]
+        assert sorted(lab.releases().values()) == [THIS, THIS, NEXT]
+        lab.ask("upgrade", "resume", operator=operators[second])
+        assert [one["phase"] for one in lab.ask("upgrade", "history")["upgrades"]] == ["upgraded"]
+    require_no_failure(traffic)
+    assert sorted(one.node for one in absences(traffic.seen)) == lab.names
+
+
+def test_artefact_is_not_installed_when_its_signature_or_its_wheel_is_wrong(tmp_path: Path) -> None:
+    stock(THIS)
+    wheel, slots = wheels.wheel(THIS), tmp_path / "slots"
+    dwd("slot", "trust", f"{KEY}.pub", "--slots", slots)
+    dwd("slot", "keygen", tmp_path / "stranger.key")
+    dwd("slot", "pack", wheel, "--key", tmp_path / "stranger.key", "--out", tmp_path / "foreign.slot")
+    with (
+        zipfile.ZipFile(wheel.with_name(f"dwd-{THIS}.slot")) as signed,
+        zipfile.ZipFile(tmp_path / "changed.slot", "w") as changed,
+    ):
+        for name in signed.namelist():
+            held = signed.read(name)
+            changed.writestr(name, held[:-1] + bytes([held[-1] ^ 1]) if name.endswith(".whl") else held)
+    for name, reason in (("foreign.slot", "sign"), ("changed.slot", wheel.name)):
+        refused = dwd("slot", "install", tmp_path / name, "--slots", slots, "--libraries", sys.prefix, check=False)
+        assert (bool(refused.returncode), reason in refused.stderr) == (True, True), refused.stderr
+        assert not list(slots.glob(f"*{THIS}"))

@@ -1,0 +1,99 @@
+"""What the campaign of upgrades shares: clusters of real wheels under clients, and waiting for an upgrade."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, TypeVar
+
+import pytest
+
+from dwd.base.errors import DwError
+from perf.upgrade import wheels
+from perf.upgrade.lab import Lab, founded, stock
+from perf.upgrade.traffic import Traffic
+from tests.integration.harness import Cluster, running, until
+
+T = TypeVar("T")
+PATIENCE_SECONDS = 600.0
+RATE = float(os.environ.get("UPGRADE_RATE", "15"))
+"""Requests a second."""
+QUICKLY = ("--waive", "backups", "--drain", "1s", "--yes")
+AT_ONCE = ("--soak", "0s", *QUICKLY)
+
+
+@contextmanager
+def serving(root: Path, release: str, *later: str, nodes: int = 3) -> Iterator[tuple[Lab, Traffic]]:
+    """Founds a cluster with `release`, and has clients work on it. In the end every promise to them has to hold."""
+    if wheels.TAGGED in {release, *later}:
+        require_tag()
+    shown = Cluster(root / "lab", nodes)
+    running.append(shown)
+    with founded(shown.root, stock(release, *later), release, nodes=nodes) as lab:
+        with lab.traffic(RATE) as traffic:
+            await_requests(traffic)
+            yield lab, traffic
+            await_requests(traffic)
+        assert traffic.read_back()
+        assert traffic.seen.wrong == []
+        shown.wait_whole(pages=True)
+    running.remove(shown)  # it stays after a failure, so that its logs are shown
+
+
+def require_tag() -> str:
+    """Returns the commit of the tagged release. Skips the test where the repository lacks it."""
+    try:
+        return wheels.tagged_commit()
+    except wheels.NotBuilt as error:
+        pytest.skip(str(error))
+
+
+def eventually(what: str, probe: Callable[[], T]) -> T:
+    """Waits like `until`, also through times in which no node answers."""
+
+    def look() -> T:
+        try:
+            return probe()
+        except DwError as error:
+            raise AssertionError(error) from error
+
+    return until(what, look, seconds=PATIENCE_SECONDS)
+
+
+def await_upgrade(lab: Lab, what: str, holds: Callable[[dict[str, Any]], T]) -> T:
+    """Waits until `holds` makes something true of what `dwctl upgrade status --json` would print."""
+    return eventually(what, lambda: holds(lab.upgrade()))
+
+
+def phase(status: dict[str, Any]) -> str:
+    return str((status.get("upgrade") or {}).get("phase", ""))
+
+
+def await_rest(lab: Lab) -> dict[str, Any]:
+    """Returns the status once no job works on the upgrade."""
+    return await_upgrade(lab, "the job is over", lambda found: phase(found) and not found.get("job") and found)
+
+
+def await_release(lab: Lab, release: str) -> None:
+    eventually(f"every node runs {release}", lambda: set(lab.releases().values()) == {release})
+
+
+def await_healthy(lab: Lab) -> None:
+    eventually("the cluster is healthy", lambda: lab.status()["health"] == "healthy")
+
+
+def await_requests(traffic: Traffic, count: int = 30) -> None:
+    """Returns once so many more requests have succeeded."""
+    requests, before = traffic.seen.requests, len(traffic.seen.requests)
+    eventually("clients are served", lambda: sum(not one.failed for one in requests[before:]) >= count)
+
+
+def require_no_failure(traffic: Traffic) -> None:
+    assert [one for one in traffic.seen.requests if one.failed][:3] == []
+
+
+def versions(lab: Lab) -> set[int]:
+    """Returns the active versions of the groups."""
+    return {group["version"] for group in lab.ask("raft", "status")["groups"]}
