@@ -21,7 +21,6 @@ from rich.console import Console
 from rich.table import Table
 
 from perf.aims import judged
-from perf.federation import until
 from perf.upgrade.interruptions import HEADS, LEGEND, SLOWER_MAX, WINDOW_SECONDS, calm_p99_ms, interruptions
 from perf.upgrade.lab import founded, stock
 from perf.upgrade.wheels import NEXT, TAGGED, THIS
@@ -41,7 +40,7 @@ def measure(source: str, target: str, *, nodes: int, rate: float) -> bool:
             calm, began = calm_p99_ms(traffic), time.monotonic()
             if source == TAGGED:
                 lab.activate("n1", target)
-                until("the cluster is healthy", lambda: lab.status()["health"] == "healthy")
+                lab.await_whole()
             lab.ask("upgrade", "start", target, "--soak", "0s", "--waive", "backups", "--yes")
             ended = time.monotonic()
         objects = traffic.read_back()

@@ -47,7 +47,7 @@ class Tour:
         record.say(f"Release {TAGGED} knows no upgrades, so one node is switched by hand. It is the canary.")
         with self._act("upgrade", ends_at=THIS):
             record.show(self._activate("n1", THIS))
-            record.show("dwctl wait cluster=healthy")
+            record.show("dwctl wait cluster=healthy heal=done")
             record.say("The checks find that this cluster has no backup. A real one should not waive that.")
             expect(record.show(f"dwctl upgrade plan {THIS}", code=4), "backups")
             record.show(f"dwctl upgrade start {THIS} --soak 20s {ORDER}")
@@ -64,7 +64,7 @@ class Tour:
         record.say("## Again, and for good")
         with self._act("again", ends_at=THIS):
             record.show(self._activate("n1", THIS))
-            record.show("dwctl wait cluster=healthy")
+            record.show("dwctl wait cluster=healthy heal=done")
             record.show(f"dwctl upgrade start {THIS} --soak 0s {ORDER} --yes --no-wait")
             record.show("dwctl wait upgrade=upgraded")
             record.show("dwctl upgrade finalize")
@@ -113,7 +113,7 @@ class Tour:
     def _act(self, name: str, *, ends_at: str) -> Iterator[None]:
         began = time.monotonic()
         yield
-        self._record.do("dwctl wait cluster=healthy")
+        self._record.do("dwctl wait cluster=healthy heal=done")
         self._acts.append((name, began, time.monotonic()))
         if set((releases := self._lab.releases()).values()) != {ends_at}:
             sys.exit(f"after the {name}, the nodes run {releases}")

@@ -97,6 +97,10 @@ class Lab:
     def activate(self, name: str, release: str, *options: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         return dwd("slot", "activate", release, "-c", self.config(name), "--slots", self.slots, *options, check=check)
 
+    def await_whole(self) -> None:
+        """Waits until repair has made up for a restart. No upgrade begins before that."""
+        self.ask("wait", "cluster=healthy", "heal=done")
+
     def config(self, name: str) -> Path:
         return self.folder / name / "dwd.toml"
 

@@ -15,7 +15,6 @@ from perf.upgrade.lab import Lab
 from perf.upgrade.wheels import NEXT, TAGGED, THIS
 from tests.integration.upgrading import (
     AT_ONCE,
-    await_healthy,
     await_release,
     await_rest,
     await_upgrade,
@@ -51,7 +50,7 @@ def await_runner(lab: Lab, other_than: str = "") -> str:
 def test_upgrade_and_rollback_go_on_when_the_changing_node_is_killed(tmp_path: Path, stage: Stage) -> None:
     with serving(tmp_path, TAGGED, THIS) as (lab, _):
         lab.activate("n1", THIS)
-        await_healthy(lab)
+        lab.await_whole()
         lab.ask("upgrade", "start", THIS, *AT_ONCE, "--no-wait")
         lab.kill_and_start(await_stage(lab, stage))
         assert phase(await_rest(lab)) == "upgraded"
@@ -65,7 +64,7 @@ def test_upgrade_and_rollback_go_on_when_the_changing_node_is_killed(tmp_path: P
 def test_last_node_of_a_rollback_goes_back_when_it_is_killed_after_the_job(tmp_path: Path) -> None:
     with serving(tmp_path, TAGGED, THIS) as (lab, _):
         lab.activate("n1", THIS)
-        await_healthy(lab)
+        lab.await_whole()
         lab.ask("upgrade", "start", THIS, *AT_ONCE)
         lab.ask("upgrade", "rollback", "--yes", "--no-wait")
         ended = await_upgrade(lab, "the job has ended", lambda found: phase(found) == "rolled back" and found)

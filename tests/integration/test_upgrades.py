@@ -20,7 +20,6 @@ from perf.upgrade.wheels import CRASHING, FAILING, LEAKING, NEXT, SLOW, TAGGED, 
 from tests.integration.upgrading import (
     AT_ONCE,
     QUICKLY,
-    await_healthy,
     await_release,
     await_requests,
     await_rest,
@@ -39,7 +38,7 @@ SOAK_SECONDS = 60
 
 def upgrade_from_tag(lab: Lab) -> None:
     lab.activate("n1", THIS)
-    await_healthy(lab)
+    lab.await_whole()
     lab.ask("upgrade", "start", THIS, *AT_ONCE)
     assert set(lab.releases().values()) == {THIS}
 
@@ -47,7 +46,7 @@ def upgrade_from_tag(lab: Lab) -> None:
 def roll_back(lab: Lab, release: str) -> None:
     lab.ask("upgrade", "rollback", "--yes")
     assert set(lab.releases().values()) == {release}
-    await_healthy(lab)
+    lab.await_whole()
 
 
 def ask_database(path: Path, statement: str) -> int:
@@ -80,7 +79,7 @@ def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_
         assert refused.returncode
         assert "finalised" in refused.stderr
         lab.act("start", "n2")
-        await_healthy(lab)
+        lab.await_whole()
         roll_back(lab, TAGGED)
         assert versions(lab) == {17}
     require_no_failure(traffic)
@@ -113,6 +112,7 @@ def test_version_cannot_be_skipped(tmp_path: Path) -> None:
         assert refused.returncode
         assert "skipped" in refused.stderr
         lab.activate("n1", THIS)
+        lab.await_whole()
         blocked = lab.ask("upgrade", "start", NEXT, *AT_ONCE, code=BLOCKED)
         assert "versions" in blocked["error"]["message"]
         assert lab.releases() == {"n1": THIS, "n2": TAGGED, "n3": TAGGED}

@@ -80,10 +80,6 @@ def await_release(lab: Lab, release: str) -> None:
     eventually(f"every node runs {release}", lambda: set(lab.releases().values()) == {release})
 
 
-def await_healthy(lab: Lab) -> None:
-    eventually("the cluster is healthy", lambda: lab.status()["health"] == "healthy")
-
-
 def await_requests(traffic: Traffic, count: int = 30) -> None:
     """Returns once so many more requests have succeeded."""
     requests, before = traffic.seen.requests, len(traffic.seen.requests)
