@@ -101,7 +101,7 @@ async def test_nodes_of_a_zone_leave_together_when_every_bucket_survives_a_zone(
         (Flaws(never_starts={"n2"}), 20, "it never got ready"),
         (Flaws(crash_loops={"n2"}), 20, "it has crashed 3 times"),
         (Flaws(slow_after=0), 20, "it is slow"),
-        (Flaws(slow_after=140), 160, "it is slow"),
+        pytest.param(Flaws(slow_after=560), 600, "it is slow", marks=pytest.mark.campaign),
         (Flaws(leak_per_second=2 * MIB), 600, "its memory keeps growing"),
     ],
 )
@@ -115,6 +115,7 @@ async def test_canary_goes_back_by_itself_when_it_is_flawed(flaws: Flaws, soak: 
     assert "upgrade.node_failed" in site.events()
 
 
+@pytest.mark.campaign
 @virtually
 async def test_canary_goes_back_when_it_crashes_after_nine_minutes_even_as_the_only_runner() -> None:
     site = Site(source=FIRST, target=OLD)
@@ -184,6 +185,7 @@ async def test_all_go_back_and_the_broken_node_first_when_that_was_ordered() -> 
     assert site.switches[2:] == [("n3", OLD), ("n2", OLD)]
 
 
+@pytest.mark.campaign
 @virtually
 async def test_upgrade_stops_when_a_slot_is_gone_and_when_a_node_that_had_arrived_runs_the_old_release() -> None:
     site = Site(zones="abcd")

@@ -1,6 +1,6 @@
 """Whatever happens to the runner or to a node, at any step: the job ends once, and no two nodes are away by its doing.
 
-The harm strikes at a proposal of the job, and each stage of each node is one. `make test` tries a sample of them.
+The harm strikes at a proposal of the job, and each stage of each node is one.
 """
 
 from __future__ import annotations
@@ -90,11 +90,11 @@ async def once(story: Story, harm: Harm) -> None:
     site.cluster.check_order(job)
 
 
-def survive(story: Story, *, every: int) -> int:
-    """Tries one in so many pairs of a proposal and a harm, and returns how many those were."""
+def survive(story: Story) -> int:
+    """Tries each harm at each proposal, and returns the number of runs."""
     calm = Harm(at=0, what="", when="")
     run_mortally(once(story, calm))
-    harms = [Harm(at=at, what=what, when=when) for at in range(1, calm.seen + 1) for what, when in HARMS][::every]
+    harms = [Harm(at=at, what=what, when=when) for at in range(1, calm.seen + 1) for what, when in HARMS]
     for harm in harms:
         try:
             run_mortally(once(story, harm))
@@ -104,11 +104,7 @@ def survive(story: Story, *, every: int) -> int:
     return len(harms)
 
 
-def test_rollback_to_the_first_release_survives_a_sample_of_harms() -> None:
-    assert survive(back_to_the_first_release, every=83) >= 3
-
-
 @pytest.mark.campaign
 @pytest.mark.parametrize("story", [forth, forth_from_the_first_release, back_to_the_first_release, back_by_itself])
 def test_upgrade_survives_every_harm_at_every_step(story: Story) -> None:
-    assert survive(story, every=1) > 200
+    assert survive(story) > 200
