@@ -38,6 +38,9 @@ class Balancer:
     def await_up(self, name: str) -> None:
         until(f"the balancer uses {name}", lambda: self.server(name)["status"] == "UP", seconds=120)
 
+    def await_weight(self, name: str, weight: int) -> None:
+        until(f"{name} has the weight {weight}", lambda: self.server(name)["weight"] == str(weight))
+
 
 @contextmanager
 def balancing(root: Path, backend: str, nodes: Mapping[str, Mapping[str, Any]]) -> Iterator[Balancer]:
