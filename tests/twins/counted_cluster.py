@@ -90,7 +90,7 @@ class CountedCluster:
         objects = ObjectService(context)
         server = S3Server(objects, credentials(), SigningClock(), GatewayOptions(port=0))
         self._gateway = Gateway(port=await server.start(), server=server, objects=objects)
-        self._stack.push_async_callback(server.stop)
+        self._stack.push_async_callback(server.stop, 0.0)
         await self._connection.open()
         self._stack.callback(self._connection.close)
 
