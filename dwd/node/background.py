@@ -300,7 +300,9 @@ class Background:
                 node=essentials.identity.node_id, client=meta, host=self.metadata.host, clock=essentials.clock
             ),
             *shard_workers(essentials, self.network, self.metadata, self.shards),
-            VersionWorker(host=self.metadata.host, client=meta, clock=essentials.clock),
+            VersionWorker(
+                host=self.metadata.host, client=meta, clock=essentials.clock, finalizing=self.upgrades.is_finalizing
+            ),
             UpkeepWorker(client=meta, clock=essentials.clock),
             DeletionWorker(client=meta, clock=essentials.clock),
             reporter(essentials.identity.node_id, meta, self.metadata.host, self.healing, essentials.clock),

@@ -11,6 +11,7 @@ from dwd.base.releases import series_at
 from dwd.dr.parts import DrParts
 from dwd.failover.local.parts import LocalParts
 from dwd.jobs.kinds import JobKind
+from dwd.meta.core.control.job_rows import JobState
 from dwd.node.essentials import Essentials
 from dwd.node.kubernetes import kubernetes_switcher
 from dwd.node.metadata import Metadata
@@ -20,7 +21,7 @@ from dwd.slots.switcher import SlotSwitcher
 from dwd.upgrade.book import UpgradeBook
 from dwd.upgrade.cluster import LiveCluster
 from dwd.upgrade.core.burns import breach
-from dwd.upgrade.core.values import Finding, Method, Order
+from dwd.upgrade.core.values import FINALIZE, Finding, Method, Order
 from dwd.upgrade.desk import UpgradeDesk
 from dwd.upgrade.finalize import FinalizeKind
 from dwd.upgrade.hook import HookSwitcher
@@ -48,6 +49,10 @@ class NodeUpgrades:
     desk: UpgradeDesk
     tending: Tending
     regions: RegionUpgrades
+
+    def is_finalizing(self) -> bool:
+        """Returns whether a node runs the job that finalises, by this node's copy of control."""
+        return any(row.kind == FINALIZE and row.state is JobState.RUNNING for row in self.parts.meta.view.live_jobs())
 
 
 def node_upgrades(

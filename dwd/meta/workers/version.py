@@ -9,6 +9,8 @@ While no group is behind, everything it looks at is here in memory, so a look wa
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import structlog
 
 from dwd.base.clock import Clock
@@ -17,7 +19,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.migrations.commands import VERSION_ACTIVE, GetLedger
-from dwd.meta.core.versions import AUTOMATIC, NEWEST
+from dwd.meta.core.versions import AUTOMATIC, KNOWN, NEWEST
 from dwd.meta.local import Consensus
 from dwd.runtime.worker import Progress
 from dwd.settings.declaration import Setting
@@ -36,12 +38,21 @@ _log = structlog.get_logger("dwd.meta")
 
 
 class VersionWorker:
-    """`newest`: what this node's binary knows."""
+    """`newest`: what this node's binary knows. While a job is `finalizing`, the later versions are left to that."""
 
     name = "meta.version"
     idle_seconds = 5.0
 
-    def __init__(self, *, host: Consensus, client: MetaClient, clock: Clock, newest: int = NEWEST) -> None:
+    def __init__(
+        self,
+        *,
+        host: Consensus,
+        client: MetaClient,
+        clock: Clock,
+        newest: int = NEWEST,
+        finalizing: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._finalizing = finalizing
         self._host = host
         self._client = client
         self._clock = clock
@@ -69,10 +80,13 @@ class VersionWorker:
         version, by = self._client.version(group) + 1, ""
         deadline = self._clock.monotonic() + PROPOSE_SECONDS
         if version > AUTOMATIC:  # a rollback lowers control first, and the copy here may not know that yet
+            if self._finalizing():
+                return False
             control = await self._client.read_group(CONTROL_GROUP, GetLedger(), deadline=deadline)
             if control.version < version:
                 return False
-            by = control.rows[-1].by
+            numbers = {one.number for one in KNOWN.migrations_of(version)}
+            by = next((row.by for row in control.rows if row.number in numbers), self.name)
         try:
             await self._client.set_version(group, version, deadline=deadline, by=by)
         except Conflict as error:

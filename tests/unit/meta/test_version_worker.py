@@ -31,11 +31,13 @@ class Cluster:
         self.versions = {CONTROL_GROUP: 1, SHARD: 1, ELSEWHERE: 1}
         self.asked: list[tuple[GroupId, int]] = []
         self.failing: dict[GroupId, Exception] = {}
-        self.by = ""
+        self.by, self.finalizing, self.control_has = "", False, 1
         self.lowered_to = 0
         """What control says itself, where the copy here is behind."""
         me: Any = self
-        self.worker = VersionWorker(host=me, client=me, clock=ManualClock(), newest=newest)
+        self.worker = VersionWorker(
+            host=me, client=me, clock=ManualClock(), newest=newest, finalizing=lambda: self.finalizing
+        )
 
     def groups(self) -> tuple[GroupId, ...]:
         return tuple(self.versions)
@@ -47,7 +49,7 @@ class Cluster:
         return self.versions[group]
 
     async def read_group(self, group: GroupId, _query: GetLedger, *, deadline: float) -> Ledger:
-        row = LedgerRow(number=1, name="first", checksum="", by="ann", started_unix_ms=0)
+        row = LedgerRow(number=self.control_has, name="first", checksum="", by="ann", started_unix_ms=0)
         return Ledger(version=self.lowered_to or self.versions[group], index=LogIndex(1), rows=(row,))
 
     async def set_version(self, group: GroupId, version: int, *, deadline: float, by: str) -> None:
@@ -119,6 +121,15 @@ async def test_groups_follow_control_in_the_name_of_whoever_finalised() -> None:
     cluster.versions[CONTROL_GROUP] = AUTOMATIC + 1
     assert await cluster.worker.work() is Progress.BUSY
     assert (cluster.asked, cluster.by) == ([(SHARD, AUTOMATIC + 1)], "ann")
+
+
+async def test_groups_are_left_to_the_job_and_nobody_is_named_for_another_versions_migration() -> None:
+    cluster = _all_upgraded()
+    cluster.versions[CONTROL_GROUP], cluster.finalizing, cluster.control_has = AUTOMATIC + 1, True, 0
+    assert await cluster.worker.work() is Progress.IDLE
+    cluster.finalizing = False
+    assert await cluster.worker.work() is Progress.BUSY
+    assert cluster.by == VersionWorker.name
 
 
 async def test_group_stays_down_when_the_copy_of_control_has_not_heard_of_a_rollback() -> None:
