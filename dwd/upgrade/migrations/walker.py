@@ -22,6 +22,8 @@ ROWS_PER_SECOND = 30_000
 """The pass that verifies takes a fifth of this pace."""
 BATCH_ROWS = 250
 """A client's command waits for one batch at most. This many rows cost about as much as three small writes."""
+BATCH_ROWS_MAX = 1_000
+"""Where entries take long to commit, batches grow to keep the pace. Past this size the walk slows down instead."""
 BATCHES_PER_SECOND_MIN = 10
 
 Walked = Callable[[int], Awaitable[None]]
@@ -36,7 +38,10 @@ class Walker:
     ) -> None:
         self._meta, self._clock, self._known, self._job, self._by = meta, clock, known, job, by
         self._batch_rows = max(1, min(BATCH_ROWS, rows_per_second // BATCHES_PER_SECOND_MIN))
-        self._pace = TokenBucket(clock, rate=rows_per_second, burst=2 * self._batch_rows)
+        self._rows_per_second = rows_per_second
+        self._pace = TokenBucket(
+            clock, rate=rows_per_second, burst=min(2 * BATCH_ROWS_MAX, 2 * rows_per_second / BATCHES_PER_SECOND_MIN)
+        )
 
     async def take(self, group: GroupId, target: int, walked: Walked, *, version_only: bool = False) -> bool:
         """Returns whether there was anything to do. With `version_only` it leaves the walks of `target` for later."""
@@ -48,6 +53,7 @@ class Walker:
                 while seconds := self._pace.take(command.limit):
                     await self._job.wait(max(seconds, 0.001))
             await walked(0)
+            sent = self._clock.monotonic()
             try:
                 receipt = await self._meta.migrate(
                     group, command, active=ledger.version, deadline=self._soon(), fence=self._job.fence
@@ -56,7 +62,8 @@ class Walker:
                 if error.code not in {VERSION_ACTIVE, TOO_EARLY} and not stepper.narrows(command, error):
                     raise Conflict(error.code, f"in group {group}, {error.message}", hint=error.hint) from error
             else:
-                stepper.passed()
+                in_that_time = int(self._rows_per_second * (self._clock.monotonic() - sent))
+                stepper.passed(max(self._batch_rows, min(BATCH_ROWS_MAX, in_that_time)))
                 await walked(receipt.count)
                 if receipt.more:
                     continue

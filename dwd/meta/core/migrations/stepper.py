@@ -30,7 +30,9 @@ class Stepper:
             )
         return None
 
-    def passed(self) -> None:
+    def passed(self, batch_rows: int | None = None) -> None:
+        """The last command took effect. Batches grow back to their size, or to this new one."""
+        self._batch_rows = batch_rows or self._batch_rows
         self._limit = min(self._batch_rows, 2 * self._limit)
 
     def narrows(self, command: SetVersion | MigrationCommand, error: DwError) -> bool:

@@ -21,6 +21,7 @@ from dwd.meta.core.versions import NEWEST
 from dwd.upgrade.core.values import FINALIZE, Phase
 from dwd.upgrade.migrations.ports import HeldGroup, NodeVersions
 from dwd.upgrade.migrations.standing import State
+from dwd.upgrade.migrations.walker import BATCH_ROWS, BATCH_ROWS_MAX
 from tests.job_harness.harness import Scenario, survive
 from tests.migrations.populations import put
 from tests.migrations.samples import CAPITALS, FINAL, NEXT, POISON_BYTES, POISONED, binary
@@ -95,6 +96,14 @@ async def test_rows_are_walked_no_faster_than_the_pace_and_a_second_operator_is_
     assert (world.upgrade().phase, world.etags()) == (Phase.FINALIZING, {"e6", "E6"})
     assert (await ended(world)).state is JobState.DONE
     assert (world.upgrade().phase, world.upgrade().reason, world.etags()) == (Phase.FINALIZED, "", {"E6"})
+
+
+@virtually
+async def test_batches_grow_when_entries_commit_slowly() -> None:
+    world = started(CAPITALS)
+    await ended(world, rows_per_second="1000000")
+    limits = [one.command.limit for one in world.cluster.log if isinstance(one.command, MigrateRows)]
+    assert BATCH_ROWS == limits[0] < max(limits) <= BATCH_ROWS_MAX
 
 
 @pytest.mark.parametrize(
