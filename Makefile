@@ -160,7 +160,7 @@ campaign: $(READY) $(SECURITY_READY) ## the long ones: damaged disks, logs and d
 	$(PYTEST) -m campaign
 
 upgrade-campaign: $(READY) ## upgrades between real wheels under clients: killed nodes and runners, faulty releases, two operators
-	$(PYTEST) -m campaign tests/integration/test_upgrades.py tests/integration/test_upgrade_faults.py tests/integration/test_upgrade_hook.py
+	$(PYTEST) -m campaign tests/integration/test_upgrades.py tests/integration/test_upgrade_faults.py tests/integration/test_upgrade_hook.py tests/integration/test_upgrade_pages.py
 
 console: $(READY) ## every page of the console in Chromium, against a cluster with faults (PICTURES=folder keeps screenshots)
 	CONSOLE_PICTURES=$(PICTURES) $(PYTEST) -m campaign tests/console
