@@ -12,6 +12,7 @@ import apsw
 import pytest
 from obstore.exceptions import BaseError
 
+from dwd.base.units import format_duration
 from perf.federation import store_of
 from perf.upgrade import wheels
 from perf.upgrade.interruptions import absences, most_away
@@ -94,15 +95,15 @@ def test_next_release_migrates_online_and_has_no_way_back_once_finalized(tmp_pat
         lab.ask("upgrade", "finalize", "--yes")
         assert versions(lab) == {19}
         await_requests(traffic)
-        (shard,) = (lab.folder / "n2" / "data" / "groups").glob("*1/*.db")
+        data = lab.folder / "n2" / "data"
+        (shard,) = (data / "groups").glob("group-*0001/*/state.db")
         assert ask_database(shard, "SELECT count(*) FROM sizes")
         assert ask_database(shard, "SELECT (SELECT sum(size) FROM sizes) = (SELECT sum(size) FROM objects)")
         assert "no way back" in json.dumps(lab.ask("upgrade", "rollback", "--yes", code=BLOCKED))
         assert lab.activate("n2", THIS, check=False).returncode
         lab.act("stop", "n2")
         lab.act("start", "n2")
-        (index,) = (lab.folder / "n2" / "data" / "devices").rglob("index*.db")
-        assert ask_database(index, "PRAGMA user_version") == 3
+        assert ask_database(data / "devices" / "d0" / "index.sqlite", "PRAGMA user_version") == 3
     require_no_failure(traffic)
 
 
@@ -134,7 +135,7 @@ def test_canary_goes_back_by_itself_when_its_release_has_a_fault(tmp_path: Path,
 def test_canary_goes_back_by_itself_when_it_crashes_late_in_its_soak(tmp_path: Path) -> None:
     with serving(tmp_path, THIS, CRASHING) as (lab, traffic):
         lab.ask("upgrade", "start", CRASHING, "--canary", "n2", "--soak", f"{SOAK_SECONDS}s", *QUICKLY, "--no-wait")
-        last = {f"n2 is watched for another {seconds} s" for seconds in range(SOAK_SECONDS // 4)}
+        last = {f"n2 is watched for another {format_duration(seconds)}" for seconds in range(SOAK_SECONDS // 4)}
         await_upgrade(lab, "the soak is nearly over", lambda found: found["job"]["blocker"] in last)
         with suppress(BaseError):
             store_of({**lab.document["s3"], "endpoint": lab.document["s3"]["endpoints"][1]}, BUCKET).get(wheels.POISON)
