@@ -1,0 +1,122 @@
+"""Real regions of real wheels are upgraded one after the other, and work together meanwhile."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.request import urlopen
+
+import pytest
+
+from dwctl.dev.cluster import status_of
+from perf.upgrade.lab import Lab, outcome, stock
+from perf.upgrade.wheels import NEXT, TAGGED, THIS
+from tests.integration.balancer import Writers, balancing
+from tests.integration.clients import content
+from tests.integration.federation import Federation, federation
+from tests.integration.harness import until
+from tests.integration.upgrading import await_release, eventually, require_tag, versions
+
+pytestmark = pytest.mark.campaign
+
+ALONE = ("--waive", "backups", "--waive", "quorum", "--waive", "survival", "--waive", "error-budget")
+"""A region of one node is away while that restarts."""
+QUICKLY = (*ALONE, "--soak", "0s", "--drain", "0s", "--yes")
+
+
+@contextmanager
+def two_regions(root: Path, release: str, later: str) -> Iterator[tuple[Federation, Lab, Lab]]:
+    slots = stock(release, later)
+    with federation(root, options=("--slots", str(slots), "--release", release)) as world:
+        world.bucket("shop")
+        yield world, Lab(root / "eu", slots), Lab(root / "us", slots)
+
+
+def weight(region: Lab) -> int:
+    with urlopen(f"http://{region.document['nodes'][0]['admin']}/health/weight", timeout=30) as answer:
+        return int(json.load(answer)["percent"])
+
+
+def await_status(region: Lab, what: str, holds: Callable[[Any], bool]) -> None:
+    def look() -> bool:
+        code, found = outcome(region.dwctl("upgrade", "regions", "status"))
+        assert code == 0, found
+        if found["job"]["state"] == "failed":
+            pytest.fail(found["job"]["error"])
+        assert holds(found), found
+        return True
+
+    eventually(what, look)
+
+
+def await_gate(region: Lab, percent: int) -> None:
+    await_status(region, f"{percent} % is awaited", lambda found: percent in [leg["awaits"] for leg in found["legs"]])
+
+
+def exchange(world: Federation, key: str) -> None:
+    """Each region writes, and deletes, what the other must see."""
+    for here, there in (("eu", "us"), ("us", "eu")):
+        name, body = f"{key}/{here}", content(key, 300_000)
+        world.s3[here].put_object(Bucket="shop", Key=name, Body=body)
+        world.arrives(there, "shop", name, body)
+        world.s3[there].delete_object(Bucket="shop", Key=name)
+        world.arrives(here, "shop", name, None)
+
+
+def test_clients_follow_the_weights_and_never_fail_when_both_regions_are_upgraded(tmp_path: Path) -> None:
+    with (
+        two_regions(tmp_path / "world", THIS, NEXT) as (world, eu, us),
+        balancing(tmp_path, "regions", {"eu": eu.document["nodes"][0], "us": us.document["nodes"][0]}) as balancer,
+    ):
+        start = ("upgrade", "regions", "start", NEXT, "--hold", "4s", "--approve-at", "5,50", *QUICKLY, "--no-wait")
+        assert "upgrade.not_allowed" in world.dwctl("eu", *start).err
+        us.ask("upgrade", "regions", "allow", NEXT)
+        with Writers(eu.document["s3"], balancer.url, "shop") as writers:
+            writers.await_more(10)
+            eu.ask(*start)
+            for name, region in (("us", us), ("eu", eu)):
+                await_release(region, NEXT)
+                await_gate(eu, 5)
+                sent = balancer.server(name)["stot"]
+                writers.await_more(20)
+                assert (balancer.server(name)["stot"], balancer.server(name)["weight"]) == (sent, "0")
+                assert status_of(region.document["nodes"][0]["admin"], "/health/region") == 503
+                eu.ask("upgrade", "regions", "approve", name, "5")
+                await_gate(eu, 50)
+                balancer.await_weight(name, 25)
+                if name == "us":
+                    us.ask("upgrade", "finalize", "--yes")
+                    assert min(versions(us)) > max(versions(eu))
+                    exchange(world, "mixed")
+                eu.ask("upgrade", "regions", "approve", name, "50")
+            await_status(eu, "the job is done", lambda found: found["job"]["state"] == "done")
+        assert (writers.failed, weight(eu), weight(us)) == ([], 100, 100)
+        for key, size in writers.written.items():
+            for name in world.s3:
+                world.arrives(name, "shop", key, content(key, size))
+
+
+def test_region_leaves_the_tagged_release_while_the_other_is_down_and_they_meet_again(tmp_path: Path) -> None:
+    require_tag()
+    with two_regions(tmp_path / "world", TAGGED, THIS) as (world, eu, us):
+        eu.activate("n1", THIS)
+        await_release(eu, THIS)
+        start = ("upgrade", "regions", "start", THIS, *QUICKLY)
+        until("us is found too old", lambda: "upgrade.region_too_old" in world.dwctl("eu", *start).err)
+
+        world.dev("kill", "us")
+        assert "upgrade.region_unreachable" in world.dwctl("eu", *start).err
+        alone = (*start, "--region", "eu")
+        until("eu has no stand-in", lambda: "upgrade.no_stand_in" in world.dwctl("eu", *alone, "--dry-run").err)
+        eu.ask(*alone, "--force")
+        eu.ask("upgrade", "finalize", "--yes")
+        world.s3["eu"].put_object(Bucket="shop", Key="meanwhile", Body=b"new")
+
+        world.dev("start", "us")
+        world.arrives("us", "shop", "meanwhile", b"new")
+        assert (set(us.releases().values()), weight(eu)) == ({TAGGED}, 100)
+        assert min(versions(eu)) > max(versions(us))
+        exchange(world, "mixed")
