@@ -199,6 +199,8 @@ class MigrationEngine:
         """
         topology = await self._topology()
         for row, told in (await self._told(topology)).items():
+            if isinstance(told, VersionRefused):
+                return f"{row.name} has changed its release too early; switch it to that of the other nodes"
             if isinstance(told, DwError):
                 return f"{row.name} does not answer, and has to go back as well"
             if later := [one.group for one in told.groups if one.version > version]:
@@ -208,7 +210,7 @@ class MigrationEngine:
             if group not in marks:
                 with suppress(WrongShard):  # its replicas then have no mark, and the next round has its children
                     marks[group] = (await self._ask(group)).index
-        for row in topology.nodes:
+        for row in 2 * topology.nodes:  # in the first round a new replica may be fed from a log that is not cut yet
             try:
                 await self._nodes.cut_logs(row.node, marks)
             except DwError as error:

@@ -194,6 +194,30 @@ async def test_way_back_waits_for_a_node_that_is_down_or_behind(answer: Any) -> 
     assert (await world.cluster.over(job)).state is JobState.DONE
 
 
+@virtually
+async def test_way_back_cuts_the_log_of_a_replica_that_came_while_others_cut(monkeypatch: pytest.MonkeyPatch) -> None:
+    world, uncut = started(objects=0), {1, 2, 3}
+
+    async def cut_logs(node: NodeId, _marks: object) -> None:
+        if node == 3 and node in uncut:
+            uncut.add(1)  # n1 has just been given a replica, from the whole log of n3
+        uncut.discard(node)
+
+    await ended(world)
+    monkeypatch.setattr(world, "cut_logs", cut_logs)
+    assert ((await ended(world, BACK)).state, uncut) == (JobState.DONE, set())
+
+
+@virtually
+async def test_way_back_says_what_to_do_when_a_node_has_gone_back_too_early() -> None:
+    world = started(objects=0)
+    await ended(world)
+    world.answers[3] = VersionRefused("rpc.unknown", "no")
+    job = await begun(world, BACK)
+    await asyncio.sleep(5)
+    assert "n3 has changed its release too early" in world.cluster.job(job).blocker
+
+
 @pytest.mark.campaign
 def test_finalising_survives_its_runner_at_every_step() -> None:
     world = World(binary(CAPITALS))
