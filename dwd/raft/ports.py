@@ -89,6 +89,10 @@ class StateMachine(Protocol):
         """The active version of the group's commands, 0 without a state. Any thread."""
         ...
 
+    def is_walking(self) -> bool:
+        """Whether entries keep coming that each go over many rows, as in a migration. Any thread."""
+        ...
+
     def quarantined(self) -> str | None:
         """Why, if it is. Any thread."""
         ...

@@ -132,6 +132,9 @@ class DictMachine:
     def version(self) -> int:
         return 1
 
+    def is_walking(self) -> bool:
+        return False
+
     def quarantined(self) -> str | None:
         return self.disk.quarantine
 

@@ -18,10 +18,11 @@ from time import thread_time
 import apsw
 
 from dwd.base.errors import Busy, Corrupt, InvariantViolation, NoSpace, NotFound, StorageFailed
-from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ClusterId, GroupId, LogIndex, group_kind
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ClusterId, GroupId, LogIndex, group_kind, stamp_ms
 from dwd.meta.codec import decode_envelope
 from dwd.meta.core.apply import ControlCommands, Engine, ShardCommands, TrailCommands
 from dwd.meta.core.control.state import Part
+from dwd.meta.core.migrations.commands import MigrateRows
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.tx import At
 from dwd.meta.core.versions import KNOWN, Versions
@@ -40,6 +41,8 @@ from dwd.runtime.files import Files
 
 SETTLED_ENTRIES = 32
 """Commands whose changed rows are held in memory before they are hashed."""
+WALKING_MS = 1_000
+"""For so long after a batch of a migration the next one is expected, by the clock of the log."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -98,6 +101,7 @@ class SqliteMachine:
         self._meter = meter if group_kind(group) == "shard" else None
         self._batch: list[object] = []
         """The commands of the batch that is being applied, for the meter."""
+        self._walking_until_ms = 0
         self._generations = Generations(directory, files)
         self.mirrors = Mirrors(directory, files, vfs, lambda: self._connection)
         self._damaged: Corrupt | None = None
@@ -128,6 +132,9 @@ class SqliteMachine:
 
     def version(self) -> int:
         return self._version
+
+    def is_walking(self) -> bool:
+        return stamp_ms(self._position.stamp) < self._walking_until_ms
 
     def apply(self, entries: Sequence[Entry]) -> Sequence[object]:
         self._require_sound()
@@ -325,6 +332,8 @@ class SqliteMachine:
         except Corrupt as error:
             raise InvariantViolation("a committed command cannot be read", index=entry.index) from error
         self._batch.append(envelope.command)
+        if type(envelope.command) is MigrateRows:
+            self._walking_until_ms = stamp_ms(entry.stamp) + WALKING_MS
         return self._open.engine.apply(
             envelope, At(index=entry.index, stamp=entry.stamp, configuration=self._at.configuration)
         )

@@ -389,6 +389,17 @@ class TestApplier:
             applier.add([entry(3, 1, b"a=1")], soon=False)
             await until(lambda: applied == [1, 3], "both in one batch")
 
+    async def test_nothing_gathers_when_the_machine_walks(self) -> None:
+        clock, applied = ManualClock(), list[int]()
+        async with _applying(clock, applied) as applier:
+            with patch.object(DictMachine, "is_walking", return_value=True):
+                applier.add([entry(1, 1, b"a=1")], soon=False)
+                await until(lambda: applied == [1], "the first")
+                applier.add([entry(2, 1, b"a=1")], soon=False)
+                applier.add([entry(3, 1, b"a=1")], soon=False)
+                await until(lambda: applied[-1] == 3, "the others")
+        assert applied == [1, 2, 3]
+
     async def test_a_gathering_batch_is_applied_when_somebody_waits_for_it(self) -> None:
         clock, applied = ManualClock(), list[int]()
         async with _applying(clock, applied) as applier:
