@@ -23,10 +23,12 @@ def ascend(tx: Tx, migrations: Sequence[Migration], version: int, *, by: str, at
     """`migrations` are all that the binary knows. Raises Conflict UNFINISHED, FAILED, UNVERIFIED."""
     if waiting := walking.due(migrations, ledger.rows(tx), backward=False):
         raise walking.unfinished(waiting[0])
+    follows_a_walk = False  # which may yet fill a table that is empty now
     with tx.tentatively():
         for migration in _of(tx, migrations, version):
             _forward(tx, migration)
-            walks = migration.walk is not None and ledger.has_rows(tx, migration.walk.table)
+            walks = migration.walk is not None and (follows_a_walk or ledger.has_rows(tx, migration.walk.table))
+            follows_a_walk |= walks
             row = LedgerRow(
                 number=migration.number,
                 name=migration.name,
