@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -17,16 +18,19 @@ from dwd.base.migrations import CHECKSUM_CHANGED, Scope
 from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.migrations import commands
 from dwd.meta.core.migrations.commands import LowerVersion, MigrateRows, SetVersion
+from dwd.meta.core.migrations.migration import Migration, Walk
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
 from dwd.meta.core.versions import NEWEST, Versions
 from dwd.meta.store.databases import Databases, folder_of
+from dwd.meta.store.machine import WALKING_MS
+from dwd.meta.store.meter import Meter
 from dwd.meta.store.rehearsal import rehearse
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from tests.migrations.populations import put
-from tests.migrations.samples import CAPITALS, FINAL, NEXT, POISON_BYTES, POISONED, SIZES, binary
+from tests.migrations.samples import CAPITALS, FINAL, NEXT, OBJECT_KEY, POISON_BYTES, POISONED, SIZES, binary
 from tests.migrations.subject import Subject
 from tests.twins.meta_group import CLUSTER, SHARD
 
@@ -63,6 +67,42 @@ def test_failing_row_is_named_and_the_walk_goes_on_once_it_is_gone(shard: Subjec
         group.send(DeleteObject(bucket="b", key="k41", bucket_epoch=1))
         group.take_to(NEXT)
         assert group.sql("SELECT count(*) FROM lucky") == [(OBJECTS - 1,)]
+
+
+def test_walk_is_not_skipped_when_an_earlier_walk_fills_its_table(shard: Subject, tmp_path: Path) -> None:
+    walk = Walk(table="sizes", key=OBJECT_KEY, change="UPDATE sizes SET size = -1 WHERE {rows}", done="size = -1")
+    second = Migration(number=906, name="second", version=NEXT, scopes=(Scope.SHARD,), walk=walk, irreversible="lost")
+    with shard.killed(tmp_path / "g", binary(SIZES, second)) as group:
+        group.take_to(NEXT)
+        assert group.sql("SELECT size, count(*) FROM sizes GROUP BY size") == [(-1, OBJECTS)]
+
+
+def test_replica_says_that_it_walks_until_a_while_after_the_last_batch(shard: Subject, tmp_path: Path) -> None:
+    with shard.killed(tmp_path / "g") as group:
+        group.climb(NEXT)
+        assert not group.machine.is_walking()
+        group.send(MigrateRows(number=SIZES.number, limit=5))
+        group.send(put("between"))
+        assert group.machine.is_walking()
+        group.now_ms += WALKING_MS
+        group.send(put("later"))
+        assert not group.machine.is_walking()
+
+
+def test_time_of_a_walk_is_no_reason_to_split_a_shard() -> None:
+    meter = Meter()
+    meter.applied(SHARD, [MigrateRows(number=SIZES.number, limit=5)], 20, 0.5)
+    meter.applied(SHARD, [put("k")], 20, 0.25)
+    assert meter.take()[SHARD].writes.seconds == 0.25
+
+
+def test_rehearsal_rests_between_its_batches(shard: Subject, tmp_path: Path) -> None:
+    shard.machine.copy_snapshot(tmp_path / "copy")
+    stop = threading.Event()
+    with patch.object(stop, "wait") as rest:
+        done = rehearse(tmp_path / "copy", BOTH, NEXT, clock=SystemClock(), stop=stop)
+    assert (done.rows, rest.call_count) == (2 * OBJECTS, 5)
+    assert all(call.args[0] > 0 for call in rest.call_args_list)
 
 
 def test_batch_is_taken_back_whole_when_its_last_row_fails(shard: Subject, tmp_path: Path) -> None:

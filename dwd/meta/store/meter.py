@@ -1,6 +1,7 @@
 """Counts what clients ask of the shards in this process, where it is answered and where it is applied.
 
 Scans of background work are not counted. Commands without a key add bytes and processor time, but no operation.
+The time of a migration is not counted either: it passes, and would get every shard split that it goes over.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, get_args
 
 from dwd.base.ids import GroupId
+from dwd.meta.core.migrations.commands import MigrateRows
 from dwd.meta.core.shard.commands import KeyedCommand
 from dwd.meta.core.shard.queries import KeyedQuery, ListObjects, ListVersions
 from dwd.meta.core.shard.upload_queries import ListUploads
@@ -48,7 +50,8 @@ class Meter:
         with self._lock:
             writes = self._traffic[group].writes
             writes.bytes += log_bytes
-            writes.seconds += seconds
+            if MigrateRows not in map(type, commands):
+                writes.seconds += seconds
             for command in commands:
                 if type(command) in _KEYED:
                     self._note(writes, command)

@@ -20,8 +20,11 @@ from dwd.meta.core.tx import At
 from dwd.meta.core.versions import Versions
 from dwd.meta.store import database
 from dwd.meta.store.database import SqliteTx, translated
+from dwd.runtime.pacing import Pacer
 
 BATCH_ROWS = 500
+PACE = 1.0
+"""It rests for as long as it works, since the node serves clients meanwhile."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,6 +32,7 @@ class Rehearsed:
     rows: int = 0
     """How many rows were walked."""
     seconds: float = 0.0
+    """How long the work took, without the rests."""
     fault: str = ""
     """Why the migrations would fail. It is empty where they ran to their end."""
 
@@ -41,22 +45,26 @@ def rehearse(copy: Path, known: Versions, target: int, *, clock: Clock, stop: th
         connection.set_progress_handler(stop.is_set, 100_000)
         tx, position = SqliteTx(connection), database.read_position(connection)
         at, stepper = At(index=position.index, stamp=position.stamp), Stepper(known, target, batch_rows=BATCH_ROWS)
-        rows, began = 0, clock.monotonic()
+        rows, seconds, pacer = 0, 0.0, Pacer(PACE)
         try:
             if ledger.scope_of(tx) is Scope.SHARD and bounds.trimming_to(tx):
                 tx.run("DELETE FROM trimming")  # walks wait for the trim, which nobody does here
             while not stop.is_set() and (command := stepper.next(found := ledger.read(tx))):
+                began = clock.monotonic()
                 try:
                     rows += versioning.apply(tx, known, found.version, command, at)[0].count
                     stepper.passed()
                 except Conflict as error:
                     if not stepper.narrows(command, error):
-                        return Rehearsed(rows=rows, seconds=clock.monotonic() - began, fault=_explained(error))
+                        return Rehearsed(rows=rows, seconds=seconds, fault=_explained(error))
+                worked = clock.monotonic() - began
+                seconds += worked
+                stop.wait(pacer.pause_after(worked))
         except apsw.InterruptError:
             stop.set()
         if stop.is_set():
             raise Unavailable("migration.rehearsal_stopped", "nobody waits for the rehearsal any more")
-        return Rehearsed(rows=rows, seconds=clock.monotonic() - began)
+        return Rehearsed(rows=rows, seconds=seconds)
 
 
 def _explained(error: Conflict) -> str:
