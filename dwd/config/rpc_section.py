@@ -21,5 +21,5 @@ class Rpc(Section):
         ge=0,
         le=65_535,
         description="The port of those sockets, on the host of listen.grpc. 0 takes a free one; behind a firewall "
-        "name one, usually 7402. Nodes that cannot reach it use gRPC.",
+        "name one, usually 7403. Nodes that cannot reach it use gRPC.",
     )
