@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 from dwd.base.errors import InvalidArgument
 from dwd.validation.fields import Refusal, refused
@@ -29,10 +30,10 @@ class Fault:
         return f"{place}{self.message}" + (f" ({self.hint})" if self.hint else "")
 
 
-def refuse(source: str, faults: Sequence[Fault]) -> InvalidArgument:
+def refuse(source: Path | str | None, faults: Sequence[Fault]) -> InvalidArgument:
     """One error that lists all `faults` of `source`, a line each. Its fields are those of the first."""
     count = "one fault" if len(faults) == 1 else f"{len(faults)} faults"
-    lines = [f"{source} has {count}:", *(f"  {fault}" for fault in faults)]
+    lines = [f"{source or 'the environment'} has {count}:", *(f"  {fault}" for fault in faults)]
     refusal = Refusal(code="config.invalid", message="\n".join(lines), hint="`dwd config` explains every key")
     first = faults[0]
     return refused(first.path.partition(" ")[0] or "settings", first.rule, first.allowed, refusal, faults=len(faults))

@@ -48,7 +48,16 @@ def load_with_former_names(
     path: Path | None, env: Mapping[str, str], *, however_old: bool = False
 ) -> tuple[Settings, list[FormerName]]:
     """Does what `load` does, and also returns what was set under a former name. Migrating takes them `however_old`."""
-    source = str(path) if path is not None else "the environment"
+    settings, former, faults = load_with_faults(path, env, however_old=however_old)
+    if faults:
+        raise refuse(path, faults)
+    return settings, former
+
+
+def load_with_faults(
+    path: Path | None, env: Mapping[str, str], *, however_old: bool = False
+) -> tuple[Settings, list[FormerName], list[Fault]]:
+    """Returns the faults instead of raising them. The settings are of no use where there is one."""
     tree, faults = ({}, []) if path is None else _parse(path)
     variables = dict(env)
     former = [*modernize_file(tree), *modernize_variables(variables, ENV_PREFIX)]
@@ -62,9 +71,7 @@ def load_with_former_names(
     for fault, about in relations(settings):
         if not wrong.intersection(about):
             faults.append(_from(fault, origins))
-    if faults:
-        raise refuse(source, faults)
-    return settings, former
+    return settings, former, faults
 
 
 def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
@@ -82,7 +89,7 @@ def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
     }
     settings, refused = _validate(tree, origins)
     if faults or refused:
-        raise refuse(str(path or "the environment"), [*faults, *refused])
+        raise refuse(path, [*faults, *refused])
     return settings
 
 

@@ -242,14 +242,17 @@ def operator_issue(
 def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     """Say everything that is wrong with the settings and with what they point at; exit 2 if anything is."""
     from dwd.config.descriptors import described, shares
-    from dwd.config.load import load_with_former_names
+    from dwd.config.faults import refuse
+    from dwd.config.load import load_with_faults
     from dwd.node.check import faults_of
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
 
-    settings, former = load_with_former_names(config, os.environ)
-    faults = faults_of(settings, OsFiles(), clock=SystemClock())
-    warnings = [name.fault for name in former]
+    settings, former, refused = load_with_faults(config, os.environ)
+    if refused and not as_json:
+        raise refuse(config, refused)
+    faults = refused or faults_of(settings, OsFiles(), clock=SystemClock())
+    warnings = [name.fault for name in former if name.fault not in faults]
     if as_json:
         say(json.dumps({"faults": [one.told for one in faults], "warnings": [one.told for one in warnings]}))
     else:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import socket
 from collections.abc import Iterator
@@ -9,11 +10,13 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
 from dwd.base.ids import ClusterId, NodeId
 from dwd.config.load import load
 from dwd.config.settings import Settings
 from dwd.node.check import faults_of
+from dwd.node.cli import app
 from dwd.node.paths import Paths, claim_data, paths_of
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
@@ -106,3 +109,12 @@ def test_ports_of_a_process_are_those_it_listens_at() -> None:
     with listening() as port:
         assert port in (listening_ports(os.getpid()) or ())
     assert port not in (listening_ports(os.getpid()) or ())
+
+
+@pytest.mark.parametrize(("text", "path"), [("[raft]\ntick = 5\n", "raft.tick"), ("[raft\n", "")])
+def test_faults_of_the_file_itself_are_json_too(tmp_path: Path, text: str, path: str) -> None:
+    config = tmp_path / "dwd.toml"
+    config.write_text(text)
+    ran = CliRunner().invoke(app, ["check-config", "--config", str(config), "--json"], catch_exceptions=False)
+    assert ran.exit_code == 2
+    assert [fault["path"] for fault in json.loads(ran.stdout)["faults"]] == [path]
