@@ -27,7 +27,7 @@ from dwd.upgrade.book import require_closed
 from dwd.upgrade.core.arguments import bad_arguments, order_of
 from dwd.upgrade.core.preflight import Check, require_clear
 from dwd.upgrade.core.sight import Sight
-from dwd.upgrade.core.values import ROLL, Finding, OnFailure, Order, Phase, Upgrade
+from dwd.upgrade.core.values import ROLL, Finding, Method, OnFailure, Order, Phase, Upgrade
 from dwd.upgrade.core.waves import choose_canary, forecast
 from dwd.upgrade.course import Course, Trouble
 from dwd.upgrade.parts import UpgradeParts
@@ -197,11 +197,12 @@ def _lines(upgrade: Upgrade, nodes: int) -> tuple[str, ...]:
         ending = (
             f"the upgrade is finalised by itself {format_duration(order.auto_finalize_seconds)} after the last node"
         )
+    following = "one by one" if order.method is Method.KUBERNETES else "zone by zone"
     soak = f"is watched for {format_duration(order.soak_seconds)}, and goes back if it fails"
     return (
         f"{counted(nodes, 'node')} from {upgrade.source} to {order.target}, by {order.method}",
         upgrade.soaked or f"the canary {upgrade.canary} {soak}",
-        f"the others follow zone by zone; a node that fails, or an SLO that burns, {failing}",
+        f"the others follow {following}; a node that fails, or an SLO that burns, {failing}",
         ending,
     )
 
