@@ -89,10 +89,11 @@ class Lab:
         self.ask("dev", verb, name, "--dir", str(self.folder))
 
     def kill_and_start(self, name: str) -> None:
-        """Kills a node at once. Starting dwctl for that would take longer than some stages of an upgrade do."""
-        processes.signal_node(DevFolder(root=self.folder), name, signal.SIGKILL)
-        processes.wait_gone(DevFolder(root=self.folder), [name], processes.STOP_SECONDS)
-        self.act("start", name)
+        """Kills a node at once, and does not wait until it serves. dwctl starts more slowly than some stages pass."""
+        folder = DevFolder(root=self.folder)
+        processes.signal_node(folder, name, signal.SIGKILL)
+        processes.wait_gone(folder, [name], processes.STOP_SECONDS)
+        processes.start(folder, name)
 
     def activate(self, name: str, release: str, *options: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         return dwd("slot", "activate", release, "-c", self.config(name), "--slots", self.slots, *options, check=check)
