@@ -50,6 +50,12 @@ def roll_back(lab: Lab, release: str) -> None:
     lab.await_whole()
 
 
+def restart(lab: Lab, name: str) -> None:
+    """A stop marks the node's data with the active version, and a start runs its offline migrations."""
+    lab.act("stop", name)
+    lab.act("start", name)
+
+
 def ask_database(path: Path, statement: str) -> int:
     with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as database:
         return int(database.execute(statement).get)
@@ -75,11 +81,10 @@ def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_
     with serving(tmp_path, TAGGED, THIS) as (lab, traffic):
         upgrade_from_tag(lab)
         lab.ask("upgrade", "finalize", "--yes")
-        lab.act("stop", "n2")
+        restart(lab, "n2")
         refused = lab.activate("n2", TAGGED, check=False)
         assert refused.returncode
         assert "finalised" in refused.stderr
-        lab.act("start", "n2")
         lab.await_whole()
         roll_back(lab, TAGGED)
         assert versions(lab) == {17}
@@ -100,9 +105,8 @@ def test_next_release_migrates_online_and_has_no_way_back_once_finalized(tmp_pat
         assert ask_database(shard, "SELECT count(*) FROM sizes")
         assert ask_database(shard, "SELECT (SELECT sum(size) FROM sizes) = (SELECT sum(size) FROM objects)")
         assert "no way back" in json.dumps(lab.ask("upgrade", "rollback", "--yes", code=BLOCKED))
+        restart(lab, "n2")
         assert lab.activate("n2", THIS, check=False).returncode
-        lab.act("stop", "n2")
-        lab.act("start", "n2")
         assert ask_database(data / "devices" / "d0" / "index.sqlite", "PRAGMA user_version") == 3
     require_no_failure(traffic)
 
