@@ -24,6 +24,8 @@ BATCH_ROWS = 250
 """A client's command waits for one batch at most. This many rows cost about as much as three small writes."""
 BATCH_ROWS_MAX = 1_000
 """Where entries take long to commit, batches grow to keep the pace. Past this size the walk slows down instead."""
+OVERLOADED_SECONDS = 0.2
+"""An entry that takes longer has met an overloaded node. Clients come first then, so batches are small again."""
 BATCHES_PER_SECOND_MIN = 10
 
 Walked = Callable[[int], Awaitable[None]]
@@ -62,13 +64,18 @@ class Walker:
                 if error.code not in {VERSION_ACTIVE, TOO_EARLY} and not stepper.narrows(command, error):
                     raise Conflict(error.code, f"in group {group}, {error.message}", hint=error.hint) from error
             else:
-                in_that_time = int(self._rows_per_second * (self._clock.monotonic() - sent))
-                stepper.passed(max(self._batch_rows, min(BATCH_ROWS_MAX, in_that_time)))
+                stepper.passed(self._rows_after(self._clock.monotonic() - sent))
                 await walked(receipt.count)
                 if receipt.more:
                     continue
             ledger = await self._ledger(group)
         return moved
+
+    def _rows_after(self, seconds: float) -> int:
+        """Returns the size of batches, after an entry that took so long."""
+        if seconds > OVERLOADED_SECONDS:
+            return self._batch_rows
+        return max(self._batch_rows, min(BATCH_ROWS_MAX, int(self._rows_per_second * seconds)))
 
     async def _ledger(self, group: GroupId) -> Ledger:
         return await self._meta.read_group(group, GetLedger(), deadline=self._soon())

@@ -21,11 +21,11 @@ from dwd.meta.core.versions import NEWEST
 from dwd.upgrade.core.values import FINALIZE, Phase
 from dwd.upgrade.migrations.ports import HeldGroup, NodeVersions
 from dwd.upgrade.migrations.standing import State
-from dwd.upgrade.migrations.walker import BATCH_ROWS, BATCH_ROWS_MAX
+from dwd.upgrade.migrations.walker import BATCH_ROWS, BATCH_ROWS_MAX, OVERLOADED_SECONDS
 from tests.job_harness.harness import Scenario, survive
 from tests.migrations.populations import put
 from tests.migrations.samples import CAPITALS, FINAL, NEXT, POISON_BYTES, POISONED, binary
-from tests.twins.job_cluster import JobCluster
+from tests.twins.job_cluster import JobCluster, JobNode
 from tests.unit.sharding.test_move import virtually
 from tests.unit.upgrade.migrations.world import BACK, World
 
@@ -104,6 +104,19 @@ async def test_batches_grow_when_entries_commit_slowly() -> None:
     await ended(world, rows_per_second="1000000")
     limits = [one.command.limit for one in world.cluster.log if isinstance(one.command, MigrateRows)]
     assert BATCH_ROWS == limits[0] < max(limits) <= BATCH_ROWS_MAX
+
+
+@virtually
+async def test_batches_stay_small_when_a_node_is_overloaded(monkeypatch: pytest.MonkeyPatch) -> None:
+    world, shard = started(CAPITALS), JobNode.shard
+
+    async def slowly(*arguments: Any, **options: Any) -> Any:
+        await asyncio.sleep(OVERLOADED_SECONDS)
+        return await shard(*arguments, **options)
+
+    monkeypatch.setattr(JobNode, "shard", slowly)
+    await ended(world)
+    assert {one.command.limit for one in world.cluster.log if isinstance(one.command, MigrateRows)} == {BATCH_ROWS}
 
 
 @pytest.mark.parametrize(
