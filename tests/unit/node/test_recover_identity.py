@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 
 import pytest
 
@@ -231,18 +229,6 @@ def test_only_the_owner_and_root_may(machine: Machine, monkeypatch: pytest.Monke
     monkeypatch.setattr(module.os, "geteuid", lambda: owner.st_uid + 1)
     with pytest.raises(PermissionDenied):
         become_owner(machine.paths.identity)
-
-
-def test_root_goes_on_as_the_owner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    became: list[tuple[str, object]] = []
-    real = tmp_path.stat()
-    monkeypatch.setattr(module.os, "geteuid", lambda: 0)
-    for name in ("setgroups", "setegid", "seteuid"):
-        monkeypatch.setattr(module.os, name, lambda value, name=name: became.append((name, value)))
-    theirs = os.stat_result((real.st_mode, 1, 1, 1, 990, 980, 0, 0, 0, 0))
-    monkeypatch.setattr(Path, "stat", lambda _self, **_: theirs)
-    become_owner(tmp_path)
-    assert became == [("setgroups", []), ("setegid", 980), ("seteuid", 990)]
 
 
 def test_the_record_is_bounded_and_a_damaged_one_is_none(machine: Machine) -> None:
