@@ -11,7 +11,7 @@ import structlog
 
 from dwd.base.errors import DwError, NotFound, VersionRefused
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.releases import PREVIOUS_SERIES, require_in_window
+from dwd.base.releases import PREVIOUS_SERIES, SERIES, require_in_window, series_at
 from dwd.meta.client import MetaClient
 from dwd.meta.local import Consensus
 from dwd.node.data_marker import read_marker, write_marker
@@ -20,6 +20,7 @@ from dwd.node.metadata import Metadata
 from dwd.node.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.worker import Progress
+from dwd.security.identity import mark_finalized
 
 _OUTRUN = "meta.version_newer"
 _log = structlog.get_logger("dwd.node")
@@ -45,8 +46,8 @@ class WindowWorker:
         self._files = files
         self._path = paths.owner
         self._on_outside = on_outside
-        self._marker = read_marker(files, self._path)
-        self._marked = self._marker.version
+        self._identity = paths.identity
+        self._marked = 0
         self._writing = threading.Lock()  # a write that was cancelled may still run when the node stops
 
     async def work(self) -> Progress:
@@ -59,7 +60,7 @@ class WindowWorker:
         return Progress.IDLE
 
     async def mark(self) -> None:
-        """Writes down the highest active version of the groups here. Raises StorageFailed."""
+        """Writes down the highest active version of the groups here. Raises StorageFailed, Corrupt."""
         version = max(map(self._meta.version, filter(self._host.serves, self._host.groups())), default=0)
         # A new replica climbs through all earlier versions, which says nothing about its cluster.
         if version != self._marked and version >= PREVIOUS_SERIES.version:
@@ -67,7 +68,10 @@ class WindowWorker:
 
     def _write(self, version: int) -> None:
         with self._writing:
-            write_marker(self._files, self._path, cluster=self._marker.cluster, node=self._marker.node, version=version)
+            if (found := read_marker(self._files, self._path)).version != version:
+                write_marker(self._files, self._path, cluster=found.cluster, node=found.node, version=version)
+            # The identity outlives a data directory that was emptied.
+            mark_finalized(self._identity, series_at(version).name if version > SERIES[0].version else "")
             self._marked = version
 
     def _require_inside(self) -> None:

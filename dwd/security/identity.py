@@ -7,6 +7,8 @@
 
 Invariants: `load` answers only with an identity that can be used: complete, private, of the expected cluster, key
 and certificate belonging together, certificate naming this node, signed by an authority, valid now.
+Hazard: dwd 1.0 knows no window, but it refuses any other format than 1 and prints that. So in a cluster that is too new
+for it the format reads "2 (finalised at dwd 1.1)". The files are the same, and a supervisor reads them at any series.
 """
 
 from __future__ import annotations
@@ -48,6 +50,7 @@ RECOVER = (
 )
 RESTORE = "restore the identity directory from a backup, or empty it and join the cluster as a new node"
 
+_FINALIZED = "2 (finalised at dwd "
 _CERTIFICATE_MARK = b"-----BEGIN CERTIFICATE-----"
 
 
@@ -104,6 +107,17 @@ def trust(directory: Path, identity: Identity, authorities: Iterable[bytes]) -> 
     _check(directory, trusting, None)
     write_private(directory / AUTHORITY_FILE, bundle, mode=0o644)
     return trusting
+
+
+def mark_finalized(directory: Path, series: str) -> None:
+    """Keeps dwd 1.0 from using the identity. An empty `series` undoes that. Raises Corrupt, StorageFailed."""
+    path, form = directory / IDENTITY_FILE, f"{_FINALIZED}{series})" if series else FORMAT
+    try:
+        description = dict(json.loads(_read(path, secret=False)))
+    except (ValueError, TypeError) as error:
+        raise Corrupt("identity.damaged", f"{path} is damaged", hint=RESTORE) from error
+    if description.get("format") != form:
+        write_private(path, json.dumps(description | {"format": form}, indent=2).encode() + b"\n", mode=0o644)
 
 
 def load(
@@ -207,7 +221,7 @@ def _parse_description(path: Path) -> tuple[NodeId, str, ClusterId]:
         cluster_id = check_cluster_id(description["cluster_id"])
     except (ValueError, KeyError, TypeError, DwError) as error:
         raise Corrupt("identity.damaged", f"{path} is damaged", hint=RESTORE) from error
-    if form != FORMAT:
+    if form != FORMAT and not str(form).startswith(_FINALIZED):
         raise VersionRefused("identity.format", f"{path} has format {form!r}, this dwd reads {FORMAT}")
     if not isinstance(name, str):
         raise Corrupt("identity.damaged", f"{path} is damaged: node_name is not a string", hint=RESTORE)

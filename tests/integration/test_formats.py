@@ -153,3 +153,7 @@ def test_tagged_release_says_why_it_neither_starts_nor_joins_when_the_cluster_is
     assert refused.code
     assert f"(finalised at dwd {THIS_SERIES.name})" in refused.err
     assert {path: path.stat().st_mtime_ns for path in node.data.rglob("*")} == before
+    shutil.rmtree(node.data)
+    emptied = node.dwd("run")
+    assert emptied.code
+    assert f"(finalised at dwd {THIS_SERIES.name})" in emptied.err

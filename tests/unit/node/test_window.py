@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from types import SimpleNamespace
 from typing import Any
 
@@ -14,6 +15,7 @@ from dwd.node.data_marker import read_marker
 from dwd.node.paths import Paths, claim_data
 from dwd.node.window import WindowWorker
 from dwd.runtime.os_files import OsFiles
+from dwd.runtime.private_files import write_private
 
 BEFORE, NOW = PREVIOUS_SERIES.version, THIS_SERIES.version
 SHARD = GroupId(1)
@@ -23,6 +25,9 @@ class Bench:
     def __init__(self, paths: Paths) -> None:
         claim_data(OsFiles(), paths, cluster=ClusterId("ab" * 16), node=NodeId(1)).release()
         self.paths = paths
+        self.described = paths.identity / "identity.json"
+        if not self.described.exists():
+            write_private(self.described, b'{"format": 1}')
         self.versions = {CONTROL_GROUP: BEFORE, SHARD: BEFORE}
         self.failed: dict[GroupId, DwError] = {}
         self.nodes, self.fresh = 3, True
@@ -49,6 +54,15 @@ async def test_marker_rises_with_the_first_group_and_falls_with_the_last(paths: 
     bench = Bench(paths)
     steps = ((BEFORE, BEFORE), (NOW, BEFORE), (NOW, NOW), (BEFORE, NOW), (BEFORE, BEFORE))
     assert [await bench.marked(*step) for step in steps] == [BEFORE, NOW, NOW, NOW, BEFORE]
+
+
+async def test_identity_follows_the_active_version_although_the_data_is_lost(paths: Paths) -> None:
+    bench = Bench(paths)
+    await bench.marked(NOW, NOW)
+    assert json.loads(bench.described.read_text())["format"] == f"2 (finalised at dwd {THIS_SERIES.name})"
+    paths.owner.unlink()
+    await Bench(paths).marked(BEFORE, BEFORE)
+    assert json.loads(bench.described.read_text())["format"] == 1
 
 
 async def test_marker_stays_when_new_replicas_climb(paths: Paths) -> None:

@@ -30,6 +30,14 @@ def test_identity_comes_back_when_loaded(tmp_path, new_identity, clock) -> None:
     assert identity.load(tmp_path / "a" / "b", clock=clock, cluster_id=made.cluster_id) == made
 
 
+def test_identity_is_the_same_while_it_is_marked_and_afterwards(directory, clock) -> None:
+    before, described = identity.load(directory, clock=clock), (directory / "identity.json").read_bytes()
+    identity.mark_finalized(directory, "9.0")
+    assert identity.load(directory, clock=clock) == before
+    identity.mark_finalized(directory, "")
+    assert (directory / "identity.json").read_bytes() == described
+
+
 def test_keys_are_private_when_written(directory) -> None:
     modes = {path.name: path.stat().st_mode & 0o777 for path in directory.iterdir()}
     assert modes == {"identity.json": 0o644, "authority.pem": 0o644, "node.pem": 0o600, "sealing.key": 0o600}
