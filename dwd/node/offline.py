@@ -21,6 +21,7 @@ from dwd.node.essentials import Essentials
 from dwd.node.paths import paths_of
 from dwd.runtime.files import Files
 from dwd.upgrade.offline.catalogue import OFFLINE
+from dwd.upgrade.offline.images import sweep
 from dwd.upgrade.offline.ledger import Ledger
 from dwd.upgrade.offline.migrator import Direction, Migrator, Store
 
@@ -57,6 +58,7 @@ async def migrated(essentials: Essentials) -> AsyncIterator[None]:
             else:
                 log.error("a migration failed", code=run.error.code, error=run.error.message, hint=run.error.hint)
 
+    await asyncio.to_thread(sweep, essentials.paths.images)
     await asyncio.to_thread(migrate, Direction.FORWARD)
     try:
         yield

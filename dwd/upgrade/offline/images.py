@@ -18,7 +18,7 @@ from typing import BinaryIO
 
 import apsw
 
-from dwd.base.errors import Busy, NoSpace
+from dwd.base.errors import Busy, DwError, NoSpace
 from dwd.base.units import GIB, format_bytes
 from dwd.runtime.private_files import PRIVATE_DIRECTORY
 from dwd.runtime.system_errors import translated
@@ -29,6 +29,7 @@ FREE_SHARE = 0.25
 TOO_LARGE = "image.too_large"
 _FICLONE = 0x40049409
 _BUSY_MS = 500
+_TAKEN = "taken"
 
 
 class Images:
@@ -95,12 +96,20 @@ def imaging(directory: Path, *, patient: bool = False) -> Iterator[Images]:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError as error:
                 raise Busy("image.in_use", "another trial or dry run is under way", hint="try again") from error
-            taken = directory / "taken"
+            taken = directory / _TAKEN
             shutil.rmtree(taken, ignore_errors=True)
             taken.mkdir()
             stack.callback(shutil.rmtree, taken, ignore_errors=True)
             room = int(shutil.disk_usage(taken).free * FREE_SHARE)
         yield Images(taken, room if patient else min(room, COPY_BYTES_MAX))
+
+
+def sweep(directory: Path) -> None:
+    """Gives back the space that a killed trial still takes. It leaves a running one alone, and raises nothing."""
+    with suppress(DwError, OSError):
+        if (directory / _TAKEN).exists():
+            with imaging(directory):
+                return
 
 
 @contextmanager

@@ -14,7 +14,7 @@ import pytest
 
 from dwd.base.errors import Busy, NoSpace
 from dwd.upgrade.offline import images as module
-from dwd.upgrade.offline.images import Images, imaging
+from dwd.upgrade.offline.images import Images, imaging, sweep
 from tests.unit.upgrade.offline.samples import run
 
 
@@ -71,3 +71,14 @@ def test_images_go_when_their_maker_ends_or_was_killed(tmp_path: Path) -> None:
     assert not image.exists()
     with imaging(tmp_path / "killed") as images:
         assert not list(images.directory.iterdir())
+
+
+def test_sweep_clears_what_a_killed_trial_left_and_spares_a_running_one(tmp_path: Path) -> None:
+    with imaging(tmp_path) as images:
+        (image := images.directory / "image").touch()
+        sweep(tmp_path)
+        assert image.exists()
+    images.directory.mkdir()
+    image.touch()
+    sweep(tmp_path)
+    assert not image.exists()
