@@ -17,7 +17,7 @@ import re
 import shutil
 import stat
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -178,8 +178,13 @@ def locked(path: Path, how: int) -> Iterator[None]:
 
 @contextmanager
 def in_use(environment: Path) -> Iterator[None]:
-    """Keeps an environment from being removed. Raises OSError."""
-    with locked(environment, fcntl.LOCK_SH):
+    """Keeps an environment from being removed. Raises OSError.
+
+    Every user of the machine can lock a slot. That must not keep a daemon from starting, and it keeps removals out too.
+    """
+    with ExitStack() as held:
+        with suppress(BlockingIOError):
+            held.enter_context(locked(environment, fcntl.LOCK_SH))
         yield
 
 

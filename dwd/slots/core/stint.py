@@ -50,7 +50,10 @@ def ordered(stint: Stint | None, release: str, now_unix_ms: int) -> Stint:
         return Stint(release=release, since_unix_ms=now_unix_ms)
     if stint.release == release:
         return stint
-    return Stint(release=release, previous=stint.release, standing=Standing.PROBATION, since_unix_ms=now_unix_ms)
+    # A release that never served is no way back.
+    untried = stint.standing is Standing.PROBATION and not stint.was_ready and stint.previous != release
+    previous = stint.previous if untried else stint.release
+    return Stint(release=release, previous=previous, standing=Standing.PROBATION, since_unix_ms=now_unix_ms)
 
 
 def crashed(stint: Stint, how: str) -> Stint:

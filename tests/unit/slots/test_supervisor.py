@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import fcntl
 import os
 import signal
 from collections.abc import AsyncIterator
@@ -18,6 +19,7 @@ from dwd.runtime.clock import SystemClock
 from dwd.slots.core import stint
 from dwd.slots.core.stint import Standing, Stint
 from dwd.slots.link import ActiveLink
+from dwd.slots.shelf import locked
 from dwd.slots.supervisor import Patience, Supervisor
 from tests.twins.waiting import until
 from tests.unit.slots.conftest import NEW, NEXT, OLD, Machine
@@ -248,6 +250,24 @@ async def test_slot_cannot_be_removed_while_its_daemon_runs(machine: Machine) ->
         with pytest.raises(SafetyRefused, match="a process runs from"):
             machine.shelf.remove(OLD)
     machine.shelf.remove(OLD)
+
+
+async def test_daemon_starts_although_a_stranger_has_locked_its_slot(machine: Machine) -> None:
+    with locked(machine.shelf.slot(OLD).path, fcntl.LOCK_EX):
+        async with supervising(machine) as supervisor:
+            await until(lambda: supervisor.look().ready or supervisor.look().crashes > 0)
+            assert supervisor.look().ready
+
+
+async def test_release_that_never_ran_is_not_the_way_back(machine: Machine) -> None:
+    machine.add(NEXT)
+    machine.behave(NEXT, "broken")
+    async with supervising(machine) as supervisor:
+        await serves(supervisor, OLD)
+        supervisor.switch(NEW)
+        supervisor.switch(NEXT)
+        await until(lambda: bool(supervisor.look().went_back))
+        assert supervisor.look().active == OLD
 
 
 def test_pauses_between_starts_double_up_to_a_minute() -> None:
