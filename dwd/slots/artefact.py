@@ -13,7 +13,6 @@ import hashlib
 import os
 import shutil
 import zipfile
-import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -84,6 +83,9 @@ class Artefact:
 
     def __init__(self, archive: zipfile.ZipFile, trusted: Mapping[str, bytes]) -> None:
         self._archive = archive
+        # Python unpacks some methods without a bound, and nothing is verified yet.
+        if any(entry.compress_type != zipfile.ZIP_STORED for entry in archive.infolist()):
+            raise Corrupt("slot.damaged", "the artefact is compressed, so `dwd slot pack` did not make it", hint=ANEW)
         with _reading(), archive.open(MANIFEST) as manifest, archive.open(SIGNATURE) as signature:
             encoded, signed = manifest.read(MANIFEST_BYTES_MAX), signature.read(MANIFEST_BYTES_MAX)
         self.manifest, self.signer = verified(encoded, signed, trusted)
@@ -122,5 +124,5 @@ class Artefact:
 def _reading() -> Iterator[None]:
     try:
         yield
-    except (zipfile.BadZipFile, zlib.error, KeyError, EOFError, OSError, RuntimeError, ValueError) as error:
+    except (zipfile.BadZipFile, KeyError, OverflowError, EOFError, OSError, RuntimeError, ValueError) as error:
         raise Corrupt("slot.damaged", f"the artefact cannot be read: {error}", hint=ANEW) from error

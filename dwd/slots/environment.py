@@ -7,6 +7,7 @@ slot has no use for the scripts, headers and data of its libraries. Every functi
 from __future__ import annotations
 
 import importlib.metadata
+import os
 import platform
 import shutil
 import subprocess
@@ -19,7 +20,7 @@ from packaging.requirements import Requirement
 from packaging.tags import sys_tags
 from packaging.utils import canonicalize_name, parse_wheel_filename
 
-from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
+from dwd.base.errors import Corrupt, InvalidArgument, SafetyRefused, VersionRefused
 from dwd.base.releases import Release
 
 COMPILE_SECONDS = 1_800.0
@@ -41,8 +42,19 @@ def require_fit(wheel_names: Iterable[str]) -> None:
             )
 
 
+def require_own(environment: Path) -> None:
+    """Raises SafetyRefused for an environment of another user: root is about to run its code."""
+    if environment.exists() and (owner := environment.stat().st_uid) not in {0, os.geteuid()}:
+        raise SafetyRefused(
+            "slot.foreign",
+            f"{environment} belongs to user {owner}, who could change what runs from it",
+            hint="install the release anew as root, and name that environment",
+        )
+
+
 def libraries_of(environment: Path) -> Path:
-    """Returns where another environment keeps its packages. Raises InvalidArgument."""
+    """Returns where another environment keeps its packages. Raises InvalidArgument, SafetyRefused."""
+    require_own(environment)
     found = environment.resolve() / _PACKAGES
     if not found.is_dir():
         hint = "name a virtual environment of the same Python"

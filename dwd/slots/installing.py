@@ -64,9 +64,10 @@ def install(shelf: Shelf, path: Path, *, libraries: Path | None = None) -> Shelv
 def adopt(shelf: Shelf, root: Path) -> Shelved:
     """Links an environment in. No signature is asked for: who may write the shelf may trust any key as well.
 
-    Raises InvalidArgument, AlreadyExists, and whatever `Shelf.changing` raises.
+    Raises InvalidArgument, SafetyRefused, AlreadyExists, and whatever `Shelf.changing` raises.
     """
     target = root.resolve()
+    environment.require_own(target)
     slot = shelf.place(environment.release_of(target))
     with shelf.changing():
         if os.path.lexists(slot.path):

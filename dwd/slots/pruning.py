@@ -29,13 +29,17 @@ def remove(shelf: Shelf, stint: Stint | None, release: Release, *, force: bool) 
 
 
 def prune(shelf: Shelf, stint: Stint | None) -> list[Release]:
-    """Removes what is older than both, and what unfinished changes left. Returns the releases that went."""
+    """Removes what is older than both, and what unfinished changes left. Returns the releases that went.
+
+    Raises NotFound where the active release is not installed.
+    """
     with shelf.changing():
         shelf.sweep(".new-*")
         shelf.sweep(".old-*")
     if stint is None:
         return []
-    oldest_kept, removed = way_back(stint) or Release.parse(stint.release), []
+    active = shelf.slot(Release.parse(stint.release)).release  # all slots are older than a name that was made up
+    oldest_kept, removed = way_back(stint) or active, []
     for release in shelf.releases():
         if release < oldest_kept:
             with suppress(SafetyRefused):  # the supervisor runs from it, or another slot borrows from it

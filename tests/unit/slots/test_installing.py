@@ -24,7 +24,7 @@ from dwd.security.signing_keys import read_signing_key
 from dwd.slots import environment, installing
 from dwd.slots.core.manifest import Manifest, Wheel, signed_message
 from dwd.slots.core.stint import Stint
-from dwd.slots.shelf import Shelf
+from dwd.slots.shelf import Shelf, in_use
 from tests.unit.slots.conftest import NEW, NEXT, OLD, Machine
 
 Entries = dict[str, bytes]
@@ -284,3 +284,40 @@ def test_link_keeps_its_old_meaning_when_a_switch_dies_before_the_rename(
     assert machine.link.read() == before
     (machine.identity / "slot" / "1.0.0.json").write_text("{")
     assert machine.link.read() == Stint(release="1.0.0")
+
+
+@pytest.mark.parametrize("method", [zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA])
+def test_artefact_is_refused_unread_when_it_is_compressed(publisher: Publisher, method: int) -> None:
+    """Python unpacks these without a bound, so some unsigned kilobytes would take all memory."""
+    artefact = publisher.folder / "bomb.slot"
+    with zipfile.ZipFile(artefact, "w", method) as archive:
+        archive.writestr("manifest.json", bytes(1_000))
+        archive.writestr("manifest.sig", bytes(64))
+    assert publisher.refuses(artefact) == "slot.damaged"
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a directory away")
+def test_root_runs_nothing_from_an_environment_of_another_user(publisher: Publisher) -> None:
+    artefact, other = publisher.pack(), publisher.folder / "other"
+    home = Path(publisher.install(artefact)["path"])
+    os.chown(home, 990, 990)
+    assert refusal("adopt", home, "--slots", other) == "slot.foreign"
+    assert refusal("install", artefact, "--slots", publisher.slots, "--libraries", home) == "slot.foreign"
+
+
+def test_nothing_is_pruned_when_the_link_names_no_installed_release(machine: Machine, node: tuple[object, ...]) -> None:
+    machine.link.write(Stint(release="9.0.0"))
+    assert refusal("prune", *node) == "slot.not_installed"
+    assert machine.shelf.releases() == (OLD, NEW, NEXT)
+
+
+@pytest.mark.parametrize("action", ["remove", "upgrade", "failed-upgrade"])
+def test_package_keeps_a_slot_that_is_in_use(tmp_path: Path, action: str) -> None:
+    """When `upgrade` fails, dpkg asks the new package for `failed-upgrade`, and goes on if that passes."""
+    home = tmp_path / "opt/dwd/slots/1.1.0"
+    home.mkdir(parents=True)
+    command = ["sh", str(Path(__file__).parents[3] / "deploy/debian/slot.prerm"), action]
+    variables = {**os.environ, "DPKG_ROOT": str(tmp_path), "DPKG_MAINTSCRIPT_PACKAGE": "dwd-1.1.0"}
+    with in_use(home):
+        assert subprocess.run(command, env=variables, check=False).returncode == 1
+    subprocess.run(command, env=variables, check=True)
