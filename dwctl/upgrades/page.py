@@ -39,7 +39,7 @@ def status_lines(found: upgrades_pb2.UpgradeStatus) -> Iterator[str]:
         yield f"phase: {one.phase} since {when(one.phase_unix_ms)}"
     facts = {
         "reason": "" if one.reason in found.summary else one.reason,
-        "canary": one.canary and ": ".join(filter(None, (one.canary, one.soaked))),
+        "canary": one.soaked or one.canary,
         "waived": ", ".join(one.waived),
         "job": line(Seen(job=found.job)) if found.HasField("job") else "",
         "finalised at": found.finalized,
