@@ -3,13 +3,14 @@
     HOOK NODE RELEASE HOST
 
 It ends with 0 once the switch will happen whoever dies, and with 75 to be called again. Anything else fails the node.
-It has to do nothing where the node runs that release already.
+It has to do nothing where the node runs that release already. No word holds a blank or begins with a dash.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
+import re
 import signal
 import subprocess
 import tempfile
@@ -28,6 +29,8 @@ from dwd.runtime.processes import ended
 RUN_SECONDS = 300.0
 _PASSED_ON = ("PATH", "HOME", "LANG", "USER")
 """The daemon's other variables may hold secrets, and its socket to systemd is its own."""
+_PLAIN = re.compile(r"[\w:][\w.:%-]*", re.ASCII)
+"""A node chooses its own name and address. A hook may pass them to ssh, which reads options and runs a shell."""
 
 _log = structlog.get_logger("dwd.upgrade")
 
@@ -50,6 +53,9 @@ class HookSwitcher:
     async def switch(self, node: NodeRow, release: Release) -> None:
         """What the program prints goes to this node's log only, for every operator may read the reason of a failure."""
         host = node.addresses.grpc.rpartition(":")[0].strip("[]")
+        if not (_PLAIN.fullmatch(node.name) and _PLAIN.fullmatch(host)):
+            hint = "use letters, digits and `._:%-`, or switch that node by hand"
+            raise Conflict("upgrade.hook_refused", "the node's name or host is not safe to give to a hook", hint=hint)
         try:
             code, said = await self._run(str(self._program), node.name, str(release), host)
         except TimeoutError:

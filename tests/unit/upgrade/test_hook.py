@@ -53,3 +53,11 @@ async def test_hook_that_is_not_there_fails_the_node(tmp_path: Path) -> None:
     with pytest.raises(DwError, match="cannot be run") as raised:
         await HookSwitcher(tmp_path / "none").switch(node, NEW)
     assert not raised.value.retryable
+
+
+@pytest.mark.parametrize(("name", "address"), [("n2; reboot", "h:1"), ("n2", "-oProxyCommand=reboot:1"), ("-n", "h:1")])
+async def test_hook_is_not_called_with_words_that_ssh_or_a_shell_would_obey(name: str, address: str) -> None:
+    node: Any = MagicMock()
+    node.name, node.addresses.grpc = name, address
+    with pytest.raises(DwError, match="not safe"):
+        await HookSwitcher(Path("/bin/true")).switch(node, NEW)
