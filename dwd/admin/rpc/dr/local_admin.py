@@ -76,6 +76,7 @@ class LocalAdmin:
             require_job(actor.role, verb)
 
     def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
+        require_job(actor.role, kind, arguments)  # some arguments need more than the verb does
         call = self._call_of(actor, "Jobs/StartJob")
         calls.describe(call, request_of(call.action, {"kind": kind, "arguments": arguments}))
         return self._seam.passing(call)
