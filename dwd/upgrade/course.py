@@ -15,7 +15,7 @@ from dwd.base.units import first_few, format_duration
 from dwd.jobs.kinds import RunningJob
 from dwd.upgrade.core.burns import breach
 from dwd.upgrade.core.preflight import Check
-from dwd.upgrade.core.sight import NodeSight, Sight, not_redundant, not_whole
+from dwd.upgrade.core.sight import NodeSight, Sight, no_quorum, not_caught_up, not_redundant, not_whole
 from dwd.upgrade.core.values import Passage, Stage, Straggler, Upgrade
 from dwd.upgrade.core.waves import next_wave
 from dwd.upgrade.ferry import PATIENCE_SECONDS, Ferry, poll_seconds
@@ -56,14 +56,17 @@ class Course:
                 await self._ferry.finish(under_way)
                 free_at = self._parts.clock.monotonic()
                 continue
-            if trouble := await self._trouble(passages, sight):
+            lost = self._lost(passages, sight)
+            if trouble := await self._trouble({n: one for n, one in passages.items() if n not in lost}, sight):
                 return trouble
             forth = await self._forth() if self._back else passages
             pending = self._pending(sight, passages, forth)
             await self._job.report(done=len(sight.nodes) - len(pending), total=len(sight.nodes))
-            if not (pending := pending & {only} if only else pending):
-                return None
+            if not (pending := (pending & {only} if only else pending) - lost.keys()):
+                return self._failure(lost)
             wave, blocker = await self._wave(sight, pending, forth)
+            if trouble := self._stays(wave[0]) and self._failure(lost):
+                return trouble  # somebody has to be left who can take the lost nodes back
             if not blocker and self._stays(wave[0]):
                 self.straggler = await self._as_straggler(wave[0])
                 return None
@@ -81,17 +84,26 @@ class Course:
 
     async def fail(self, name: str, reason: str) -> Trouble:
         """Records that a node which had arrived has failed after all."""
-        return _trouble_of(await self._ferry.fail((await self._ferry.passages())[name], reason))
+        if (passage := (await self._ferry.passages()).get(name)) is None:  # it was removed before its turn
+            return Trouble(reason=f"{name} failed: {reason}")
+        return _trouble_of(await self._ferry.fail(passage, reason))
 
     def _failure(self, passages: Mapping[str, Passage]) -> Trouble | None:
         failed = (one for one in passages.values() if one.stage is Stage.FAILED and one.job == self._job.id)
         return next(map(_trouble_of, failed), None)
 
+    def _lost(self, passages: Mapping[str, Passage], sight: Sight) -> dict[str, Passage]:
+        """Returns the failures of nodes that stay down. With force, those keep no other node on the new release."""
+        failed = (one for one in passages.values() if one.stage is Stage.FAILED and one.job == self._job.id)
+        return {one.node: one for one in failed if self._forced and sight.nodes[one.node].is_down}
+
     async def _trouble(self, passages: Mapping[str, Passage], sight: Sight) -> Trouble | None:
         if (trouble := self._failure(passages)) or self._back or not passages:
             return trouble
         for name, one in passages.items():
-            if one.stage is Stage.DONE and (runs := sight.nodes[name].release) not in {"", one.release}:
+            runs = sight.nodes[name].release
+            is_again = runs == self._upgrade.source and one.job != self._job.id  # resuming asks for another try
+            if one.stage is Stage.DONE and runs not in {"", one.release} and not is_again:
                 return await self.fail(name, f"it runs {runs} again")
         burning = breach(await self._cluster.burns(self._upgrade.judged_since))
         return Trouble(reason=burning) if burning else None
@@ -100,7 +112,7 @@ class Course:
         """A node on a third release is not taken back: an operator has put it there."""
         left = {name for name in sight.nodes if name not in passages or passages[name].stage is not Stage.DONE}
         if not self._back:
-            return left
+            return left | {name for name, one in sight.nodes.items() if one.release == self._upgrade.source}
         running = {name for name, one in sight.nodes.items() if one.release == self._upgrade.order.target}
         touched = {name for name in left & forth.keys() if sight.nodes[name].release in {"", self._upgrade.source}}
         return running | touched
@@ -116,6 +128,8 @@ class Course:
         others = [one.name for one in nodes if not self._stays(one)] or list(pending)
         failed = [name for name in others if name in forth and forth[name].stage is not Stage.DONE]
         sequence, goal = self._parts.sequence(order.method, back=self._back), self._cluster.weakest_goal()
+        if self._back and not failed and sequence is None:  # beside a broken node, no other may be spared
+            failed = [one.name for one in nodes if one.name in others and _is_broken(sight, one)]
         wave = next_wave(sight, failed or others, goal=goal, at_once=order.at_once, sequence=sequence)
         while len(wave) > 1 and (not_whole(sight) or await self._objection(wave, forced=False)):
             wave = wave[: len(wave) // 2]
@@ -132,6 +146,8 @@ class Course:
             else:  # the operator has accepted what one restart costs, but not what two at once do
                 silent = [name for name in sight.silent() if name not in names]
                 why = f"no answer from {first_few(silent)}" if silent and not self._forced else ""
+                if Check.QUORUM not in self._upgrade.order.waived:
+                    why = why or no_quorum(sight, names)
         return why and f"{first_few(sorted(names))} cannot leave: {why}"
 
     async def _has_failed(self, names: Collection[str]) -> bool:
@@ -153,6 +169,10 @@ class Course:
 
     async def _forth(self) -> dict[str, Passage]:
         return {one.node: one for one in await self._parts.book.passages(self._upgrade.number) if not one.back}
+
+
+def _is_broken(sight: Sight, node: NodeSight) -> bool:
+    return node.answers and bool(not_caught_up(sight, node, {}))
 
 
 def _trouble_of(passage: Passage) -> Trouble:

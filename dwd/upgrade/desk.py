@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from dwd.base.errors import Conflict
 from dwd.jobs.book import JobBook
 from dwd.meta.core.control.job_rows import JobRow, JobWish
+from dwd.upgrade.core.standing import job_of
 from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Finding, Order, Phase
-from dwd.upgrade.endings import WORKING
 from dwd.upgrade.migrations.engine import MigrationEngine
 from dwd.upgrade.parts import UpgradeParts
 from dwd.upgrade.roll import RESUME
@@ -30,20 +30,28 @@ class UpgradeDesk:
         self._parts, self._jobs, self.migrations = parts, jobs, migrations
         self.book, self.method, self.switcher, self.findings = parts.book, parts.method, parts.switcher, findings
 
+    async def job(self) -> JobRow | None:
+        """Returns the live job that holds the upgrade, or else one that has yet to take it or needs none."""
+        upgrade, other = await self.book.newest(), job_of(self._parts.meta.view.live_jobs())
+        if upgrade is not None and (row := await self._parts.live_job(upgrade.job)) is not None:
+            return row
+        return None if other is None else await self._parts.live_job(other.job)
+
     async def pause(self) -> JobRow:
         """A node that was told to switch does so, and no other follows. Raises Conflict where nothing runs."""
-        upgrade = await self.book.require_newest()
-        if (row := await self._parts.live_job(upgrade.job)) is None:
+        if (row := await self.job()) is None:
+            upgrade = await self.book.require_newest()
             message = f"nothing runs that could be paused: the phase is {upgrade.phase.value!r}"
             raise Conflict("upgrade.not_running", message, hint="see `dwctl upgrade status`")
         return await self._jobs().ask(row.job, JobWish.PAUSE, deadline=self._parts.deadline())
 
     async def resume(self, *, by: str) -> JobRow:
         """Lets a paused job go on, or starts a new one where the last has ended short. Raises Conflict otherwise."""
-        upgrade, jobs = await self.book.require_newest(), self._jobs()
-        if (row := await self._parts.live_job(upgrade.job)) is not None:
+        jobs = self._jobs()
+        if (row := await self.job()) is not None:
             return await jobs.ask(row.job, JobWish.RESUME, deadline=self._parts.deadline())
-        if upgrade.phase not in {Phase.STOPPED, Phase.FINALIZING, *WORKING}:
+        upgrade = await self.book.require_newest()
+        if upgrade.phase in {Phase.FINALIZED, Phase.ROLLED_BACK}:
             message = f"there is nothing to resume: the phase is {upgrade.phase.value!r}"
             raise Conflict("upgrade.not_stopped", message, hint="see `dwctl upgrade status`")
         kind = FINALIZE if upgrade.phase is Phase.FINALIZING else ROLLBACK if upgrade.going_back else ROLL

@@ -24,7 +24,7 @@ from dwd.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.core.migrations import commands
 from dwd.upgrade.core.arguments import bad_arguments
-from dwd.upgrade.core.values import FINALIZE, Phase, Upgrade
+from dwd.upgrade.core.values import FINALIZE, ROLL, Phase, Upgrade
 from dwd.upgrade.endings import REASON_CHARACTERS_MAX, require_held_by
 from dwd.upgrade.migrations.engine import MigrationEngine, estimate
 from dwd.upgrade.migrations.standing import Standing, State
@@ -137,6 +137,10 @@ class FinalizeKind:
 
     async def _claim(self, job: RunningJob, number: int) -> None:
         """Makes the upgrade this job's. From then on no rollback begins until the job is over."""
+        rolls = [row.job for row in self._parts.meta.view.live_jobs() if row.kind == ROLL]
+        if rolls and not number and job.step_name == RAISE:
+            message = f"job {job_name(rolls[0])} is about to open an upgrade"
+            raise Conflict("upgrade.under_way", message, hint="see `dwctl upgrade status`")
         seen = await self._open_upgrade()
         if (seen.number if seen else 0) != number:
             raise Conflict("job.plan_changed", "the upgrade has moved on since the plan", hint="look at it anew")

@@ -27,7 +27,7 @@ from dwd.upgrade.book import require_closed
 from dwd.upgrade.core.arguments import bad_arguments, order_of
 from dwd.upgrade.core.preflight import Check, require_clear
 from dwd.upgrade.core.sight import Sight
-from dwd.upgrade.core.values import ROLL, Finding, Method, OnFailure, Order, Phase, Upgrade
+from dwd.upgrade.core.values import FINALIZE, ROLL, Finding, Method, OnFailure, Order, Phase, Upgrade
 from dwd.upgrade.core.waves import choose_canary, forecast
 from dwd.upgrade.course import Course, Trouble
 from dwd.upgrade.parts import UpgradeParts
@@ -123,6 +123,7 @@ class RollKind:
         planned, now = from_json(Upgrade, job.plan.details), self._parts.clock.unix_ms() // 1000
         minute = now // MINUTE * MINUTE
         if not planned.number:
+            self._require_not_finalized(planned)
             row = await self._parts.live_job(job.id)
             # Whoever waives the budget knows of trouble, some of which may lie in this very minute.
             since = minute + MINUTE if Check.ERROR_BUDGET in planned.order.waived else minute
@@ -139,15 +140,28 @@ class RollKind:
 
         await self._book.change(planned.number, take_over, fence=job.fence)
 
+    def _require_not_finalized(self, planned: Upgrade) -> None:
+        """Finalising needs no upgrade on record, so it may have begun since the plan. No node could go back then.
+
+        Each of the two jobs looks for the other, and the copy of control that shows the later one shows both.
+        """
+        finalizing = any(row.kind == FINALIZE for row in self._parts.meta.view.live_jobs())
+        if finalizing or Release.parse(f"{self._series().name}.0") > Release.parse(planned.source):
+            message = "the cluster is being finalised" if finalizing else "the cluster was finalised since the plan"
+            raise Conflict("job.plan_changed", message, hint="see `dwctl upgrade status`")
+
     async def _plan_resume(self, arguments: Mapping[str, str]) -> JobPlan:
         upgrade = await self._book.require_newest()
         if dict(arguments) != {RESUME: str(upgrade.number)}:
             raise bad_arguments("only the newest upgrade is resumed, as it was ordered", "use `dwctl upgrade resume`")
-        halted = upgrade.phase in {Phase.STOPPED, *endings.WORKING} and not await self._parts.live_job(upgrade.job)
-        if not halted or upgrade.going_back:
+        sight = await self._parts.cluster.sight()
+        # A node may have joined with the old release, or have been taken back by its supervisor, since the last wave.
+        left_behind = upgrade.phase is Phase.UPGRADED and any(n.release == upgrade.source for n in sight.nodes.values())
+        halted = left_behind or upgrade.phase in {Phase.STOPPED, *endings.WORKING}
+        if not halted or upgrade.going_back or await self._parts.live_job(upgrade.job):
             message = f"the upgrade to {upgrade.order.target} has not stopped on its way there"
             raise Conflict("upgrade.not_stopped", message, hint="see `dwctl upgrade status`")
-        return self._plan(upgrade, await self._parts.cluster.sight(), ())
+        return self._plan(upgrade, sight, ())
 
     def _plan(self, upgrade: Upgrade, sight: Sight, warnings: tuple[str, ...]) -> JobPlan:
         order = upgrade.order

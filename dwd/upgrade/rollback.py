@@ -54,7 +54,7 @@ class RollbackKind:
         _require_not_back(upgrade)
         await self._require_no_finalizing(upgrade)
         lowers = _is_raised(upgrade)
-        lowering = await self._way_back.way_back(_version(upgrade.source)) if lowers else ()
+        lowering = await self._lowering(upgrade) if lowers else ()
         await self._require_installed(upgrade)
         last = f"{upgrade.source} cannot run this job, so the last node changes after the job has ended"
         return JobPlan(
@@ -99,6 +99,8 @@ class RollbackKind:
         if seen.job == job.id:
             return
         await self._require_no_finalizing(seen)
+        if details.lowers:  # finalising may have gone on since the plan, and no verb leads forward from a rollback
+            await self._lowering(seen)
         if seen.number == details.number and await self._parts.live_job(seen.job):
             await _cancel(job, JobId(seen.job))
 
@@ -112,6 +114,18 @@ class RollbackKind:
             )
 
         await self._book.change(details.number, change, fence=job.fence)
+
+    async def _lowering(self, upgrade: Upgrade) -> tuple[str, ...]:
+        """Returns what lowering the version does. Raises SafetyRefused where it cannot be done.
+
+        A node on a third release is not taken back, and one of a later series could not even start afterwards.
+        """
+        nodes, known = (await self._parts.cluster.sight()).nodes, {"", upgrade.source, upgrade.order.target}
+        if others := sorted(name for name, one in nodes.items() if one.release not in known):
+            message = f"the upgrade was to {upgrade.order.target}, and {first_few(others)} changed its release since"
+            hint = f"bring every node to {upgrade.order.target} first: `dwd slot activate`"
+            raise SafetyRefused("upgrade.overtaken", message, hint=hint)
+        return await self._way_back.way_back(_version(upgrade.source))
 
     async def _require_no_finalizing(self, upgrade: Upgrade) -> None:
         row = await self._parts.live_job(upgrade.job)

@@ -92,6 +92,9 @@ class Site:
         """The next look gets no answer in time."""
         self.lowered: list[int] = []
         self.refusal: DwError | None = None
+        self.barred: DwError | None = None
+        """Why the version cannot be lowered."""
+        self.series = next(one for one in SERIES if source.startswith(one.name))
         self.on_switch: Callable[[str], None] = lambda _name: None
         self.cluster = JobCluster(lambda _node: (), nodes=len(zones), shards=0, options=OPTIONS)
         self.control, self.clock = self.cluster.machines[CONTROL_GROUP], self.cluster.clock
@@ -232,10 +235,13 @@ class Site:
     # WayBack.
 
     async def way_back(self, version: int) -> tuple[str, ...]:
+        if self.barred is not None:
+            raise self.barred
         return (f"the active version falls to {version}",)
 
     async def go_back(self, job: RunningJob, version: int) -> None:
         assert self.releases() == {self.target}, "the version falls before any node goes back"
+        await self.way_back(version)
         self.lowered.append(version)
 
     def _sight(self, name: str) -> NodeSight:
@@ -331,8 +337,8 @@ class Site:
         async def findings(_order: Order) -> tuple[Finding, ...]:
             return ()
 
-        parts, series = self._parts(node), next(one for one in SERIES if self.source.startswith(one.name))
-        kinds = (RollKind(parts, findings=findings, series=lambda: series), RollbackKind(parts, self), _Finalize())
+        parts = self._parts(node)
+        kinds = (RollKind(parts, findings=findings, series=lambda: self.series), RollbackKind(parts, self), _Finalize())
         jobs = JobBook(meta=parts.meta, kinds=kinds, clock=self.clock)
         unasked: Any = None
         return jobs, UpgradeDesk(parts, jobs=lambda: jobs, findings=findings, migrations=unasked), kinds

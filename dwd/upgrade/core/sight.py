@@ -49,6 +49,8 @@ class GroupSight:
 
     commit: int
     members: frozenset[str]
+    learners: frozenset[str] = frozenset()
+    """The members that have no vote."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,6 +95,17 @@ def not_redundant(sight: Sight, allowed: int = 0) -> str:
     if sight.short is None:
         return "not every shard has told how its blocks stand"
     return f"repair is pending for {counted(sight.short - allowed, 'block')}" if sight.short > allowed else ""
+
+
+def no_quorum(sight: Sight, going: Collection[str]) -> str:
+    """Returns which groups would stop without these nodes, or nothing."""
+    stopped = []
+    for group, told in sight.groups.items():
+        voters = told.members - told.learners if told else frozenset[str]()
+        left = sum(name not in going and group in sight.nodes[name].applied for name in voters)
+        if voters and 2 * left <= len(voters):
+            stopped.append(group_name(group))
+    return f"{first_few(stopped)} would have no quorum" if stopped else ""
 
 
 def not_whole(sight: Sight, *, apart: Collection[str] = ()) -> str:

@@ -51,6 +51,9 @@ def job_of(live: Sequence[JobRow]) -> JobRow | None:
 def standing(upgrade: Upgrade | None, job: JobRow | None, running: Collection[Release], finalized: Series) -> Standing:
     """`upgrade` is the newest, and `running` holds the releases of the nodes, as far as they are known."""
     if upgrade is not None and upgrade.is_open:
+        if upgrade.phase is Phase.UPGRADED and job is None and Release.parse(upgrade.source) in running:
+            summary = f"the upgrade to {upgrade.order.target} had reached every node, but some run {upgrade.source} now"
+            return Standing(summary=summary, waits=Waits.OPERATOR, next=_GO_ON_OR_BACK)
         return _open(upgrade, job)
     if job is not None:
         paused = job.state is JobState.PAUSED

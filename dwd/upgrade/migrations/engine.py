@@ -109,7 +109,8 @@ class MigrationEngine:
         ]
         if behind:
             message = f"version {self.newest} is not known to {', '.join(behind)}"
-            raise SafetyRefused("migration.nodes_behind", message, hint="`dwctl upgrade start` upgrades every node")
+            hint = "`dwctl upgrade start` upgrades every node; of an open upgrade, `dwctl upgrade resume` does"
+            raise SafetyRefused("migration.nodes_behind", message, hint=hint)
         for row, one in told.items():
             if isinstance(one, DwError):
                 hint = "start the node, or remove it from the cluster"

@@ -41,7 +41,9 @@ def assembled(topology: Topology, groups: Sequence[GroupId], told: Mapping[NodeI
     claims = sorted((one for reply in told.values() for one in reply.groups if _is_led(one)), key=lambda one: one.term)
     led = {
         GroupId(one.group): GroupSight(
-            commit=one.commit_index, members=frozenset(names[m.node] for m in one.members if m.node in names)
+            commit=one.commit_index,
+            members=frozenset(names[m.node] for m in one.members if m.node in names),
+            learners=frozenset(names[m.node] for m in one.members if m.node in names and m.role == "learner"),
         )
         for one in claims
     }

@@ -20,7 +20,7 @@ from dwd.meta.core.control.tallies.commands import TallySum
 from dwd.slo.core.objectives import Indicator, Objective
 from dwd.upgrade import course, ferry
 from dwd.upgrade.core.burns import Burn
-from dwd.upgrade.core.values import FINALIZE, ROLLBACK, Phase
+from dwd.upgrade.core.values import FINALIZE, ROLLBACK, Phase, Stage
 from tests.twins.upgrade_site import FIRST, NEW, OLD, Flaws, Site
 from tests.twins.virtual_time import run_mortally
 
@@ -192,8 +192,11 @@ async def test_upgrade_stops_when_a_slot_is_gone_and_when_a_node_that_had_arrive
     site.machines["n4"].lacks = NEW
     failed(await site.run(), "upgrade.stopped", "n4 cannot be switched: 2.0.0 is not installed")
     site.machines["n4"].lacks = ""
-    await site.activate("n3", OLD)
-    failed(await resumed(site), "upgrade.stopped", "n3 failed: it runs 1.1.0 again")
+    job = (await site.desk.resume(by="bob")).job
+    await site.until(lambda: any(one.node == "n4" and one.stage is Stage.DONE for one in site.passages()))
+    await site.jobs.ask(job, JobWish.PAUSE, deadline=1e12)
+    await site.activate("n4", OLD)
+    failed(await resumed(site), "upgrade.stopped", "n4 failed: it runs 1.1.0 again")
     await resumed(site)
     is_at(site, NEW, Phase.UPGRADED)
 

@@ -58,6 +58,11 @@ def test_nodes_that_were_switched_by_hand_are_noticed_without_a_record() -> None
     assert standing(None, None, (new,), SERIES[1]).waits is Waits.NOTHING
 
 
+def test_a_node_that_runs_the_old_release_after_the_last_wave_needs_an_operator() -> None:
+    found = standing(at(Phase.UPGRADED), None, (Release(1, 0, 0), Release(1, 1, 0)), SERIES[0])
+    assert (found.waits, "upgrade resume" in found.next) == (Waits.OPERATOR, True)
+
+
 def test_the_way_back_closes_only_once_an_irreversible_migration_is_active() -> None:
     table = Description(number=1, name="table", kind=Kind.COMMAND, scopes=(), version=18, checksum="")
     final = replace(table, number=2, irreversible="the old form is dropped")

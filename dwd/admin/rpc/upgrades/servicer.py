@@ -68,5 +68,9 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
 
     async def _require_say(self, context: Context) -> None:
         """Resuming may start a job, and must not be a way around who may finalise."""
-        phase = (await self._context.upgrades.book.require_newest()).phase
-        require_job(self._context.role_of(peer_of(context)), FINALIZE if phase is Phase.FINALIZING else ROLL)
+        desk = self._context.upgrades
+        if (row := await desk.job()) is not None:
+            kind = row.kind
+        else:
+            kind = FINALIZE if (await desk.book.require_newest()).phase is Phase.FINALIZING else ROLL
+        require_job(self._context.role_of(peer_of(context)), kind)

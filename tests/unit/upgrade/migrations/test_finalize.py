@@ -18,7 +18,7 @@ from dwd.meta.core.control.resharding_commands import BeginResharding, EndReshar
 from dwd.meta.core.migrations.commands import FAILED, IRREVERSIBLE, MigrateRows, SetVersion
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.versions import NEWEST
-from dwd.upgrade.core.values import FINALIZE, Phase
+from dwd.upgrade.core.values import FINALIZE, ROLL, Phase
 from dwd.upgrade.migrations.ports import HeldGroup, NodeVersions
 from dwd.upgrade.migrations.standing import State
 from dwd.upgrade.migrations.walker import BATCH_ROWS, BATCH_ROWS_MAX, OVERLOADED_SECONDS
@@ -77,6 +77,15 @@ async def test_cluster_is_finalised_when_its_binaries_were_changed_by_hand() -> 
     world = started(phase=None)
     assert (await ended(world)).state is JobState.DONE
     assert (world.versions(), world.rehearsed) == ({NEXT}, [])
+
+
+@virtually
+async def test_nothing_is_raised_when_an_upgrade_is_about_to_open() -> None:
+    world = started(phase=None)
+    plan = await planned(world)
+    world.cluster.create(ROLL, {}, JobPlan(steps=("open",)))
+    assert (await world.cluster.over(world.cluster.create(FINALIZE, {}, plan))).error_code == "upgrade.under_way"
+    assert world.versions() == {NEWEST}
 
 
 @virtually

@@ -1,0 +1,140 @@
+"""Upgrades that meet another verb, a changing cluster or a broken one. Each must be safe, and leave a way on."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+from unittest.mock import MagicMock
+
+import pytest
+
+from dwd.admin.rpc.dr.local_admin import LocalAdmin
+from dwd.base.errors import PermissionDenied, SafetyRefused
+from dwd.base.ids import JobId
+from dwd.base.releases import SERIES
+from dwd.dr.core.admin_port import Actor
+from dwd.meta.core.control.job_rows import JobState, JobWish
+from dwd.meta.core.control.rows import Role
+from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase
+from tests.twins.upgrade_site import FIRST, NEW, OLD, Site
+from tests.unit.upgrade.test_roll import failed, impatient, is_at, refused, resumed, virtually
+
+__all__ = ["impatient"]
+
+
+async def finalized(site: Site, phase: Phase = Phase.FINALIZED) -> None:
+    await site.run(soak="0")
+    await site.book.change(1, lambda old: replace(old, phase=phase), fence=None)
+
+
+async def held_back(site: Site, kind: str, **arguments: str) -> JobId:
+    """Starts a job that has been planned, and has done nothing."""
+    job = await site.start(kind, force=False, by="ann", **arguments)
+    await site.jobs.ask(job, JobWish.PAUSE, deadline=1e12)
+    return job
+
+
+@pytest.mark.parametrize("over", [False, True])
+@virtually
+async def test_no_upgrade_opens_when_the_cluster_is_finalised_after_its_plan(over: bool) -> None:
+    site = Site(source=FIRST, target=OLD, zones="a")
+    await site.activate("n1", OLD)
+    roll = await held_back(site, ROLL, waive="quorum")
+    if over:
+        site.series = SERIES[1]
+    else:
+        await site.start(FINALIZE)
+    await site.jobs.ask(roll, JobWish.RESUME, deadline=1e12)
+    failed(await site.cluster.over(roll), "job.plan_changed", "finalis")
+    assert await site.book.history() == []
+
+
+@virtually
+async def test_version_is_not_lowered_under_nodes_that_were_since_switched_by_hand() -> None:
+    site = Site()
+    await finalized(site)
+    await site.activate("n3", "3.0.0")
+    assert "n3" in (await refused("upgrade.overtaken", site.start(ROLLBACK))).message
+
+
+@virtually
+async def test_upgrade_stays_finalised_when_the_way_back_closes_after_the_plan_of_a_rollback() -> None:
+    site = Site()
+    await finalized(site, Phase.FINALIZING)
+    back = await held_back(site, ROLLBACK)
+    await site.book.change(1, lambda old: replace(old, phase=Phase.FINALIZED), fence=None)
+    site.barred = SafetyRefused("migration.irreversible", "it cannot be taken back")
+    await site.jobs.ask(back, JobWish.RESUME, deadline=1e12)
+    failed(await site.cluster.over(back), "migration.irreversible", "")
+    assert site.upgrade.phase is Phase.FINALIZED
+
+
+@pytest.mark.campaign
+@virtually
+async def test_resuming_brings_along_a_node_that_runs_the_old_release_after_the_last_wave() -> None:
+    site = Site()
+    await site.run(soak="0", on_failure="rollback")
+    await site.activate("n3", OLD)
+    assert (await resumed(site)).state is JobState.DONE
+    is_at(site, NEW, Phase.UPGRADED)
+
+
+@virtually
+async def test_finalising_is_paused_and_resumed_when_no_upgrade_names_its_job() -> None:
+    site = Site()
+    job = await site.start(FINALIZE)
+    assert (await site.desk.pause()).state is JobState.PAUSED
+    assert (await site.desk.resume(by="bob")).job == job
+
+
+@pytest.mark.campaign
+@virtually
+async def test_forced_rollback_takes_the_others_back_when_a_machine_stays_off() -> None:
+    site = Site(zones="abcde")
+    await site.run(soak="0")
+    site.power("n3", on=False)
+    failed(await site.run(ROLLBACK, force=True), "upgrade.stopped", "n3 failed")
+    assert site.releases() == {OLD, ""}
+    site.power("n3", on=True)
+    await resumed(site)
+    assert (site.releases(), site.upgrade.phase) == ({OLD}, Phase.ROLLED_BACK)
+
+
+@pytest.mark.campaign
+@virtually
+async def test_waiving_survival_does_not_waive_the_quorum() -> None:
+    site = Site()
+    await site.run(soak="0", waive="survival")
+    site.power("n3", on=False)
+    failed(await site.run(ROLLBACK, force=True), "upgrade.stopped", "control would have no quorum")
+    assert site.machines["n1"].runs == site.machines["n2"].runs == NEW
+
+
+@pytest.mark.campaign
+@virtually
+async def test_node_that_broke_after_it_had_arrived_goes_back_first() -> None:
+    site = Site()
+    await site.run(soak="0")
+    site.flaws.loses_device.add("n3")
+    site.switches.clear()
+    await site.run(ROLLBACK)
+    assert site.switches[0] == ("n3", OLD)
+
+
+@virtually
+async def test_upgrade_goes_back_when_its_canary_is_no_member_any_more() -> None:
+    site = Site()
+    site.power("n3", on=False)
+    job = await site.start()
+    await site.until(lambda: site.has_records("upgrade.run"))
+    await site.jobs.ask(job, JobWish.CANCEL, deadline=1e12)
+    await site.cluster.over(job)
+    await site.book.change(1, lambda old: replace(old, canary="n9"), fence=None)
+    failed(await resumed(site), "upgrade.rolled_back", "n9 failed: it was removed")
+
+
+def test_a_runbook_is_no_way_for_an_operator_to_finalise() -> None:
+    context: Any = MagicMock()
+    actor = Actor(name="operator/eve", role=Role.OPERATOR, person="operator/eve")
+    with pytest.raises(PermissionDenied, match=FINALIZE):
+        LocalAdmin(context, ()).starting(actor, ROLL, {"target": NEW, "auto_finalize": "0"})
