@@ -114,6 +114,9 @@ class Machine:
     def version(self) -> int:
         return 1
 
+    def is_walking(self) -> bool:
+        return False
+
     def rest(self) -> None: ...
 
     def close(self) -> None: ...

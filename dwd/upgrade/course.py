@@ -65,7 +65,7 @@ class Course:
             if not (pending := (pending & {only} if only else pending) - lost.keys()):
                 return self._failure(lost)
             wave, blocker = await self._wave(sight, pending, forth)
-            if trouble := self._stays(wave[0]) and self._failure(lost):
+            if self._stays(wave[0]) and (trouble := self._failure(lost)):
                 return trouble  # somebody has to be left who can take the lost nodes back
             if not blocker and self._stays(wave[0]):
                 self.straggler = await self._as_straggler(wave[0])
@@ -165,7 +165,7 @@ class Course:
         installation = None
         with suppress(DwError):
             installation = await self._parts.switcher(self._upgrade.order.method).look(node.row)
-        return Straggler(node=node.name, switched_unix_ms=installation and installation.switched_unix_ms)
+        return Straggler(node=node.name, switched_unix_ms=installation.switched_unix_ms if installation else None)
 
     async def _forth(self) -> dict[str, Passage]:
         return {one.node: one for one in await self._parts.book.passages(self._upgrade.number) if not one.back}

@@ -144,7 +144,8 @@ def _misfits_named() -> Iterator[None]:
     try:
         yield
     except (apsw.ConstraintError, apsw.MismatchError, apsw.TooBigError, apsw.SQLError) as error:
-        name = apsw.mapping_extended_result_codes.get(error.extendedresult) or apsw.mapping_result_codes[error.result]
+        code: int = getattr(error, "extendedresult", apsw.SQLITE_ERROR)
+        name = apsw.mapping_extended_result_codes.get(code) or apsw.mapping_result_codes[code & 0xFF]
         raise StatementFailed("meta.statement_failed", str(name)) from error
 
 
