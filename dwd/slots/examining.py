@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 from contextlib import suppress
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
@@ -15,6 +16,8 @@ from dwd.slots.process import described_end, variables_for_child
 from dwd.slots.shelf import Shelf, Slot
 
 EXAMINE_SECONDS = 240.0
+NICE = 10
+"""An examination takes seconds of processor time, and runs beside a daemon that has clients."""
 FAULTS_MAX = 50
 FAULT_CHARACTERS_MAX = 1_000
 
@@ -64,6 +67,8 @@ async def _ask(slot: Slot, command: str, *options: str) -> Any:
         slot.python, *arguments, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=variables_for_child()
     )
     try:
+        with suppress(OSError):  # it has ended already, or runs nicer than that
+            os.setpriority(os.PRIO_PROCESS, process.pid, NICE)
         printed, complaint = await process.communicate()
     finally:
         with suppress(ProcessLookupError):

@@ -19,6 +19,7 @@ from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwctl.session import as_document, cluster_status, connected
 from dwctl.upgrades.finding import upgrade_status
+from dwd.slo.core.objectives import RequestClass
 from perf.cluster import DWCTL, Cluster, dwctl
 from perf.upgrade import wheels
 from perf.upgrade.traffic import Traffic
@@ -28,6 +29,19 @@ BUCKET = "shop"
 COMMAND_SECONDS = 1_200.0
 SHELF = wheels.CACHE / "slots"
 KEY = wheels.CACHE / "proof.key"
+PATIENT_OBJECTIVE = """---
+apiVersion: openslo/v1
+kind: SLO
+metadata: {name: latency-CLASS}
+spec:
+  service: dwd
+  indicator:
+    metadata: {name: time-of-requests}
+    spec: {thresholdMetric: {metricSource: {type: dwd, spec: {indicator: latency, class: CLASS}}}}
+  timeWindow: [{duration: 30d, isRolling: true}]
+  budgetingMethod: Occurrences
+  objectives: [{op: lte, value: 10, target: 0.99}]
+"""
 
 
 def dwd(*arguments: object, check: bool = True) -> subprocess.CompletedProcess[str]:
@@ -98,6 +112,15 @@ class Lab:
     def activate(self, name: str, release: str, *options: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         return dwd("slot", "activate", release, "-c", self.config(name), "--slots", self.slots, *options, check=check)
 
+    def relax_objectives(self) -> None:
+        """Allows requests ten seconds. All nodes share this machine, so each start of a daemon slows the others.
+
+        The usual objectives of latency would burn for that, and rightly stop the upgrade.
+        """
+        objectives = self.folder / "slo.yaml"
+        objectives.write_text("".join(PATIENT_OBJECTIVE.replace("CLASS", one) for one in RequestClass))
+        self.ask("slo", "apply", str(objectives))
+
     def await_whole(self) -> None:
         """Waits until repair has made up for a restart. No upgrade begins before that."""
         self.ask("wait", "cluster=healthy", "heal=done")
@@ -144,6 +167,8 @@ def founded(folder: Path, slots: Path, release: str, *, nodes: int) -> Iterator[
     where = ("--dir", str(folder))
     try:
         dwctl(folder, "dev", "up", "--nodes", str(nodes), "--slots", str(slots), "--release", release, *where)
-        yield Lab(folder, slots)
+        lab = Lab(folder, slots)
+        lab.relax_objectives()
+        yield lab
     finally:
         dwctl(folder, "dev", "down", *where, check=False)

@@ -11,7 +11,6 @@ from typing import Any, TypeVar
 import pytest
 
 from dwd.base.errors import DwError
-from dwd.slo.core.objectives import RequestClass
 from perf.upgrade import wheels
 from perf.upgrade.lab import Lab, founded, stock
 from perf.upgrade.traffic import Traffic
@@ -23,20 +22,6 @@ RATE = float(os.environ.get("UPGRADE_RATE", "15"))
 """Requests a second."""
 QUICKLY = ("--waive", "backups", "--drain", "1s", "--yes")
 AT_ONCE = ("--soak", "0s", *QUICKLY)
-PATIENT_OBJECTIVE = """---
-apiVersion: openslo/v1
-kind: SLO
-metadata: {name: latency-CLASS}
-spec:
-  service: dwd
-  indicator:
-    metadata: {name: time-of-requests}
-    spec: {thresholdMetric: {metricSource: {type: dwd, spec: {indicator: latency, class: CLASS}}}}
-  timeWindow: [{duration: 30d, isRolling: true}]
-  budgetingMethod: Occurrences
-  objectives: [{op: lte, value: 10, target: 0.99}]
-"""
-"""An upgrade stops when an objective burns. A busy machine burns those of latency, and must not decide a test."""
 
 
 @contextmanager
@@ -47,8 +32,6 @@ def serving(root: Path, release: str, *later: str, nodes: int = 3) -> Iterator[t
     shown = Cluster(root / "lab", nodes)
     running.append(shown)
     with founded(shown.root, stock(release, *later), release, nodes=nodes) as lab:
-        (root / "slo.yaml").write_text("".join(PATIENT_OBJECTIVE.replace("CLASS", one) for one in RequestClass))
-        lab.ask("slo", "apply", str(root / "slo.yaml"))
         with lab.traffic(RATE) as traffic:
             await_requests(traffic)
             yield lab, traffic
