@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
 #
 #   users        setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test
-#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man check lock clean
+#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c

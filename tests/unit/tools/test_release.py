@@ -1,0 +1,54 @@
+"""The files of a release, as the tools of those who receive them see them."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from dwd.base.releases import THIS
+from tools.release import deb, dist, wheels
+
+
+def tool(name: str, *arguments: object, folder: Path = wheels.ROOT) -> subprocess.CompletedProcess[str]:
+    if shutil.which(name) is None:
+        pytest.skip(f"{name} is not installed")
+    words = [name, *map(str, arguments)]
+    return subprocess.run(words, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+
+
+def test_checksums_notice_a_changed_file_and_leave_out_other_releases(tmp_path: Path) -> None:
+    for name in (wheels.WHEEL, f"dwd_{THIS}_all.deb", "dwd-0.9.0.tar.gz"):
+        (tmp_path / name).write_text(name)
+    (tmp_path / dist.SUMS).write_bytes(dist.checksums(tmp_path))
+    checked = tool("sha256sum", "--check", dist.SUMS, folder=tmp_path)
+    assert (checked.returncode, len(checked.stdout.splitlines())) == (0, 2)
+    (tmp_path / wheels.WHEEL).write_text("another")
+    assert tool("sha256sum", "--check", dist.SUMS, folder=tmp_path).returncode == 1
+
+
+@pytest.mark.campaign
+def test_package_of_the_service_keeps_settings_and_depends_on_its_slot(tmp_path: Path) -> None:
+    tool("dpkg-deb", "--version")
+    root, package = tmp_path / "root", tmp_path / "dwd.deb"
+    deb.stage_service(root)
+    deb.describe(root, "dwd", "dwd")
+    assert tool("dpkg-deb", "--build", root, package).returncode == 0
+    assert tool("dpkg-deb", "--field", package, "Depends").stdout.startswith(f"dwd-{THIS},")
+    assert "/etc/dwd/dwd.toml" in tool("dpkg-deb", "--info", package, "conffiles").stdout.split()
+    assert f"./usr/bin/dwd -> {deb.SLOT}/bin/dwd" in tool("dpkg-deb", "--contents", package).stdout
+
+
+@pytest.mark.campaign
+def test_ansible_reads_the_playbook() -> None:
+    checked = tool(
+        "ansible-playbook",
+        "--syntax-check",
+        "-i",
+        "inventory.yaml",
+        "site.yaml",
+        folder=deb.DEBIAN.with_name("ansible"),
+    )
+    assert checked.returncode == 0, checked.stderr
