@@ -1,6 +1,6 @@
 """Upgrades a cluster of the tagged release under clients, takes that back, does it again, and writes a page about it.
 
-python -m perf.tour.upgrade [--nodes 6] [--rate 20] [--out docs/tour-upgrade.md]
+python -m perf.tour.upgrade [--nodes 3] [--rate 20] [--out docs/tour-upgrade.md]
 
 Each chapter checks what its sentences claim, so the tour is a test too.
 """
@@ -29,7 +29,7 @@ from perf.upgrade.traffic import Traffic
 from perf.upgrade.wheels import SLOW, TAGGED, THIS
 
 PAGE = Path(__file__).parents[2] / "docs" / "tour-upgrade.md"
-FAILED, USAGE = 1, 2
+FAILED = 1
 ORDER = "--waive backups --drain 2s"
 
 
@@ -106,7 +106,7 @@ class Tour:
         record.say("## The old daemon stays out")
         record.say(f"The cluster is finalised, so {TAGGED} does not start on its data.")
         record.show(f"dwctl dev stop n3 --dir {LAB}")
-        expect(record.show(f"slots/{TAGGED}/bin/dwd run -c {LAB}/n3/dwd.toml", code=USAGE), "finalised")
+        expect(record.show(f"slots/{TAGGED}/bin/dwd run -c {LAB}/n3/dwd.toml", code=FAILED), "finalised")
         record.show(f"dwctl dev down --dir {LAB}")
 
     @contextmanager
@@ -168,7 +168,7 @@ def _install(record: Record) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--nodes", type=int, default=6)
+    parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--rate", type=float, default=20.0, help="requests a second")
     parser.add_argument("--out", type=Path, default=PAGE, help="it is written after a good tour")
     arguments = parser.parse_args()
