@@ -70,7 +70,8 @@ def _of(reader: Reader, migrations: Sequence[Migration], version: int) -> list[M
 def _forward(tx: Tx, migration: Migration) -> None:
     with _failing(tx, migration):
         for statement in migration.forward:
-            tx.run(statement)
+            tx.run(statement)  # nosemgrep: sql-from-values - declared as a literal
+        # nosemgrep: sql-from-values - declared as a literal
         if tx.row(f"SELECT 1 WHERE {migration.holds}") is None:
             raise Conflict(commands.UNVERIFIED, f"{migration.description} has not done what it should")
 
@@ -78,7 +79,7 @@ def _forward(tx: Tx, migration: Migration) -> None:
 def _backward(tx: Tx, migration: Migration) -> None:
     with _failing(tx, migration):
         for statement in migration.backward:
-            tx.run(statement)
+            tx.run(statement)  # nosemgrep: sql-from-values - declared as a literal
     if has_table(tx, "migrations"):  # the first migration takes the ledger with it
         tx.run("DELETE FROM migrations WHERE number = ?", (migration.number,))
 
