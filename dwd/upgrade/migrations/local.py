@@ -43,6 +43,8 @@ class LocalMigrations:
 
     async def rehearse(self, group: GroupId, version: int) -> Rehearsed:
         """Takes a copy of the replica to the version. Raises Busy beside another rehearsal, NoSpace, Unavailable."""
+        # A follower applies lazily, and its copy would lack the latest rows.
+        await self._host.read_index(group, deadline=self._clock.monotonic() + CALL_SECONDS)
         stop = threading.Event()
         try:
             return await asyncio.to_thread(self._rehearse, group, version, stop)
