@@ -21,6 +21,7 @@ from dwd.pb.admin.v1 import (
     layout_pb2,
     runbooks_pb2,
     settings_pb2,
+    upgrades_pb2,
 )
 from tests.unit.dwctl.conftest import Node, Ran
 
@@ -59,7 +60,8 @@ READ = """
     bucket mirrors; object neighbours; object locate; object versions;
     alert channels list; alert channels show; alert escalation list; alert history; alert list; alert outbox list;
     alert rules list; alert rules show; alert show; alert silence list;
-    metrics graph; metrics list; metrics query; slo explain; slo list; slo report; slo status
+    metrics graph; metrics list; metrics query; slo explain; slo list; slo report; slo status;
+    upgrade history; upgrade migrations; upgrade plan; upgrade regions status; upgrade status
 """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
 ADD_OR_TUNE = """
@@ -89,6 +91,7 @@ ADD_OR_TUNE = """
     alert ack; alert channels add; alert escalation remove; alert escalation set; alert outbox retry; alert resolve;
     alert rules disable; alert rules enable; alert rules reset; alert rules set; alert silence add; alert silence end;
     alert test; console; slo apply;
+    upgrade pause; upgrade resume; upgrade regions allow; upgrade regions approve; upgrade regions withdraw;
     worker set
 """
 """Verbs that make something, or set what the same verb sets back: nothing stored, nobody's access is lost by them."""
@@ -106,6 +109,8 @@ SAMPLES = {
     ("lifecycle set-day", "seconds"): "60",
     ("settings set", "values"): "lifecycle.day_seconds=60",
     ("region believe", "fingerprint"): "0" * 32,
+    ("upgrade start", "release"): "1.1.0",
+    ("upgrade regions start", "release"): "1.1.0",
 }
 RISKY_OPTIONS = {
     "audit hold": ("--release",),
@@ -175,6 +180,7 @@ def test_nothing_is_changed_without_yes_when_nobody_can_be_asked(
         "GetRunbookRun": runbooks_pb2.RunbookRun(steps=[runbooks_pb2.RunbookStep(step="go", wants="approval")]),
         "ChangeMembers": consensus_pb2.ChangeMembersReply(group=1, membership="pinned"),
         "RaftStatus": consensus_pb2.RaftStatusReply(),
+        "ShowUpgrade": upgrades_pb2.UpgradeStatus(),
     }
     ran = dwctl(*sample(name), *(["--json"] if as_json else []))
     assert ran.code == 4, ran
