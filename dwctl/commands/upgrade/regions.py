@@ -69,8 +69,9 @@ def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
         Column(name="approved", rank=2),
         Column(name="note", rank=1),
     )
-    tables = [table("regions", columns, map(_row, found.legs))] if found.legs else []
-    output(as_json).page([*_job_lines(found), _here(found.here)], tables, as_document(found))
+    sink = output(as_json)
+    tables = [table("regions", columns, map(_row, found.legs))] if found.legs or sink.as_json else []
+    sink.page([*_job_lines(found), _here(found.here)], tables, as_document(found))
 
 
 @app.command(epilog="Example: dwctl upgrade regions approve us 5")
