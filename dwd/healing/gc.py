@@ -6,7 +6,8 @@ Blocks in depots are deleted by the same rows: one stays until the depot has sai
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import structlog
@@ -36,6 +37,9 @@ WAITING_MAX = 100_000
 IDLE_SECONDS_MAX = 60.0
 DELAY_MARGIN_SECONDS = 2.0
 """For clocks of leaders that differ."""
+LATE_PUT_SECONDS = 5.0
+"""How long a put that was given up may take to land, and still be deleted before the orphan sweep."""
+ROUNDS_REMEMBERED_MAX = 64
 
 _COLLECTED = metrics.counter(
     "dwd.blocks.collected", "Blocks whose fragments were deleted", "{block}", needed_by=Audience.PLANNERS
@@ -180,7 +184,8 @@ class GcWorker:
 class LeftoverWorker:
     """Worker "blocks.leftovers": deletes what failed and hedged writes of this node left on devices.
 
-    Best effort: what cannot be deleted now is found by the orphan sweep.
+    Each is deleted twice, LATE_PUT_SECONDS apart. A delete travels on another stream than the put that was given up,
+    and can overtake it. Best effort: what is still left is found by the orphan sweep.
     """
 
     name = "blocks.leftovers"
@@ -188,18 +193,26 @@ class LeftoverWorker:
 
     def __init__(self, *, leftovers: Leftovers, fragments: Fragments, clock: Clock) -> None:
         self._leftovers, self._fragments, self._clock = leftovers, fragments, clock
+        self._again: deque[tuple[float, Mapping[DeviceId, Sequence[FragmentKey]]]] = deque(maxlen=ROUNDS_REMEMBERED_MAX)
 
     async def work(self) -> Progress:
+        while self._again and self._again[0][0] <= self._clock.monotonic():
+            await self._delete(self._again.popleft()[1])
         work: dict[DeviceId, list[FragmentKey]] = {}
         for device, key in self._leftovers.take(BLOCKS_ASKED_MAX):
             work.setdefault(device, []).append(key)
+        if work:
+            await self._delete(work)
+            self._again.append((self._clock.monotonic() + LATE_PUT_SECONDS, work))
+        return Progress.BUSY if len(self._leftovers) else Progress.IDLE
+
+    async def _delete(self, work: Mapping[DeviceId, Sequence[FragmentKey]]) -> None:
         for device, keys in work.items():
             try:
                 deadline = self._clock.monotonic() + CALL_SECONDS
                 await self._fragments.delete_leftovers(device, keys, deadline=deadline)
             except DwError:
                 _log.info("fragments left behind until the orphan sweep", device=f"{device:016x}", count=len(keys))
-        return Progress.BUSY if len(self._leftovers) else Progress.IDLE
 
 
 async def delete_all(fragments: Fragments, clock: Clock, device: DeviceId, keys: Sequence[FragmentKey]) -> bool:

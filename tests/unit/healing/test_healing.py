@@ -22,7 +22,7 @@ from dwd.devices.scrub_worker import ScrubWorker
 from dwd.devices.scrubber import PIECE_BYTES
 from dwd.devices.volume_workers import SweptHere
 from dwd.devices.volumes.fragment import FragmentKey
-from dwd.healing import orphans
+from dwd.healing import gc, orphans
 from dwd.healing.gc import GcOptions, GcWorker, LeftoverWorker
 from dwd.healing.heal_queue import HealQueue
 from dwd.healing.ledger import Ledger
@@ -237,6 +237,22 @@ async def test_failed_writes_leave_nothing_when_leftovers_are_collected(tmp_path
             await heal.put()
         for node in (2, 3, 4, 5, 6):
             cluster.revive(NodeId(node))
+        await heal.run(heal.leftovers)
+        assert await heal.fragments() == 0
+
+
+async def test_leftover_is_collected_when_its_put_lands_after_the_delete(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gc, "LATE_PUT_SECONDS", 0.0)
+    async with MemoryCluster(tmp_path) as cluster:
+        heal, device = Heal(cluster), next(iter(NodeTopology(cluster.topology, NODE).devices()))
+        key = FragmentKey(BlockId(bytes(15) + b"\1"), 0)
+        heal.store.leftovers.add(device, key)
+        await heal.run(heal.leftovers)
+        late = PutFragment(device=device, key=key, layout_epoch=LayoutEpoch(1), head=b"head", content=b"late")
+        await cluster.router(NODE).put(late, deadline=cluster.soon)
+        assert await heal.fragments() == 1
         await heal.run(heal.leftovers)
         assert await heal.fragments() == 0
 
