@@ -4,8 +4,8 @@
     raise the active version  from here on the earlier release cannot run the cluster
     migrate rows              at the pace of the argument `rows_per_second`
 
-It needs no upgrade on record, so it also finalises nodes whose binaries were changed by hand. After a failure or a
-cancel the cluster serves as it stands, and another job of this kind goes on from there.
+It also finalises nodes whose binaries were changed by hand, and then puts that upgrade on record for a rollback.
+After a failure or a cancel the cluster serves as it stands, and another job of this kind goes on from there.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from dwd.base.ids import CONTROL_GROUP, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.migrations import Description, checksum_changed
 from dwd.base.numbers import parse_number
-from dwd.base.releases import series_at
+from dwd.base.releases import THIS, series_at
 from dwd.base.units import format_duration
 from dwd.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.core.migrations import commands
 from dwd.upgrade.core.arguments import bad_arguments
-from dwd.upgrade.core.values import FINALIZE, ROLL, Phase, Upgrade
+from dwd.upgrade.core.values import FINALIZE, ROLL, Order, Phase, Upgrade
 from dwd.upgrade.endings import REASON_CHARACTERS_MAX, require_held_by
 from dwd.upgrade.migrations.engine import MigrationEngine, estimate
 from dwd.upgrade.migrations.standing import Standing, State
@@ -32,6 +32,7 @@ from dwd.upgrade.migrations.walker import ROWS_PER_SECOND
 from dwd.upgrade.parts import UpgradeParts
 
 REHEARSE, RAISE, WALK = "rehearse on copies", "raise the active version", "migrate rows"
+NO_CANARY = "none, for the nodes were switched by hand"
 PACE = "rows_per_second"
 PACES = range(10, 1_000_001)
 
@@ -90,10 +91,11 @@ class FinalizeKind:
                 hint = "the rehearsal has changed nothing; `dwctl upgrade migrations --dry-run` lists all faults"
                 raise SafetyRefused("migration.rehearsal_failed", faults[0], hint=hint)
             return
-        await self._require_ready()
-        await self._claim(job, details.number)
-        own = await self._parts.live_job(job.id)
+        active, own = await self._require_ready(), await self._parts.live_job(job.id)
         by = own.asked_by if own else ""
+        await self._claim(job, details.number)
+        if not details.number and active < details.version:
+            await self._record(job, series_at(active).name, by)
         try:
             if job.step_name == RAISE:
                 await self._engine.activate(job, by=by)
@@ -142,9 +144,11 @@ class FinalizeKind:
             message = f"job {job_name(rolls[0])} is about to open an upgrade"
             raise Conflict("upgrade.under_way", message, hint="see `dwctl upgrade status`")
         seen = await self._open_upgrade()
+        if seen is not None and seen.job == job.id:
+            return
         if (seen.number if seen else 0) != number:
             raise Conflict("job.plan_changed", "the upgrade has moved on since the plan", hint="look at it anew")
-        if seen is None or seen.job == job.id:
+        if seen is None:
             return
         if seen.phase is Phase.FINALIZING and await self._parts.live_job(seen.job):
             raise _under_way(seen.job)
@@ -155,6 +159,13 @@ class FinalizeKind:
             return replace(old, phase=Phase.FINALIZING, job=job.id, reason="")
 
         await self._book.change(number, change, fence=job.fence)
+
+    async def _record(self, job: RunningJob, series: str, by: str) -> None:
+        """Opens the upgrade that was made by hand from that series, before the version rises."""
+        order = Order(target=str(THIS), method=self._parts.method)
+        source = await self._parts.last_release(series, order.method)
+        made = Upgrade(number=0, order=order, source=source, phase=Phase.FINALIZING, by=by, soaked=NO_CANARY)
+        await self._book.open(job, made)
 
     async def _keep(self, job: RunningJob, phase: Phase, reason: str = "") -> None:
         """Changes the upgrade if this job holds it."""

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from dwd.base.clock import Clock
+from dwd.base.errors import DwError
 from dwd.base.ids import JobId, NodeId
+from dwd.base.releases import Release
 from dwd.jobs.ports import JobMeta
 from dwd.meta.core.control.job_queries import GetJob
 from dwd.meta.core.control.job_rows import JobRow
@@ -35,6 +38,17 @@ class UpgradeParts:
         """Returns the job unless it is over. The answer is linearizable."""
         row = (await self.meta.read(GetJob(job=JobId(job)), deadline=self.deadline())).job
         return None if row is None or row.over else row
+
+    async def last_release(self, series: str, method: Method) -> str:
+        """Returns what nodes that were switched by hand go back to: the latest installed, or else recorded, release."""
+        known = [Release.parse(f"{series}.0")]
+        if (last := await self.book.newest()) is not None:
+            known.append(Release.parse(last.source if last.going_back else last.order.target))
+        installed: list[Release] = []
+        with suppress(DwError):  # nodes that are switched by hand may have no supervisor
+            if found := await self.switcher(method).look(self.meta.view.topology().nodes[0]):
+                installed = [one for one in found.installed if one.series == series]
+        return str(max(installed or [one for one in known if one.series == series]))
 
     def sequence(self, method: Method, *, back: bool) -> Sequence[str] | None:
         """Returns the names of all nodes in the only order that the method allows, or None where any will do."""

@@ -185,7 +185,6 @@ class RollKind:
         )
 
     async def _source(self, order: Order, sight: Sight) -> str:
-        """Where every node was switched by hand, the way back is the latest installed release of the active series."""
         running = Counter(one.release for one in sight.nodes.values() if one.release not in {"", order.target})
         if len(running) > 1:
             message = f"the nodes run {first_few(sorted(running))}, so there is no one release to go back to"
@@ -195,9 +194,7 @@ class RollKind:
         series = self._series().name
         if Release.parse(order.target).series == series:
             raise Conflict("upgrade.nothing", f"every node runs {order.target} already", hint="see `dwctl node list`")
-        installation = await self._parts.switcher(order.method).look(next(iter(sight.nodes.values())).row)
-        earlier = [one for one in (installation.installed if installation else ()) if one.series == series]
-        return str(max(earlier)) if earlier else f"{series}.0"
+        return await self._parts.last_release(series, order.method)
 
 
 def _lines(upgrade: Upgrade, nodes: int) -> tuple[str, ...]:

@@ -134,17 +134,22 @@ class RollbackKind:
             raise Conflict("upgrade.finalizing", "the upgrade is being finalised", hint=hint)
 
     async def _require_installed(self, upgrade: Upgrade) -> None:
-        """Nobody should learn after half the nodes that a slot was pruned."""
-        switcher, source, lacking = self._parts.switcher(upgrade.order.method), Release.parse(upgrade.source), []
+        """Nobody should learn after half the nodes that a slot was pruned, or after lowering that there are none."""
+        if upgrade.order.method is not Method.SLOTS:
+            return
+        switcher, source = self._parts.switcher(Method.SLOTS), Release.parse(upgrade.source)
+        has_it: dict[str, bool] = {}
 
         async def ask(row: NodeRow) -> None:
             with suppress(DwError):  # a rollback is often wanted because a node is silent
-                if (found := await switcher.look(row)) is not None and source not in found.installed:
-                    lacking.append(row.name)
+                if (found := await switcher.look(row)) is not None:
+                    has_it[row.name] = source in found.installed
 
-        if upgrade.order.method is Method.SLOTS:
-            await abreast(self._parts.meta.view.topology().nodes, ask, at_once=ASKED_AT_ONCE)
-        if lacking:
+        await abreast(self._parts.meta.view.topology().nodes, ask, at_once=ASKED_AT_ONCE)
+        if not has_it:
+            hint = "run the nodes by `dwd slot run` (docs/how-to/install-a-release-in-a-slot.md)"
+            raise SafetyRefused("upgrade.no_supervisor", "no supervisor answers, so no node can go back", hint=hint)
+        if lacking := [name for name, has in has_it.items() if not has]:
             hint = "install it there: `dwd slot install`"
             raise SafetyRefused(
                 "upgrade.not_installed", f"{upgrade.source} is not on {first_few(sorted(lacking))}", hint=hint
@@ -162,7 +167,8 @@ async def _cancel(job: RunningJob, other: JobId) -> None:
 def _require_not_back(upgrade: Upgrade) -> None:
     if upgrade.phase is Phase.ROLLED_BACK:
         message = f"the upgrade to {upgrade.order.target} was rolled back already"
-        raise Conflict("upgrade.back_already", message, hint="see `dwctl upgrade history`")
+        hint = "see `dwctl upgrade history`; nodes that were switched by hand since also go back by hand"
+        raise Conflict("upgrade.back_already", message, hint=hint)
 
 
 def _is_raised(upgrade: Upgrade) -> bool:

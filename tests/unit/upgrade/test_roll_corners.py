@@ -58,6 +58,15 @@ async def test_version_is_not_lowered_under_nodes_that_were_since_switched_by_ha
 
 
 @virtually
+async def test_version_is_not_lowered_when_no_supervisor_could_take_a_node_back() -> None:
+    site = Site()
+    await finalized(site)
+    for machine in site.machines.values():
+        machine.on = False
+    await refused("upgrade.no_supervisor", site.start(ROLLBACK))
+
+
+@virtually
 async def test_upgrade_stays_finalised_when_the_way_back_closes_after_the_plan_of_a_rollback() -> None:
     site = Site()
     await finalized(site, Phase.FINALIZING)

@@ -11,6 +11,7 @@ import pytest
 from dwd.base.errors import DwError, SafetyRefused, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
 from dwd.base.migrations import CHECKSUM_CHANGED, Kind, Scope
+from dwd.base.releases import THIS, series_at
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.job_commands import AskJob
 from dwd.meta.core.control.job_rows import JobPlan, JobRow, JobState, JobWish
@@ -72,11 +73,15 @@ async def test_groups_are_rehearsed_raised_and_walked_and_taken_back() -> None:
     assert (world.etags(), world.cut) == ({"e6"}, {node: {NEWEST} for node in world.cluster.nodes})
 
 
+@pytest.mark.parametrize(("last", "number"), [(None, 1), (Phase.ROLLED_BACK, 2), (Phase.FINALIZED, 2)])
 @virtually
-async def test_cluster_is_finalised_when_its_binaries_were_changed_by_hand() -> None:
-    world = started(phase=None)
+async def test_upgrade_is_recorded_and_finalised_when_it_was_made_by_hand(last: Phase | None, number: int) -> None:
+    world = started(phase=last, objects=0)
     assert (await ended(world)).state is JobState.DONE
     assert (world.versions(), world.rehearsed) == ({NEXT}, [])
+    made = world.upgrade()
+    assert (made.number, made.phase, made.by) == (number, Phase.FINALIZED, "test")
+    assert (made.source, made.order.target) == (f"{series_at(NEWEST).name}.0", str(THIS))
 
 
 @virtually

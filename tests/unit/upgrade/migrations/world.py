@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex, NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.migrations import Description
@@ -97,7 +97,7 @@ class World:
     def kinds(self, node: JobNode) -> tuple[JobKind, JobKind]:
         book = UpgradeBook(node, node.clock)
         parts = UpgradeParts(
-            node=node.id, meta=node, clock=node.clock, book=book, cluster=UNUSED, method=Method.SLOTS, switcher=UNUSED
+            node=node.id, meta=node, clock=node.clock, book=book, cluster=UNUSED, method=Method.SLOTS, switcher=_silent
         )
         return FinalizeKind(parts, self.engine(node)), _BackKind(self.engine(node))
 
@@ -108,7 +108,7 @@ class World:
         return {one.version for one in self.ledgers()}
 
     def upgrade(self) -> Upgrade:
-        ((body,),) = self.cluster.machines[CONTROL_GROUP].tx.rows("SELECT body FROM records")
+        *_, (body,) = self.cluster.machines[CONTROL_GROUP].tx.rows("SELECT body FROM records ORDER BY path")
         return from_json(Upgrade, body)
 
     def etags(self) -> set[str]:
@@ -132,6 +132,10 @@ class World:
     async def cut_logs(self, node: NodeId, marks: Mapping[GroupId, LogIndex]) -> None:
         assert set(marks) == set(self.cluster.machines)
         self.cut[node] = self.versions()
+
+
+def _silent(_method: Method) -> Any:
+    raise Unavailable("slot.no_supervisor", "no supervisor answers")
 
 
 class _Meta:
