@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from pathlib import Path
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, hex_id
+from dwd.base.installation import Fitness
 from dwd.base.releases import Release
 from dwd.config.settings import Settings
 from dwd.node.paths import paths_of
 from dwd.rpc.channels import Channels
 from dwd.security import identity as identities
 from dwd.slots.core.stint import ordered
+from dwd.slots.examining import Examiner
 from dwd.slots.link import ActiveLink
 from dwd.slots.rpc.client import SupervisorClient
 from dwd.slots.shelf import Shelf
@@ -32,7 +35,14 @@ class _NoDirectory:
 
 
 async def activate(
-    settings: Settings, shelf: Shelf, release: Release, *, force: bool, clock: Clock, report: Callable[[str], None]
+    settings: Settings,
+    config: Path | None,
+    shelf: Shelf,
+    release: Release,
+    *,
+    force: bool,
+    clock: Clock,
+    report: Callable[[str], None],
 ) -> bool:
     """Makes a release the active one. Returns whether it serves; with no supervisor running only the link changes.
 
@@ -41,20 +51,30 @@ async def activate(
     paths = paths_of(settings)
     link = ActiveLink(paths.slot, shelf)
     with suppress(Conflict), link.claimed():
-        link.write(ordered(link.read(), str(shelf.slot(release).release), clock.unix_ms()))
+        stint, wanted = link.read(), str(shelf.slot(release).release)
+        # A machine that is no node yet has no data that a release could refuse.
+        if not force and identities.exists(paths.identity) and (stint is None or stint.release != wanted):
+            await _require_fit(Examiner(shelf, config).examine, release, report)
+        link.write(ordered(stint, wanted, clock.unix_ms()))
         return False
     identity = identities.load(paths.identity, clock=clock)
     channels = Channels(identity.credential, _NoDirectory())
     client = SupervisorClient(channels, identity.node_id, str(settings.listen.grpc))
     if not force and (await client.look()).active != release:
-        report(f"asking {release} whether it can run here")
-        if faults := (await client.examine(release)).faults:
-            listed = "".join(f"\n  {fault}" for fault in faults)
-            raise SafetyRefused("slot.unfit", f"{release} cannot run here:{listed}", hint="mend that, or give --force")
+        await _require_fit(client.examine, release, report)
     await client.switch(release)
     report(f"waiting until {release} serves")
     await _wait_ready(client, release, clock)
     return True
+
+
+async def _require_fit(
+    examine: Callable[[Release], Awaitable[Fitness]], release: Release, report: Callable[[str], None]
+) -> None:
+    report(f"asking {release} whether it can run here")
+    if faults := (await examine(release)).faults:
+        listed = "".join(f"\n  {fault}" for fault in faults)
+        raise SafetyRefused("slot.unfit", f"{release} cannot run here:{listed}", hint="mend that, or give --force")
 
 
 async def _wait_ready(client: SupervisorClient, release: Release, clock: Clock) -> None:

@@ -139,7 +139,7 @@ def activate(
     become_owner(settings.node.identity_dir)
     report = (lambda _: None) if as_json else say
     serves = asyncio.run(
-        activation.activate(settings, Shelf(slots), wanted, force=force, clock=SystemClock(), report=report)
+        activation.activate(settings, config, Shelf(slots), wanted, force=force, clock=SystemClock(), report=report)
     )
     said = f"{wanted} serves" if serves else f"{wanted} is active, and no supervisor runs\nnext: dwd slot run"
     say(json.dumps({"active": str(wanted), "serves": serves}) if as_json else said)

@@ -101,7 +101,7 @@ class Node:
                 missing -= set((await asyncio.get_running_loop().sock_recv(self.systemd, 4096)).decode().splitlines())
 
     async def activate(self, release: Release, *, force: bool = False) -> bool:
-        return await activate(self.settings, self.machine.shelf, release, force=force, clock=CLOCK, report=len)
+        return await activate(self.settings, None, self.machine.shelf, release, force=force, clock=CLOCK, report=len)
 
 
 @pytest.fixture
@@ -187,6 +187,15 @@ async def test_activation_by_hand_examines_first_and_tells_when_the_node_went_ba
         node.machine.behave(NEW, "well")
         assert await node.activate(NEW, force=True)
         assert node.machine.steps()[-1] == "1.1.0 went"
+
+
+async def test_activation_examines_first_when_no_supervisor_runs(node: Node) -> None:
+    node.machine.answer(OLD, "check-config", {"faults": ["the data is finalised at dwd 1.1"]})
+    assert not await node.activate(NEW)
+    with pytest.raises(SafetyRefused, match="finalised at"):
+        await node.activate(OLD)
+    assert (node.machine.identity / "slot" / "active").readlink().name == str(NEW)
+    assert not await node.activate(OLD, force=True)
 
 
 async def test_later_release_tells_its_own_series_and_what_its_trial_found(machine: Machine) -> None:
