@@ -7,6 +7,7 @@ from pathlib import Path
 
 from pydantic import Field
 
+from dwd.base.installation import SUPERVISOR_PORT_OFFSET
 from dwd.base.units import MIB, format_bytes
 from dwd.config.advisories_section import Advisories
 from dwd.config.api_sections import S3, Console, Gateway, Rest
@@ -33,6 +34,7 @@ from dwd.config.sections import (
 from dwd.config.stop_section import Stop
 from dwd.config.upgrade_section import Upgrade
 from dwd.config.values import Address
+from dwd.rpc.bulk.tickets import BulkMode
 
 DEVICES_MAX = 64
 
@@ -78,7 +80,11 @@ class Settings(Section):
     def bound(self) -> dict[str, Address]:
         """The addresses that the daemon listens on, by the paths of their settings."""
         named = {f"listen.{name}": address for name, address in self.listen if address and name != "advertise"}
-        return {**named, "postgres.listen": self.postgres.listen} if self.postgres.enabled else named
+        if self.postgres.enabled:
+            named["postgres.listen"] = self.postgres.listen
+        if self.rpc.bulk is not BulkMode.OFF and self.rpc.bulk_port:
+            named["rpc.bulk_port"] = Address(host=self.listen.grpc.host, port=self.rpc.bulk_port)
+        return named
 
 
 def relations(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
@@ -88,6 +94,19 @@ def relations(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     yield from _certificates(settings)
     yield from _sizes(settings)
     yield from _advisories(settings.advisories)
+
+
+def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
+    """Yields the listeners that have the supervisor's address. A daemon that runs without one may use it."""
+    grpc = settings.listen.grpc
+    reserved = Address(host=grpc.host, port=grpc.port + SUPERVISOR_PORT_OFFSET)
+    for name, address in settings.bound.items():
+        if address.collides_with(reserved):
+            yield Fault(
+                path=name,
+                message=f"{address} is the supervisor's, {SUPERVISOR_PORT_OFFSET} ports above listen.grpc",
+                hint=f"give {name} another port, and open that in the firewall",
+            )
 
 
 def _advisories(told: Advisories) -> Iterator[tuple[Fault, tuple[str, ...]]]:
@@ -115,7 +134,7 @@ def _addresses(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     taken: dict[int, list[tuple[str, Address]]] = {}
     for name, address in settings.bound.items():
         for other, theirs in taken.get(address.port, []):
-            if address.port and (address.host == theirs.host or address.is_wildcard or theirs.is_wildcard):
+            if address.collides_with(theirs):
                 yield _fault((name, other), f"{address} is taken by {other} already")
         taken.setdefault(address.port, []).append((name, address))
 

@@ -48,6 +48,10 @@ class Address:
         except ValueError:
             return self.host == "localhost"
 
+    def collides_with(self, other: Address) -> bool:
+        """Returns whether only one of the two can be listened on. The port 0 stands for any that is free."""
+        return self.port == other.port != 0 and (self.host == other.host or self.is_wildcard or other.is_wildcard)
+
     @classmethod
     def parse(cls, text: str) -> Self:
         """Raises ValueError, with what is wrong."""

@@ -13,11 +13,11 @@ from dwd.base.ids import NodeId, hex_id
 from dwd.base.installation import Fitness
 from dwd.base.releases import Release
 from dwd.config.settings import Settings
+from dwd.node.examination import examiner_of
 from dwd.node.paths import paths_of
 from dwd.rpc.channels import Channels
 from dwd.security import identity as identities
 from dwd.slots.core.stint import ordered
-from dwd.slots.examining import Examiner
 from dwd.slots.link import ActiveLink
 from dwd.slots.rpc.client import SupervisorClient
 from dwd.slots.shelf import Shelf
@@ -54,7 +54,7 @@ async def activate(
         stint, wanted = link.read(), str(shelf.slot(release).release)
         # A machine that is no node yet has no data that a release could refuse.
         if not force and identities.exists(paths.identity) and (stint is None or stint.release != wanted):
-            await _require_fit(Examiner(shelf, config).examine, release, report)
+            await _require_fit(examiner_of(config, shelf).examine, release, report)
         link.write(ordered(stint, wanted, clock.unix_ms()))
         return False
     identity = identities.load(paths.identity, clock=clock)

@@ -16,10 +16,12 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET
 from dwd.base.releases import SERIES, THIS, Release
+from dwd.config.faults import refuse
 from dwd.config.sections import LogFormat
 from dwd.config.settings import Settings
 from dwd.config.values import PORT_MAX
 from dwd.node import standby
+from dwd.node.examination import clashes, examiner_of
 from dwd.node.paths import Paths, load_peers, paths_of
 from dwd.observability import logs
 from dwd.rpc.admission import Limits
@@ -29,7 +31,6 @@ from dwd.runtime.os_files import OsFiles
 from dwd.security import identity as identities
 from dwd.security.identity import Identity
 from dwd.slots.core.stint import Stint, ordered
-from dwd.slots.examining import Examiner
 from dwd.slots.link import ActiveLink
 from dwd.slots.rpc.client import supervisor_address
 from dwd.slots.rpc.servicer import MembersOnly, SupervisorServicer
@@ -60,6 +61,8 @@ async def supervise(
 ) -> None:
     """Runs until SIGTERM or SIGINT. Raises DwError where it cannot begin."""
     paths, address = paths_of(settings), supervisor_address(_grpc_address(settings))
+    if faults := clashes(config):
+        raise refuse(config, faults)
     identity = identities.load(paths.identity, clock=clock, although_expired=True)
     link = ActiveLink(paths.slot, shelf)
     with link.claimed(), in_use(Path(sys.prefix)):
@@ -74,7 +77,7 @@ async def supervise(
         )
         members = MembersOnly(lambda: {identity.node_id, *load_peers(OsFiles(), paths)})
         server = RpcServer(address, identity.credential, members, clock=clock, limits=LIMITS)
-        SupervisorServicer(supervisor, Examiner(shelf, config)).register(server)
+        SupervisorServicer(supervisor, examiner_of(config, shelf)).register(server)
         await server.start()
         try:
             _log.info("supervising", supervisor=str(THIS), address=address, slots=str(shelf.root))

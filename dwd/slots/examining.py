@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
@@ -27,10 +28,18 @@ class _NoAnswer(Exception):
 
 
 class Examiner:
-    """Examines one release at a time, because a trial takes disk space."""
+    """Examines one release at a time, because a trial takes disk space. `own_faults` hold for every release."""
 
-    def __init__(self, shelf: Shelf, config: Path | None, *, seconds: float = EXAMINE_SECONDS) -> None:
+    def __init__(
+        self,
+        shelf: Shelf,
+        config: Path | None,
+        *,
+        own_faults: Callable[[], Sequence[object]] = tuple,
+        seconds: float = EXAMINE_SECONDS,
+    ) -> None:
         self._shelf = shelf
+        self._own_faults = own_faults
         self._options = ("--config", str(config)) if config else ()
         self._seconds = seconds
         self._turn = asyncio.Lock()
@@ -57,6 +66,7 @@ class Examiner:
             faults = [f"{release} did not answer within {self._seconds:g} s"]
         except (OSError, KeyError, TypeError, ValueError) as error:
             faults = [f"{release} cannot be asked: {error!r}"]
+        faults = [*map(str, self._own_faults()), *faults]
         return Fitness(series=series, faults=tuple(fault[:FAULT_CHARACTERS_MAX] for fault in faults[:FAULTS_MAX]))
 
 

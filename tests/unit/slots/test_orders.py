@@ -19,6 +19,7 @@ from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenie
 from dwd.base.ids import NodeId
 from dwd.base.installation import Fitness
 from dwd.base.releases import SERIES, Release, Series
+from dwd.config.load import load
 from dwd.config.settings import Settings
 from dwd.meta.core.control.rows import ZERO_STAMP, Domain, Liveness, NodeAddresses, NodeRow
 from dwd.node import supervision
@@ -58,6 +59,10 @@ class Node:
     systemd: socket.socket
 
     @property
+    def config(self) -> Path:
+        return self.machine.identity.parent / "dwd.toml"
+
+    @property
     def row(self) -> NodeRow:
         return NodeRow(
             node=OWN,
@@ -77,7 +82,7 @@ class Node:
     async def supervise(self, initial: Release | None) -> None:
         await supervision.supervise(
             self.settings,
-            Path("dwd.toml"),
+            self.config,
             self.machine.shelf,
             initial=initial,
             patience=Patience(ready_seconds=60, probation_seconds=60, stop_seconds=60),
@@ -101,7 +106,9 @@ class Node:
                 missing -= set((await asyncio.get_running_loop().sock_recv(self.systemd, 4096)).decode().splitlines())
 
     async def activate(self, release: Release, *, force: bool = False) -> bool:
-        return await activate(self.settings, None, self.machine.shelf, release, force=force, clock=CLOCK, report=len)
+        return await activate(
+            self.settings, self.config, self.machine.shelf, release, force=force, clock=CLOCK, report=len
+        )
 
 
 @pytest.fixture
@@ -196,6 +203,20 @@ async def test_activation_examines_first_when_no_supervisor_runs(node: Node) -> 
         await node.activate(OLD)
     assert (node.machine.identity / "slot" / "active").readlink().name == str(NEW)
     assert not await node.activate(OLD, force=True)
+
+
+@pytest.mark.parametrize(
+    ("text", "name"),
+    [('[rpc]\nbulk = "clear"\nbulk_port = 7402', "rpc.bulk_port"), ('[listen]\ns3 = "0.0.0.0:7402"', "listen.s3")],
+)
+async def test_setting_is_named_when_it_takes_the_port_of_the_supervisor(node: Node, text: str, name: str) -> None:
+    node.config.write_text(text)
+    assert load(node.config, {}).bound[name].port == 7402, "a daemon without a supervisor may have it"
+    told = f"{name}: .*:7402 is the supervisor's.*give {name} another port"
+    with pytest.raises(SafetyRefused, match=told):
+        await node.activate(OLD)
+    with pytest.raises(InvalidArgument, match=told):
+        await node.supervise(OLD)
 
 
 async def test_later_release_tells_its_own_series_and_what_its_trial_found(machine: Machine) -> None:

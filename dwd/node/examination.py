@@ -1,0 +1,30 @@
+"""Finds what would keep a release from running on this node under a supervisor."""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+from pathlib import Path
+
+from dwd.base.errors import DwError
+from dwd.config.faults import Fault
+from dwd.config.load import load_with_faults
+from dwd.config.settings import supervisor_clashes
+from dwd.slots.examining import Examiner
+from dwd.slots.shelf import Shelf
+
+
+def examiner_of(config: Path | None, shelf: Shelf) -> Examiner:
+    return Examiner(shelf, config, own_faults=partial(clashes, config))
+
+
+def clashes(config: Path | None) -> list[Fault]:
+    """Returns the settings that take the supervisor's port. No daemon tells of those, for it may run without one.
+
+    All other faults are for the daemon to judge, because the file may be written for another release.
+    """
+    try:
+        settings, _, _ = load_with_faults(config, os.environ, however_old=True)
+    except DwError:
+        return []
+    return list(supervisor_clashes(settings))
