@@ -60,7 +60,7 @@ SERIES = (
     Series(name="1.0", follows="", version=17),
     Series(name="1.1", follows="1.0", version=18),
 )
-"""Oldest first. A row never changes once it was released. A later binary tells its own row: `dwd about`."""
+"""Oldest first. A row never changes once it was released. A later binary tells its own row: `dwd examine`."""
 
 THIS = Release.parse(VERSION)
 THIS_SERIES = next(series for series in SERIES if series.name == THIS.series)

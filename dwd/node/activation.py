@@ -54,7 +54,7 @@ async def activate(
         stint, wanted = link.read(), str(shelf.slot(release).release)
         # A machine that is no node yet has no data that a release could refuse.
         if not force and identities.exists(paths.identity) and (stint is None or stint.release != wanted):
-            await _require_fit(examiner_of(config, shelf).examine, release, report)
+            await _require_fit(examiner_of(config, shelf, paths, clock).examine, release, report)
         link.write(ordered(stint, wanted, clock.unix_ms()))
         return False
     identity = identities.load(paths.identity, clock=clock)

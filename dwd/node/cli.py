@@ -19,7 +19,7 @@ from dwd.base.errors import DwError
 from dwd.base.exits import Exit, exit_code, report
 from dwd.base.version import VERSION
 from dwd.node import cli_slot
-from dwd.node.cli_formats import about, migrate, trial
+from dwd.node.cli_formats import about, examine, migrate, trial
 from dwd.node.cli_io import ConfigOption, JsonFlag, say
 from dwd.node.cli_pod import pod
 from dwd.node.cli_quickstart import quickstart
@@ -39,6 +39,7 @@ app = typer.Typer(
 app.command()(quickstart)
 app.command()(about)
 app.command()(trial)
+app.command()(examine)
 app.command()(migrate)
 app.add_typer(cli_slot.app)
 app.add_typer(pod)

@@ -1,4 +1,4 @@
-"""The commands that ask a binary about releases and formats: about, trial, migrate."""
+"""The commands that ask a binary about releases and formats: about, trial, examine, migrate."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ from dwd.node.cli_io import ConfigOption, JsonFlag, say
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
+    from dwd.config.settings import Settings
+    from dwd.node.trial import Verdict
     from dwd.upgrade.offline.migrator import Run
 
 
@@ -59,16 +61,9 @@ def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     with importing():
         from dwd.base.version import VERSION
         from dwd.config.load import load
-        from dwd.node.ownership import become_owner
-        from dwd.node.trial import Trial
-        from dwd.observability import logs
-        from dwd.runtime.clock import SystemClock, SystemRng
-        from dwd.runtime.os_files import OsFiles
 
     settings = load(config, os.environ)
-    logs.configure(level=logs.Level.ERROR, node=settings.node.name, as_json=None)
-    become_owner(settings.node.identity_dir)
-    verdict = Trial(settings, OsFiles(), SystemClock(), SystemRng()).run()
+    verdict = _tried(settings)
     lines = [
         *map(str, verdict.faults),
         *(f"note: {note}" for note in verdict.notes),
@@ -79,6 +74,40 @@ def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     say(json.dumps(facts) if as_json else "\n".join(lines))
     if verdict.faults:
         raise typer.Exit(Exit.USAGE)
+
+
+def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
+    """Say whether this binary could run this node; exit 2 if not. Pre-flight asks this.
+
+    It does what `check-config` does, and then what `trial` does, in one process.
+    """
+    with importing():
+        from dwd.base.releases import THIS, THIS_SERIES
+        from dwd.config.load import load_with_faults
+        from dwd.node.check import faults_of
+        from dwd.runtime.clock import SystemClock
+        from dwd.runtime.os_files import OsFiles
+
+    settings, _, refused = load_with_faults(config, os.environ)
+    faults = refused or faults_of(settings, OsFiles(), clock=SystemClock()) or _tried(settings).faults
+    series = {"series": THIS_SERIES.name, "follows": THIS_SERIES.follows, "version": THIS_SERIES.version}
+    lines = [*map(str, faults), f"dwd {THIS} {'cannot' if faults else 'can'} run this node"]
+    say(json.dumps({**series, "faults": [fault.told for fault in faults]}) if as_json else "\n".join(lines))
+    if faults:
+        raise typer.Exit(Exit.USAGE)
+
+
+def _tried(settings: Settings) -> Verdict:
+    with importing():
+        from dwd.node.ownership import become_owner
+        from dwd.node.trial import Trial
+        from dwd.observability import logs
+        from dwd.runtime.clock import SystemClock, SystemRng
+        from dwd.runtime.os_files import OsFiles
+
+    logs.configure(level=logs.Level.ERROR, node=settings.node.name, as_json=None)
+    become_owner(settings.node.identity_dir)
+    return Trial(settings, OsFiles(), SystemClock(), SystemRng()).run()
 
 
 def migrate(

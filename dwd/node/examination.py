@@ -6,16 +6,18 @@ import os
 from functools import partial
 from pathlib import Path
 
+from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.config.faults import Fault
 from dwd.config.load import load_with_faults
 from dwd.config.settings import supervisor_clashes
+from dwd.node.paths import Paths
 from dwd.slots.examining import Examiner
 from dwd.slots.shelf import Shelf
 
 
-def examiner_of(config: Path | None, shelf: Shelf) -> Examiner:
-    return Examiner(shelf, config, own_faults=partial(clashes, config))
+def examiner_of(config: Path | None, shelf: Shelf, paths: Paths, clock: Clock) -> Examiner:
+    return Examiner(shelf, config, marker=paths.owner, own_faults=partial(clashes, config), clock=clock)
 
 
 def clashes(config: Path | None) -> list[Fault]:

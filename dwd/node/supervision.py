@@ -77,7 +77,7 @@ async def supervise(
         )
         members = MembersOnly(lambda: {identity.node_id, *load_peers(OsFiles(), paths)})
         server = RpcServer(address, identity.credential, members, clock=clock, limits=LIMITS)
-        SupervisorServicer(supervisor, examiner_of(config, shelf)).register(server)
+        SupervisorServicer(supervisor, examiner_of(config, shelf, paths, clock)).register(server)
         await server.start()
         try:
             _log.info("supervising", supervisor=str(THIS), address=address, slots=str(shelf.root))

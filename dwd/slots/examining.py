@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
 from typing import Any
 
+from dwd.base.clock import Clock
 from dwd.base.installation import Fitness
 from dwd.base.releases import SERIES, Release, Series
 from dwd.slots.process import described_end, variables_for_child
 from dwd.slots.shelf import Shelf, Slot
 
 EXAMINE_SECONDS = 240.0
+REMEMBERED_SECONDS = 300.0
+"""An operator has so long to read a plan and agree to it."""
 NICE = 10
 """An examination takes seconds of processor time, and runs beside a daemon that has clients."""
 FAULTS_MAX = 50
@@ -27,39 +32,48 @@ class _NoAnswer(Exception):
     """A command printed no JSON. That is a finding about the release, and no failure of the examination."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Passed:
+    fitness: Fitness
+    grounds: tuple[object, ...]
+    until: float
+
+
 class Examiner:
-    """Examines one release at a time, because a trial takes disk space. `own_faults` hold for every release."""
+    """Examines one release at a time, because a trial takes disk space. `own_faults` hold for every release.
+
+    Starting an upgrade plans it twice, so a release that has passed is not run again for a while. That ends when its
+    slot, the settings or the `marker` of the data's version change. A release that has failed is always run again.
+    """
 
     def __init__(
         self,
         shelf: Shelf,
         config: Path | None,
         *,
-        own_faults: Callable[[], Sequence[object]] = tuple,
+        marker: Path,
+        own_faults: Callable[[], Sequence[object]],
+        clock: Clock,
         seconds: float = EXAMINE_SECONDS,
     ) -> None:
         self._shelf = shelf
-        self._own_faults = own_faults
         self._options = ("--config", str(config)) if config else ()
+        self._watched = (config, marker) if config else (marker,)
+        self._own_faults = own_faults
+        self._clock = clock
         self._seconds = seconds
         self._turn = asyncio.Lock()
+        self._passed: _Passed | None = None
 
     async def examine(self, release: Release) -> Fitness:
         """Raises NotFound."""
         slot = self._shelf.slot(release)
         known = (series for series in SERIES if series.name == release.series)
         series = next(known, Series(name=release.series, follows="", version=0))
-        first = series == SERIES[0]  # it has neither `about` nor `trial`
         try:
-            async with self._turn, asyncio.timeout(self._seconds):
-                if not first:
-                    told = await _ask(slot, "about")
-                    series = Series(
-                        name=str(told["series"]), follows=str(told["follows"]), version=int(told["version"])
-                    )
-                faults = _faults(await _ask(slot, "check-config", *self._options))
-                if not faults and not first:
-                    faults = _faults(await _ask(slot, "trial", *self._options))
+            async with asyncio.timeout(self._seconds), self._turn:
+                found = await self._recalled_or_run(slot)
+            series, faults = found.series, list(found.faults)
         except _NoAnswer as error:
             faults = [str(error)]
         except TimeoutError:
@@ -68,6 +82,32 @@ class Examiner:
             faults = [f"{release} cannot be asked: {error!r}"]
         faults = [*map(str, self._own_faults()), *faults]
         return Fitness(series=series, faults=tuple(fault[:FAULT_CHARACTERS_MAX] for fault in faults[:FAULTS_MAX]))
+
+    async def _recalled_or_run(self, slot: Slot) -> Fitness:
+        """The grounds are taken first, so that a change during the run counts as one after it."""
+        installed = slot.path.lstat()
+        grounds = (slot.release, installed.st_ino, installed.st_ctime_ns, *map(_digest, self._watched))
+        passed = self._passed
+        if passed is not None and passed.grounds == grounds and self._clock.monotonic() < passed.until:
+            return passed.fitness
+        self._passed = None
+        if not (fitness := await self._run(slot)).faults:
+            self._passed = _Passed(fitness=fitness, grounds=grounds, until=self._clock.monotonic() + REMEMBERED_SECONDS)
+        return fitness
+
+    async def _run(self, slot: Slot) -> Fitness:
+        if slot.release.series == SERIES[0].name:  # it has no `examine`
+            return Fitness(series=SERIES[0], faults=_faults(await _ask(slot, "check-config", *self._options)))
+        told = await _ask(slot, "examine", *self._options)
+        series = Series(name=str(told["series"]), follows=str(told["follows"]), version=int(told["version"]))
+        return Fitness(series=series, faults=_faults(told))
+
+
+def _digest(path: Path) -> bytes | None:
+    try:
+        return hashlib.sha256(path.read_bytes()).digest()
+    except FileNotFoundError:
+        return None
 
 
 async def _ask(slot: Slot, command: str, *options: str) -> Any:
@@ -92,9 +132,9 @@ async def _ask(slot: Slot, command: str, *options: str) -> Any:
         raise _NoAnswer(f"`dwd {command}` of {slot.release} ended with {how}: {said}") from error
 
 
-def _faults(answer: Any) -> list[str]:
+def _faults(answer: Any) -> tuple[str, ...]:
     """A fault is a sentence, or an object with the path of a setting, a message and a hint."""
-    return [fault if isinstance(fault, str) else _sentence(fault) for fault in answer["faults"]]
+    return tuple(fault if isinstance(fault, str) else _sentence(fault) for fault in answer["faults"])
 
 
 def _sentence(fault: dict[str, str]) -> str:

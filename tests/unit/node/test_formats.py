@@ -153,6 +153,13 @@ def test_trial_names_the_fault_when_this_binary_lacks_a_format(
     assert any(said in fault["message"] for fault in golden.dwd("trial", code=2)["faults"])
 
 
+def test_examination_tells_the_series_and_goes_on_to_the_trial(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dwd.devices.marker.FORMAT", 0)
+    told = golden.dwd("examine", code=2)
+    assert Series(name=told["series"], follows=told["follows"], version=told["version"]) == THIS_SERIES
+    assert "d0 has format 1" in told["faults"][0]["message"]
+
+
 def test_trial_says_what_it_left_out_when_the_data_is_too_large(
     golden: Golden, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -205,7 +212,7 @@ def test_data_is_refused_when_it_is_finalised_at_a_later_series(golden: Golden) 
     for attempt in (golden.claim, lambda: golden.dwd("migrate")):
         with pytest.raises(VersionRefused, match=r"is finalised at dwd 9\.0 .*release\.finalized"):
             attempt()
-    for command in ("trial", "check-config"):
+    for command in ("trial", "check-config", "examine"):
         (fault,) = golden.dwd(command, code=2)["faults"]
         assert "run dwd 9.0" in fault["hint"]
 

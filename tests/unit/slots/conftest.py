@@ -29,10 +29,12 @@ class Machine:
         slot.python.write_text(f'#!/bin/sh\nexec {sys.executable} -IS {SCRIPT} {slot.path} "$@"\n')
         slot.python.chmod(0o755)
         self.behave(release, "well")
-        self.answer(release, "check-config", {"faults": []})
-        if release != OLD:
-            self.answer(release, "about", {"series": release.series, "follows": "1.1", "version": 19})
-            self.answer(release, "trial", {"faults": []})
+        self.finds(release)
+
+    def finds(self, release: Release, *faults: object) -> None:
+        """Sets what the release answers when it is examined."""
+        told = {"series": release.series, "follows": "1.1", "version": 19, "faults": faults}
+        self.answer(release, "check-config" if release == OLD else "examine", told)
 
     def behave(self, release: Release, behaviour: str) -> None:
         scratch = self.shelf.root / "behaviour"

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from dwctl.dev.layout import free_ports
+from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId
 from dwd.base.installation import Fitness
@@ -34,9 +35,10 @@ from dwd.security.authority import Authority, create_authority
 from dwd.security.credentials import Credential, request_certificate
 from dwd.security.identity import Identity
 from dwd.security.sealing import new_sealing_key
-from dwd.slots.examining import Examiner
+from dwd.slots.examining import REMEMBERED_SECONDS, Examiner
 from dwd.slots.supervisor import Patience
 from dwd.slots.switcher import SlotSwitcher
+from tests.twins.manual_clock import ManualClock
 from tests.twins.waiting import PATIENCE_SECONDS
 from tests.unit.rpc.conftest import CLUSTER, Members
 from tests.unit.slots.conftest import NEW, NEXT, OLD, Machine
@@ -184,7 +186,7 @@ async def test_supervisor_does_not_start_twice_or_on_a_guess(node: Node) -> None
 
 
 async def test_activation_by_hand_examines_first_and_tells_when_the_node_went_back(node: Node) -> None:
-    node.machine.answer(NEW, "check-config", {"faults": [{"path": "a.b", "message": "no such key", "hint": "drop it"}]})
+    node.machine.finds(NEW, {"path": "a.b", "message": "no such key", "hint": "drop it"})
     async with node.running():
         with pytest.raises(SafetyRefused, match=r"a\.b: no such key \(drop it\)"):
             await node.activate(NEW)
@@ -197,7 +199,7 @@ async def test_activation_by_hand_examines_first_and_tells_when_the_node_went_ba
 
 
 async def test_activation_examines_first_when_no_supervisor_runs(node: Node) -> None:
-    node.machine.answer(OLD, "check-config", {"faults": ["the data is finalised at dwd 1.1"]})
+    node.machine.finds(OLD, "the data is finalised at dwd 1.1")
     assert not await node.activate(NEW)
     with pytest.raises(SafetyRefused, match="finalised at"):
         await node.activate(OLD)
@@ -219,22 +221,49 @@ async def test_setting_is_named_when_it_takes_the_port_of_the_supervisor(node: N
         await node.supervise(OLD)
 
 
+def examiner(machine: Machine, *, clock: Clock = CLOCK, seconds: float = 60) -> Examiner:
+    config, marker = machine.shelf.root / "dwd.toml", machine.shelf.root / "node.json"
+    return Examiner(machine.shelf, config, marker=marker, own_faults=tuple, clock=clock, seconds=seconds)
+
+
+async def test_release_is_run_once_when_it_has_passed_and_nothing_changes(machine: Machine) -> None:
+    clock = ManualClock()
+    asking = examiner(machine, clock=clock)
+
+    async def runs(release: Release = NEW) -> int:
+        before = len(machine.steps())
+        await asyncio.gather(asking.examine(release), asking.examine(release))
+        return len(machine.steps()) - before
+
+    assert (await runs(), await runs()) == (1, 0)
+    for name in ("dwd.toml", "node.json"):
+        (machine.shelf.root / name).write_text("changed")
+        assert await runs() == 1
+    machine.shelf.remove(NEW)
+    machine.add(NEW)
+    assert await runs() == 1
+    clock.advance(REMEMBERED_SECONDS)
+    assert await runs() == 1
+    machine.finds(OLD, "a port is taken")
+    assert await runs(OLD) == 2
+
+
 async def test_later_release_tells_its_own_series_and_what_its_trial_found(machine: Machine) -> None:
     machine.add(NEXT)
-    machine.answer(NEXT, "trial", {"faults": [{"path": "", "message": "the log cannot be opened"}]})
-    found = await Examiner(machine.shelf, None).examine(NEXT)
+    machine.finds(NEXT, {"path": "", "message": "the log cannot be opened"})
+    found = await examiner(machine).examine(NEXT)
     assert found == Fitness(series=Series(name="2.0", follows="1.1", version=19), faults=("the log cannot be opened",))
 
 
 async def test_release_is_unfit_when_it_fails_hangs_or_talks_nonsense(machine: Machine) -> None:
     async def fault(seconds: float = 60) -> str:
-        (only,) = (await Examiner(machine.shelf, None, seconds=seconds).examine(NEW)).faults
+        (only,) = (await examiner(machine, seconds=seconds).examine(NEW)).faults
         return only
 
-    machine.answer(NEW, "about", [])
+    machine.answer(NEW, "examine", [])
     assert "cannot be asked" in await fault()
-    (machine.shelf.slot(NEW).path / "about.json").unlink()
-    assert "`dwd about` of 1.1.0 ended with exit code 1: " in await fault()
+    (machine.shelf.slot(NEW).path / "examine.json").unlink()
+    assert "`dwd examine` of 1.1.0 ended with exit code 1: " in await fault()
     machine.behave(NEW, "loading")
     assert "did not answer" in await fault(0.05)
     machine.shelf.slot(NEW).python.unlink()
