@@ -6,6 +6,7 @@ A source that fails or is late fails its own checks only. So an operator sees ev
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -37,6 +38,10 @@ RELEASE_SECONDS = EXAMINE_SECONDS + SOURCE_SECONDS
 """The new release opens an image of each node's data in this time."""
 AGAIN_SECONDS = 2.0
 ASKED_AT_ONCE = 64
+ROUNDS = 8
+"""Nodes are examined in so many rounds, so that most replicas of a group or a block are undisturbed."""
+TURN_SECONDS = 25.0
+"""Nodes that have not had their turn by then go together, for each may need all of EXAMINE_SECONDS."""
 
 
 class Vitals(Protocol):
@@ -100,20 +105,33 @@ class Preflight:
     async def _release(
         self, target: Release, rows: Sequence[NodeRow], switcher: Switcher, *, fetches: bool
     ) -> list[Finding]:
-        """A platform `fetches` a release when it is needed, so nothing has to be installed."""
         daemons, _ = await self._vitals.status()
-        found: dict[str, Site] = {}
-
-        async def visit(row: NodeRow) -> None:
-            found[row.name] = await (_fetching_site if fetches else _site)(row, target, switcher)
-
-        await abreast(rows, visit, at_once=ASKED_AT_ONCE)
-        sites = [found[row.name] for row in rows]
+        sites = await visit_sites(rows, target, switcher, fetches=fetches)
         return [
             candidate.versions(target, daemons, series_at(self._meta.version(CONTROL_GROUP)), sites),
             candidate.installed(target, sites),
             candidate.configuration(target, sites),
         ]
+
+
+async def visit_sites(rows: Sequence[NodeRow], target: Release, switcher: Switcher, *, fetches: bool) -> list[Site]:
+    """A platform `fetches` a release when it is needed. Nothing has to be installed then, and no node waits."""
+    found: dict[str, Site] = {}
+    turns = asyncio.Semaphore(math.ceil(len(rows) / ROUNDS))
+    latest = asyncio.get_running_loop().time() + TURN_SECONDS
+
+    async def visit(row: NodeRow) -> None:
+        if fetches:
+            found[row.name] = await _fetching_site(row, target, switcher)
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(latest):
+                await turns.acquire()
+        found[row.name] = await _site(row, target, switcher)
+        turns.release()
+
+    await abreast(rows, visit, at_once=ASKED_AT_ONCE)
+    return [found[row.name] for row in rows]
 
 
 async def _site(row: NodeRow, target: Release, switcher: Switcher) -> Site:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -231,3 +233,19 @@ async def test_every_check_is_answered_whatever_source_fails(tmp_path: Path, mon
         pulled = await findings(World(examined=[Unavailable("kube.pulling", "it is pulled"), fit]), Method.KUBERNETES)
         assert pulled["installed"].passed
         assert "accepts the settings" in pulled["configuration"].text
+
+
+@pytest.mark.parametrize(("seconds", "starts"), [(2, [0, 2, 4]), (200, [0, *[gathering.TURN_SECONDS] * 2])])
+@virtual
+async def test_nodes_are_examined_in_turn_unless_that_takes_too_long(seconds: int, starts: list[float]) -> None:
+    now, began = asyncio.get_running_loop().time, []
+
+    async def examine(_node: NodeRow, _release: Release) -> Fitness:
+        began.append(now())
+        await asyncio.sleep(seconds)
+        return Fitness(series=SECOND)
+
+    switcher: Any = SimpleNamespace(look=World().look, examine=examine)
+    rows: Any = [SimpleNamespace(name=name) for name in ("n1", "n2", "n3")]
+    await gathering.visit_sites(rows, NEW, switcher, fetches=False)
+    assert [one - began[0] for one in began] == pytest.approx(starts)
