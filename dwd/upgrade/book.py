@@ -100,6 +100,8 @@ class UpgradeBook:
             if new.phase is not old.value.phase:
                 new = replace(new, phase_unix_ms=self._clock.unix_ms())
                 event = _event(new)
+            elif new.auto_finalize_refusal and not old.value.auto_finalize_refusal:
+                event = _refusal_event(new)
             if new != old.value:
                 await self._upgrades.put(old.name, new, expected=old.revision, event=event, fence=fence)
             return new
@@ -137,6 +139,17 @@ def _event(upgrade: Upgrade) -> RecordEvent:
         severity=Severity.WARNING if troubled else Severity.INFO,
         key=f"{about}/{kind}/{upgrade.phase_unix_ms}",
         causes=(Cause(about=about, kinds=("upgrade.node_failed",), within_ms=60_000),) if troubled else (),
+    )
+
+
+def _refusal_event(upgrade: Upgrade) -> RecordEvent:
+    about = subjects.upgrade(upgrade.number)
+    return RecordEvent(
+        kind="upgrade.finalize_refused",
+        text=f"The upgrade to {upgrade.order.target} cannot be finalised by itself: {upgrade.auto_finalize_refusal}",
+        about=(about,),
+        severity=Severity.WARNING,
+        key=f"{about}/finalize_refused/{upgrade.phase_unix_ms}",
     )
 
 

@@ -8,6 +8,7 @@ from typing import Protocol
 
 import structlog
 
+from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.releases import Release
 from dwd.jobs.book import JobBook
@@ -15,6 +16,7 @@ from dwd.meta.records import RecordCopy
 from dwd.runtime.worker import Progress
 from dwd.upgrade.book import UPGRADES
 from dwd.upgrade.core.values import FINALIZE, Straggler, Upgrade
+from dwd.upgrade.endings import REASON_CHARACTERS_MAX
 from dwd.upgrade.parts import UpgradeParts
 
 START_SECONDS = 180.0
@@ -58,10 +60,17 @@ class Tending:
         return straggler if straggler and row and straggler.node == row.name and not straggler.ordered else None
 
     async def _finalize(self, upgrade: Upgrade) -> None:
-        """It is started once. If that job fails or is cancelled, an operator decides."""
+        """It is tried until its plan is accepted. If that job fails or is cancelled, an operator decides."""
         by, deadline = f"{upgrade.by} (auto-finalize)", self._parts.clock.monotonic() + START_SECONDS
-        job, _ = await self._jobs().start(FINALIZE, {}, agreed="", force=False, asked_by=by, deadline=deadline)
-        await self._book.change(upgrade.number, lambda old: replace(old, auto_finalize_job=job), fence=None)
+        try:
+            job, _ = await self._jobs().start(FINALIZE, {}, agreed="", force=False, asked_by=by, deadline=deadline)
+        except DwError as error:
+            why = error.message[:REASON_CHARACTERS_MAX]
+            await self._book.change(upgrade.number, lambda old: replace(old, auto_finalize_refusal=why), fence=None)
+            raise
+        await self._book.change(
+            upgrade.number, lambda old: replace(old, auto_finalize_job=job, auto_finalize_refusal=""), fence=None
+        )
 
     async def _go_back(self, upgrade: Upgrade, straggler: Straggler) -> None:
         """The switch comes before its record, so a crash repeats it and never leaves it out.

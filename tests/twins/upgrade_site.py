@@ -94,6 +94,7 @@ class Site:
         self.refusal: DwError | None = None
         self.barred: DwError | None = None
         """Why the version cannot be lowered."""
+        self.unfinalizable: DwError | None = None
         self.series = next(one for one in SERIES if source.startswith(one.name))
         self.on_switch: Callable[[str], None] = lambda _name: None
         self.cluster = JobCluster(lambda _node: (), nodes=len(zones), shards=0, options=OPTIONS)
@@ -338,18 +339,26 @@ class Site:
             return ()
 
         parts = self._parts(node)
-        kinds = (RollKind(parts, findings=findings, series=lambda: self.series), RollbackKind(parts, self), _Finalize())
+        kinds = (
+            RollKind(parts, findings=findings, series=lambda: self.series),
+            RollbackKind(parts, self),
+            _Finalize(self),
+        )
         jobs = JobBook(meta=parts.meta, kinds=kinds, clock=self.clock)
         unasked: Any = None
         return jobs, UpgradeDesk(parts, jobs=lambda: jobs, findings=findings, migrations=unasked), kinds
 
 
+@dataclass
 class _Finalize:
     """Stands in for the job, and changes nothing."""
 
+    site: Site
     name = FINALIZE
 
     async def plan(self, arguments: object, *, force: bool) -> JobPlan:
+        if self.site.unfinalizable is not None:
+            raise self.site.unfinalizable
         return JobPlan(steps=("finalise",))
 
     async def run(self, job: RunningJob) -> None:

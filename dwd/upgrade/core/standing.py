@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from dwd.base.ids import job_name
+from dwd.base.ids import JobId, job_name
 from dwd.base.migrations import Description
 from dwd.base.releases import SERIES, Release, Series
 from dwd.base.units import counted, first_few, format_time
@@ -90,8 +90,8 @@ def _open(upgrade: Upgrade, job: JobRow | None) -> Standing:
         way_on = _GO_ON if upgrade.going_back else _GO_ON_OR_BACK
         return Standing(summary=f"{what} has stopped: {upgrade.reason}", waits=Waits.OPERATOR, next=way_on)
     if phase is Phase.UPGRADED and job is None:
-        due = upgrade.finalize_unix_ms
-        outlook = f"will be finalised at {format_time(due)}" if due else "is not finalised"
+        due = None if upgrade.auto_finalize_refusal else upgrade.finalize_unix_ms
+        outlook = f"will be finalised at {format_time(due)}" if due else _not_finalized(upgrade)
         return Standing(
             summary=f"{name} has reached every node, and {outlook}",
             waits=Waits.ITSELF if due else Waits.FINALIZING,
@@ -105,6 +105,14 @@ def _open(upgrade: Upgrade, job: JobRow | None) -> Standing:
         Phase.FINALIZING: ("is being finalised", _GO_ON if job else _FINALIZE),
     }.get(phase, ("is being taken up again", _GO_ON))
     return _driven(name, doing, job, way_on)
+
+
+def _not_finalized(upgrade: Upgrade) -> str:
+    if upgrade.auto_finalize_refusal:
+        return f"cannot be finalised by itself: {upgrade.auto_finalize_refusal}"
+    if upgrade.auto_finalize_job:
+        return f"{job_name(JobId(upgrade.auto_finalize_job))} has ended without finalising it"
+    return "is not finalised"
 
 
 def _driven(name: str, doing: str, job: JobRow | None, way_on: str) -> Standing:

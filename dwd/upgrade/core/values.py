@@ -116,6 +116,8 @@ class Upgrade:
     """The SLOs are judged from this minute on, in Unix seconds."""
     straggler: Straggler | None = None
     auto_finalize_job: int = 0
+    auto_finalize_refusal: str = ""
+    """Why that job could not be started when it was last tried."""
 
     @property
     def is_patch(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from typing import Any
 from unittest.mock import MagicMock
@@ -15,6 +16,7 @@ from dwd.base.releases import SERIES
 from dwd.dr.core.admin_port import Actor
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import Role
+from dwd.upgrade.core.standing import standing
 from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase
 from tests.twins.upgrade_site import FIRST, NEW, OLD, Site
 from tests.unit.upgrade.test_roll import failed, impatient, is_at, refused, resumed, virtually
@@ -140,6 +142,19 @@ async def test_upgrade_goes_back_when_its_canary_is_no_member_any_more() -> None
     await site.cluster.over(job)
     await site.book.change(1, lambda old: replace(old, canary="n9"), fence=None)
     failed(await resumed(site), "upgrade.rolled_back", "n9 failed: it was removed")
+
+
+@virtually
+async def test_operators_are_told_once_when_finalising_by_the_clock_is_refused() -> None:
+    site = Site(zones="a")
+    site.unfinalizable = SafetyRefused("migration.held_back", "version_max is 17")
+    await site.run(soak="0", waive="quorum", auto_finalize="0")
+    await asyncio.sleep(20)
+    assert site.events().count("upgrade.finalize_refused") == 1
+    assert "by itself: version_max is 17" in standing(site.upgrade, None, (), site.series).summary
+    site.unfinalizable = None
+    await site.until(lambda: site.upgrade.auto_finalize_job, 30)
+    assert "has ended without finalising it" in standing(site.upgrade, None, (), site.series).summary
 
 
 def test_a_runbook_is_no_way_for_an_operator_to_finalise() -> None:
