@@ -19,6 +19,8 @@ SECURITY_VENV := .venv-security
 SECURITY_READY := $(SECURITY_VENV)/.ready
 SOURCES := dwd dwctl tools tests $(wildcard perf) examples
 PYTEST := $(PY) -m pytest
+# A test of a campaign takes minutes, so it is taken to hang only after half an hour.
+CAMPAIGN := $(PYTEST) -o faulthandler_timeout=1800
 # One more than two cores: tests of elections and time-outs wait much, and a core would idle meanwhile.
 TEST_WORKERS ?= 3
 # Many containers set this. Each worker of each run would then compile the tests anew, and each daemon what was edited.
@@ -157,10 +159,10 @@ s3-conformance: $(S3_READY) ## the public suite in S3_TESTS=DIR (a checkout of c
 	$(PY) -m tests.s3.conformance.run --suite $(S3_TESTS) --python $(S3_VENV)/bin/python
 
 campaign: $(READY) $(SECURITY_READY) ## the long ones: damaged disks, logs and databases, rude clients, lying devices
-	$(PYTEST) -m campaign
+	$(CAMPAIGN) -m campaign
 
 upgrade-campaign: $(READY) ## upgrades between real wheels under clients: killed nodes and runners, faulty releases, two operators
-	$(PYTEST) -m campaign tests/integration/test_upgrades.py tests/integration/test_upgrade_faults.py tests/integration/test_upgrade_hook.py tests/integration/test_upgrade_pages.py
+	$(CAMPAIGN) -m campaign tests/integration/test_upgrades.py tests/integration/test_upgrade_faults.py tests/integration/test_upgrade_hook.py tests/integration/test_upgrade_pages.py
 
 console: $(READY) ## every page of the console in Chromium, against a cluster with faults (PICTURES=folder keeps screenshots)
 	CONSOLE_PICTURES=$(PICTURES) $(PYTEST) -m campaign tests/console
@@ -243,7 +245,7 @@ image: ## build the image REPOSITORY:RELEASE (ENGINE=podman or buildah; BASE=ano
 helm: $(READY) ## lint and test the chart, against Kubernetes' own programs where they are installed; packs it into dist/
 	@command -v helm > /dev/null || { echo "helm is needed (docs/development.md, \"Tests\")"; exit 2; }
 	helm lint --strict --kube-version 1.30.0 deploy/helm/dwd
-	$(PYTEST) -rs tests/kubernetes
+	$(CAMPAIGN) -rs tests/kubernetes
 	helm package --destination dist deploy/helm/dwd
 
 man: $(READY) ## write the man pages of dwd and dwctl into dist/man
