@@ -23,7 +23,7 @@ from dwd.observability import metrics
 from dwd.observability.metrics import Audience
 from dwd.upgrade import notices
 from dwd.upgrade.core.sight import NodeSight, Sight, not_caught_up, not_redundant
-from dwd.upgrade.core.values import Passage, Stage, Upgrade
+from dwd.upgrade.core.values import TRIES_MAX, Passage, Stage, Upgrade
 from dwd.upgrade.parts import UpgradeParts
 
 PATIENCE_SECONDS = 420.0
@@ -62,6 +62,7 @@ class _Waiting:
     """What this runner knows of a node in its present stage. Another runner begins anew."""
 
     since: float
+    counted: bool = False
     ordered: bool = False
     marks: dict[GroupId, int] = field(default_factory=dict)
     least_left: int | None = None
@@ -143,7 +144,7 @@ class Ferry:
         if fault := _fault(passage, installation):
             return await self.fail(passage, fault), ""
         if passage.stage is Stage.SWITCHING:
-            blocker, lasts = await self._switch(node, sight, installation, waiting)
+            blocker, lasts = await self._switch(passage, sight, installation, waiting)
             if lasts:
                 return await self.fail(passage, blocker), ""
         else:
@@ -155,9 +156,10 @@ class Ferry:
         return passage, blocker
 
     async def _switch(
-        self, node: NodeSight, sight: Sight, installation: Installation | None, waiting: _Waiting
+        self, passage: Passage, sight: Sight, installation: Installation | None, waiting: _Waiting
     ) -> tuple[str, bool]:
         """Returns why the node does not run the release, and whether that will last."""
+        node = sight.nodes[passage.node]
         chosen = node.release if installation is None else str(installation.active)
         if chosen == self.release == node.release and (installation is None or installation.running):
             return "", False
@@ -166,6 +168,14 @@ class Ferry:
             gone = [one.name for one in wave if one.release in {"", self.release}]
             if not node.is_down and (holdup := await self._holdup(sight, wave, gone)):
                 return holdup, False
+            if not waiting.counted:
+                if passage.tries >= TRIES_MAX:
+                    return (
+                        f"{passage.tries} runners have ended while they switched it; does a hook stop its caller?",
+                        True,
+                    )
+                await self._note(replace(passage, tries=passage.tries + 1))
+                waiting.counted = True
             await self._job.wait(0)  # raises where the lease is gone
             try:
                 await self._switcher.switch(node.row, Release.parse(self.release))

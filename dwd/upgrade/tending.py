@@ -8,14 +8,15 @@ from typing import Protocol
 
 import structlog
 
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.releases import Release
 from dwd.jobs.book import JobBook
+from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.records import RecordCopy
 from dwd.runtime.worker import Progress
 from dwd.upgrade.book import UPGRADES
-from dwd.upgrade.core.values import FINALIZE, Straggler, Upgrade
+from dwd.upgrade.core.values import FINALIZE, TRIES_MAX, Straggler, Upgrade
 from dwd.upgrade.endings import REASON_CHARACTERS_MAX
 from dwd.upgrade.parts import UpgradeParts
 
@@ -76,7 +77,8 @@ class Tending:
         """The switch comes before its record, so a crash repeats it and never leaves it out.
 
         The daemon may be stopped before it writes the record. When an operator later activates this release again,
-        the supervisor tells of a newer switch, and the old order is only struck off.
+        the supervisor tells of a newer switch, and the old order is only struck off. A hook tells nothing of the
+        kind, so it is called TRIES_MAX times at most.
         """
         switcher, row = (
             self._parts.switcher(upgrade.order.method),
@@ -85,8 +87,24 @@ class Tending:
         if row is None:
             return
         installation = await switcher.look(row)
-        if installation is None or straggler.switched_unix_ms in {None, installation.switched_unix_ms}:
+        if installation is None and straggler.tries >= TRIES_MAX:
+            _log.error("this node is left on its release: its hook has not taken it back", tries=straggler.tries)
+        elif installation is None or straggler.switched_unix_ms in {None, installation.switched_unix_ms}:
             _log.info("this node is the last of a rollback", release=upgrade.source)
-            await switcher.switch(row, Release.parse(upgrade.source))
-        ordered = replace(straggler, ordered=True)
-        await self._book.change(upgrade.number, lambda old: replace(old, straggler=ordered), fence=None)
+            if installation is None:
+                await self._order_counted(upgrade, straggler, row)
+            else:
+                await switcher.switch(row, Release.parse(upgrade.source))
+        await self._keep(upgrade, replace(straggler, ordered=True))
+
+    async def _order_counted(self, upgrade: Upgrade, straggler: Straggler, row: NodeRow) -> None:
+        """A hook that asks to be called again has not used up a try."""
+        await self._keep(upgrade, replace(straggler, tries=straggler.tries + 1))
+        try:
+            await self._parts.switcher(upgrade.order.method).switch(row, Release.parse(upgrade.source))
+        except Unavailable:
+            await self._keep(upgrade, straggler)
+            raise
+
+    async def _keep(self, upgrade: Upgrade, straggler: Straggler) -> None:
+        await self._book.change(upgrade.number, lambda old: replace(old, straggler=straggler), fence=None)

@@ -13,6 +13,8 @@ from dwd.base.releases import Release
 
 SOAK_SECONDS = 600
 LEAVE_SECONDS = 5
+TRIES_MAX = 3
+"""A hook may end the daemon that calls it, and switch nothing. So tries are counted in control, before each is made."""
 ROLL, ROLLBACK, FINALIZE = "upgrade.roll", "upgrade.rollback", "upgrade.finalize"
 """The kinds of the jobs that work on an upgrade."""
 
@@ -86,6 +88,8 @@ class Straggler:
     """As its supervisor told it then. Any later switch ends the order, so that it cannot undo an operator's."""
     ordered: bool = False
     """The switch is known to have been ordered."""
+    tries: int = 0
+    """How often it has called a hook. With a supervisor nothing is counted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -176,6 +180,8 @@ class Passage:
     """As its supervisor told it before the switch. Once that has changed, the switch is not ordered again."""
     short_before: int = 0
     """So many blocks lacked fragments before it left."""
+    tries: int = 0
+    """So many runners have set about ordering the switch."""
 
     @property
     def under_way(self) -> bool:

@@ -5,19 +5,19 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from typing import Any
-from unittest.mock import MagicMock
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
 from dwd.admin.rpc.dr.local_admin import LocalAdmin
 from dwd.base.errors import PermissionDenied, SafetyRefused
 from dwd.base.ids import JobId
-from dwd.base.releases import SERIES
+from dwd.base.releases import SERIES, Release
 from dwd.dr.core.admin_port import Actor
 from dwd.meta.core.control.job_rows import JobState, JobWish
-from dwd.meta.core.control.rows import Role
+from dwd.meta.core.control.rows import NodeRow, Role
 from dwd.upgrade.core.standing import standing
-from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase
+from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, TRIES_MAX, Phase
 from tests.twins.upgrade_site import FIRST, NEW, OLD, Site
 from tests.unit.upgrade.test_roll import failed, impatient, is_at, refused, resumed, virtually
 
@@ -155,6 +155,40 @@ async def test_operators_are_told_once_when_finalising_by_the_clock_is_refused()
     site.unfinalizable = None
     await site.until(lambda: site.upgrade.auto_finalize_job, 30)
     assert "has ended without finalising it" in standing(site.upgrade, None, (), site.series).summary
+
+
+def hook_that_stops_its_caller(site: Site, monkeypatch: pytest.MonkeyPatch) -> list[Release]:
+    """Returns its calls. The only daemon starts again with the release that it had."""
+    calls = []
+
+    async def switch(node: NodeRow, release: Release) -> None:
+        calls.append(release)
+        site.crash(node.name)
+        await asyncio.sleep(1)
+
+    monkeypatch.setattr(site, "look", AsyncMock(return_value=None))
+    monkeypatch.setattr(site, "switch", switch)
+    return calls
+
+
+@virtually
+async def test_canary_fails_when_its_hook_stops_runner_after_runner(monkeypatch: pytest.MonkeyPatch) -> None:
+    site = Site(zones="a")
+    calls = hook_that_stops_its_caller(site, monkeypatch)
+    job = await site.start(waive="quorum", method="hook")
+    await site.until(lambda: len(calls) > TRIES_MAX or site.cluster.job(job).over)
+    failed(site.cluster.job(job), "upgrade.rolled_back", "does a hook stop its caller?")
+
+
+@virtually
+async def test_last_node_of_a_rollback_gives_up_when_its_hook_only_stops_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    site = Site(source=FIRST, target=OLD, zones="a")
+    await site.activate("n1", OLD)
+    await site.run(soak="0", waive="quorum", method="hook")
+    calls = hook_that_stops_its_caller(site, monkeypatch)
+    await site.run(ROLLBACK)
+    await asyncio.sleep(30)
+    assert len(calls) == TRIES_MAX
 
 
 def test_a_runbook_is_no_way_for_an_operator_to_finalise() -> None:
