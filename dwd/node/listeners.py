@@ -107,7 +107,6 @@ class Listeners:
             add_usher(essentials, admin_context, metadata.trail)
             rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
             _heed(background.survival.door, rest, s3, crew)
-            await stack.enter_async_context(_postgres_door(background, admin_context, queries))
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
                 tokens = token_server(essentials, network.certificate, metadata, services, door)
@@ -116,6 +115,7 @@ class Listeners:
             admin_port = await rest.start()
             stack.callback(metadata.leave)
             stack.push_async_callback(lambda: rest.stop(farewell.seconds_left()))
+            await stack.enter_async_context(_postgres_door(background, admin_context, queries, farewell))
             stack.push_async_callback(lambda: s3.stop(farewell.seconds_left()))
             s3_port = await _start_s3(background, s3, options, crew, health, stack)
             await stack.enter_async_context(assessing(admin_context.compliance, background, services, s3_port))
@@ -257,10 +257,10 @@ def _at(address: Address, port: int) -> str:
 
 
 def _postgres_door(
-    background: Background, context: AdminContext, queries: Queries
+    background: Background, context: AdminContext, queries: Queries, farewell: Farewell
 ) -> AbstractAsyncContextManager[None]:
     if not background.essentials.settings.postgres.enabled:
         return nullcontext()
     from dwd.node.postgres import serving_postgres  # noqa: PLC0415 - most daemons start without it
 
-    return serving_postgres(background, context, queries)
+    return serving_postgres(background, context, queries, farewell)

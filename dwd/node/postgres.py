@@ -14,6 +14,7 @@ from dwd.base.errors import Unauthenticated
 from dwd.doors.request import Request
 from dwd.meta.core.control.state import Part
 from dwd.node.background import Background
+from dwd.node.farewell import Farewell
 from dwd.node.tls import tls_for
 from dwd.objects.authentication import Credentials
 from dwd.objects.credentials import ControlCredentials
@@ -67,8 +68,10 @@ class KeysAndTokens:
 
 
 @asynccontextmanager
-async def serving_postgres(background: Background, context: AdminContext, queries: Queries) -> AsyncIterator[None]:
-    """Listens until the block ends. Raises Unavailable when the port is taken."""
+async def serving_postgres(
+    background: Background, context: AdminContext, queries: Queries, farewell: Farewell
+) -> AsyncIterator[None]:
+    """Listens until the block ends, and then drains. Raises Unavailable when the port is taken."""
     essentials, meta, clock = background.essentials, context.meta, context.clock
     section, files = essentials.settings.postgres, essentials.settings.tls
     if (tls := tls_for("sql", files.postgres_certificate, files.postgres_key)) is not None:
@@ -90,9 +93,9 @@ async def serving_postgres(background: Background, context: AdminContext, querie
     )
     server = PostgresServer(means, essentials.seam, options)
     async with AsyncExitStack() as stack:
-        stack.push_async_callback(server.stop)
-        await server.start()
         stack.callback(meta.view.watch(server.accounts_changed, frozenset({Part.USERS, Part.API_TOKENS})))
+        stack.push_async_callback(lambda: server.stop(farewell.seconds_left()))
+        await server.start()
         yield
 
 

@@ -6,6 +6,7 @@ import asyncio
 import re
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 from dwd.base.errors import Unauthenticated
 from dwd.sql.core.answers import Batch, Column, Head, Part, Progress, Summary
@@ -39,12 +40,12 @@ def parts_of(statement: Statement) -> Iterator[Part]:
 
 
 class CountingQueries:
-    """The query "wait" never answers."""
+    """The query "wait" answers, with one row, only once `go` is set."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[Asker, Statement]] = []
         self.parts = 0
-        self.begun, self.ended = asyncio.Event(), asyncio.Event()
+        self.begun, self.ended, self.go = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     @asynccontextmanager
     async def run(self, asker: Asker, statement: Statement) -> AsyncIterator[AsyncIterator[Part]]:
@@ -57,7 +58,8 @@ class CountingQueries:
 
     async def _parts(self, statement: Statement) -> AsyncIterator[Part]:
         if statement.text == "wait":
-            await asyncio.Event().wait()
+            await self.go.wait()
+            statement = replace(statement, text="rows 1")
         for part in parts_of(statement):
             self.parts += 1
             yield part

@@ -15,9 +15,9 @@ from dwd.base.clock import Clock
 from dwd.base.compliance import PURPOSE_HEADER
 from dwd.base.errors import DwError, Unavailable
 from dwd.sql.core.answers import Part
-from dwd.sql.core.errors import Failure
+from dwd.sql.core.errors import Failure, stopping
 from dwd.sql.ports import Asker, Queries
-from dwd.sql.postgres.core.frontend import MESSAGE_BYTES_MAX, TERMINATE, Frame
+from dwd.sql.postgres.core.frontend import FUNCTION_CALL, MESSAGE_BYTES_MAX, QUERY, SYNC, TERMINATE, Frame
 from dwd.sql.postgres.core.portals import Run, Steps, Stop
 from dwd.sql.postgres.core.session import Session
 from dwd.sql.postgres.core.settings import PURPOSE
@@ -53,7 +53,9 @@ class Conversation:
         self._link, self._visitor, self._means = link, visitor, means
         self._runs: dict[Run, Running] = {}
         self._current: Running | None = None
-        self._doubted = False
+        self._doubted = self._leaving = False
+        self._answered = True
+        """The last message was one that is answered with ReadyForQuery."""
         self._steps = 0
         self._heard_at = self._queried_at = means.clock.monotonic()
 
@@ -65,6 +67,7 @@ class Conversation:
             while (frame := await self._frame(idle_seconds)).kind != TERMINATE:
                 await self._follow(session.receive(frame))
                 self._current, self._heard_at = None, self._means.clock.monotonic()
+                self._answered = frame.kind in {QUERY, SYNC, FUNCTION_CALL}
         finally:
             for running in self._runs.values():
                 await running.stop()
@@ -77,6 +80,11 @@ class Conversation:
     def doubt(self) -> None:
         """Has the session look whether its key or token is still in force."""
         self._doubted = True
+        self._link.wake()
+
+    def leave(self) -> None:
+        """Has the session end once it is idle: all that has come is answered, and no result is left half read."""
+        self._leaving = True
         self._link.wake()
 
     async def _frame(self, idle_seconds: float) -> Frame:
@@ -93,6 +101,8 @@ class Conversation:
             if (frame := self._link.inbox.frame(MESSAGE_BYTES_MAX)) is not None:
                 await self._count_steps(1 + len(frame.body) // STEP_BYTES)
                 return frame
+            if self._leaving and self._answered and not self._runs and not len(self._link.inbox):
+                raise stopping()
             await self._link.wait(left)
 
     async def _follow(self, steps: Steps[None]) -> None:

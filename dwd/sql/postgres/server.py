@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import secrets
+from contextlib import suppress
 
 import structlog
 
@@ -36,6 +38,7 @@ class PostgresServer:
         self._reception = Reception(means.accounts, seam, options)
         self._conversations: dict[bytes, Conversation] = {}
         """By the key that cancels their queries."""
+        self._draining, self._emptied = False, asyncio.Event()
         most = options.connections_max
         self._tasks = Tasks("postgres", self._failed)
         if options.tls is not None:
@@ -59,9 +62,18 @@ class PostgresServer:
             message = f"cannot listen on {self._options.host}:{self._options.port}: {error.strerror}"
             raise Unavailable("sql.cannot_listen", message, hint="choose another [postgres] listen") from error
 
-    async def stop(self) -> None:
-        await self._listener.close()
-        await self._tasks.close()
+    async def stop(self, drain_seconds: float = 0.0) -> None:
+        """Statements that run get so long to finish. Every session ends with 57P01, the idle ones at once."""
+        try:
+            await self._listener.close()
+            self._draining = True
+            for conversation in self._conversations.values():
+                conversation.leave()
+            if self._conversations:
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._emptied.wait(), drain_seconds)
+        finally:
+            await self._tasks.close()
 
     def accounts_changed(self) -> None:
         """Ends the sessions whose keys or tokens were revoked, also those that are idle."""
@@ -101,8 +113,12 @@ class PostgresServer:
             await conversation.serve(settings, self._options.idle_seconds)
         finally:
             del self._conversations[key]
+            if self._draining and not self._conversations:
+                self._emptied.set()
 
     def _require_room(self, who: str) -> None:
+        if self._draining:
+            raise stopping()
         most, hint = int(self._options.connections_max * SESSIONS_SHARE), "close some, or connect to another node"
         if len(self._conversations) >= most:
             raise Failure.BUSY.error(f"this node has {most} sessions already", hint=hint)

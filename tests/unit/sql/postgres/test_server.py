@@ -334,6 +334,29 @@ async def test_automatic_logoff_counts_queries_and_not_pings(door: Door) -> None
             await connection.execute("rows 1")
 
 
+@pytest.mark.parametrize("finishes", [True, False])
+async def test_statement_may_finish_within_the_drain_while_idle_sessions_end(door: Door, finishes: bool) -> None:
+    idle, busy = await door.session(), await door.session()
+    busy.writer.write(query("wait"))
+    await within(door.queries.begun)
+    async with asyncio.timeout(PATIENCE_SECONDS), asyncio.TaskGroup() as group:
+        group.create_task(door.server.stop(2 * PATIENCE_SECONDS if finishes else 0.01))
+        assert await idle.last() == "E(57P01)"
+        if finishes:
+            door.queries.go.set()
+    heard = await busy.last()
+    assert (heard.endswith("E(57P01)"), "SELECT 1" in heard) == (True, finishes), heard
+
+
+async def test_session_is_not_idle_for_a_drain_before_its_sync(door: Door) -> None:
+    idle, busy = await door.session(), await door.session()
+    await busy.ask(parse("rows 1") + message(b"H"))
+    async with asyncio.TaskGroup() as group:
+        group.create_task(door.server.stop(PATIENCE_SECONDS))
+        await idle.last()
+        assert "SELECT 1" in await busy.last(bind() + execute() + message(b"S"))
+
+
 async def test_node_that_stops_says_so(door: Door) -> None:
     wire = await door.session()
     await door.server.stop()
