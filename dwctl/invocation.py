@@ -36,6 +36,8 @@ class Invocation:
     plan: str = ""
     """The hash or the file of the only plan that may be started."""
     timeout_seconds: float = math.inf
+    upgrading: bool = False
+    """The verb is one of `dwctl upgrade`, which expects nodes of an earlier release."""
     plan_matched: bool = False
     """A job's plan was found to be the one that `plan` names. Until then nothing may be changed."""
     csv_header: list[str] = field(default_factory=list)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from dwctl.invocation import current
 from dwd.base.errors import VersionRefused
 from dwd.base.version import VERSION
 
@@ -14,6 +15,8 @@ def mismatch(theirs: str) -> str:
         return ""
     if _numbers(theirs) > _numbers(VERSION):
         return f"warning: dwctl {VERSION} is older than the node (dwd {theirs}) and may not show all; upgrade dwctl"
+    if current().upgrading:
+        return ""
     return f"warning: dwctl {VERSION} is newer than the node (dwd {theirs}), which may refuse or ignore what is new"
 
 

@@ -67,7 +67,7 @@ def equip(verb: str, command: Any) -> None:
 
     def run(**given: Any) -> None:
         shared = {name.removeprefix(PREFIX): given.pop(name) for name in list(given) if name.startswith(PREFIX)}
-        invocation = _invocation(shared, as_json=given.get("as_json", False))
+        invocation = _invocation(verb, shared, as_json=given.get("as_json", False))
         sink = Output(as_json=invocation.form is not Form.PEOPLE)
         if "as_json" in given:
             given["as_json"] = sink.as_json
@@ -97,7 +97,7 @@ def _wanted(verb: str, own: set[str]) -> Iterator[str]:
         yield from ("--output", "--quiet")
 
 
-def _invocation(shared: dict[str, Any], *, as_json: bool) -> Invocation:
+def _invocation(verb: str, shared: dict[str, Any], *, as_json: bool) -> Invocation:
     asked = {Form.JSON: as_json, Form.QUIET: shared.get("quiet")}
     chosen = {form for form, given in asked.items() if given}
     if shared.get("output"):
@@ -110,6 +110,7 @@ def _invocation(shared: dict[str, Any], *, as_json: bool) -> Invocation:
         dry_run=shared.get("dry_run", False),
         plan=shared.get("plan", ""),
         timeout_seconds=parse_duration(shared["timeout"]) if shared.get("timeout") else math.inf,
+        upgrading=verb.startswith("upgrade "),
     )
 
 

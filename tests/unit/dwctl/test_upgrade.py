@@ -14,6 +14,7 @@ from dwctl import watching
 from dwctl.commands.upgrade import beginning
 from dwctl.context import ClusterContext, read_cluster
 from dwctl.plans import plan_seconds
+from dwctl.releases import mismatch
 from dwctl.upgrades.page import STAGES
 from dwd.base.errors import Unavailable
 from dwd.pb.admin.v1 import admin_pb2, jobs_pb2
@@ -95,6 +96,21 @@ def test_every_option_of_start_reaches_the_order(dwctl: Dwctl, node: Node) -> No
         at_once=2,
         leave_seconds=9,
     )
+
+
+def test_earlier_nodes_are_no_cause_for_a_warning_in_the_verbs_of_upgrades(
+    dwctl: Dwctl, node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    warned = []
+
+    def ask(*_: object, **__: object) -> None:
+        warned.append((bool(mismatch("0.9.0")), bool(mismatch("99.0.0"))))
+        raise Unavailable("test.down", "nobody answers")
+
+    monkeypatch.setattr(node, "ask", ask)
+    dwctl("upgrade", "history")
+    dwctl("node", "list")
+    assert warned == [(False, True), (True, True)]
 
 
 def test_a_malformed_release_is_refused_before_a_node_is_asked(dwctl: Dwctl, node: Node) -> None:
