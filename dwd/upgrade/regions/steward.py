@@ -151,8 +151,7 @@ class Steward:
     async def _progress(self, claim: Claim) -> RegionProgress:
         # Jobs are read first: one that ends between the two reads has left its upgrade behind.
         live = await self._jobs().page(over=False, limit=1_000, deadline=self._clock.monotonic() + CALL_SECONDS)
-        newest = await self._upgrades.newest()
-        upgrade = newest if newest is not None and newest.number > claim.after_upgrade else None
+        upgrade = claims.upgrade_of(claim, await self._upgrades.history())
         return RegionProgress(
             percent=claim.percent,
             held_ms=max(0, self._clock.unix_ms() - claim.shifted_unix_ms),

@@ -17,7 +17,7 @@ from dwd.meta.core.control.shared.commands import GetOutlook
 from dwd.meta.records import Records
 from dwd.upgrade.book import UpgradeBook
 from dwd.upgrade.core.values import Phase
-from dwd.upgrade.regions.core.claims import takers
+from dwd.upgrade.regions.core.claims import takers, upgrade_of
 from dwd.upgrade.regions.core.values import FULL, Claim, Consent
 from dwd.upgrade.regions.steward import CONSENTS
 
@@ -46,5 +46,5 @@ class Weight:
 
     def _went_back(self, claim: Claim) -> bool:
         """It does not wait for the job: after a rollback there may be no node left that could tell the balancers."""
-        since = [one for one in self._upgrades.known(self._meta.view) if one.number > claim.after_upgrade]
-        return bool(since) and (since[-1].phase is Phase.ROLLED_BACK or since[-1].straggler is not None)
+        upgrade = upgrade_of(claim, self._upgrades.known(self._meta.view))
+        return upgrade is not None and upgrade.phase is Phase.ROLLED_BACK

@@ -23,10 +23,11 @@ from dwd.jobs.leased import JobOptions
 from dwd.jobs.runner import JobRunner
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.state import Part
+from dwd.meta.records import Records, numbered
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.pacing import PACE_FULL
 from dwd.runtime.tasks import Tasks
-from dwd.upgrade.book import UpgradeBook
+from dwd.upgrade.book import UPGRADES, UpgradeBook
 from dwd.upgrade.core.values import ROLL, Order, Phase, Upgrade
 from dwd.upgrade.regions import job as regions_job
 from dwd.upgrade.regions.core.values import REGIONS, Leg, LegStage
@@ -251,6 +252,19 @@ async def test_no_other_region_follows_when_one_stops_and_is_rolled_back(two: li
     await eu.start()
     assert (await eu.ended()).state is JobState.DONE
     assert us.roll.weights == [0, 0]
+
+
+@campaign
+@pytest.mark.parametrize("phase", [Phase.UPGRADED, Phase.ROLLED_BACK])
+async def test_region_is_upgraded_when_it_tried_a_patch_while_it_waited(two: list[Place], phase: Phase) -> None:
+    eu, _ = two
+    await eu.start(approve="5")
+    await eu.waits_for("approve us 5")
+    patch = Upgrade(number=1, order=Order(target="1.1.1"), source="1.1.0", phase=phase)
+    await Records(UPGRADES, Upgrade, meta=eu.site.meta, clock=CLOCK).put(numbered(1), patch)
+    await eu.itineraries.approve("us", 5, by="bob")
+    await eu.waits_for("approve eu 5")
+    assert eu.roll.weights == [0]
 
 
 @campaign

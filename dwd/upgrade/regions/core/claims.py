@@ -6,6 +6,7 @@ A region is never left without clients while no other can take them.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
@@ -13,6 +14,7 @@ from dwd.base.ids import JobId, job_name
 from dwd.base.regions import Region, RegionState
 from dwd.failover.core.verdicts import Matrix
 from dwd.meta.core.control.tallies.commands import MINUTE
+from dwd.upgrade.core.values import Upgrade
 from dwd.upgrade.regions.core.values import FULL, Claim, Consent, Warrant
 
 SUPERSEDED = "upgrade.superseded_runner"
@@ -74,6 +76,12 @@ def dismissed(consent: Consent, warrant: Warrant, *, asker: Region, upgraded: bo
 def withdrawn(consent: Consent) -> Consent:
     """Ends the consent, and any claim."""
     return Consent(claim=consent.claim and replace(consent.claim, ended=True))
+
+
+def upgrade_of(claim: Claim, history: Sequence[Upgrade]) -> Upgrade | None:
+    """Returns the upgrade that the claim is about. A region may install a patch while it waits for its turn."""
+    since = (one for one in reversed(history) if one.number > claim.after_upgrade)
+    return next((one for one in since if one.order.target == claim.warrant.target), None)
 
 
 def has_clients(region: Region) -> bool:
