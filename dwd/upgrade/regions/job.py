@@ -123,7 +123,7 @@ class _Trip:
         """Moves the leg on if it can. Else returns what it waits for."""
         match leg.stage:
             case LegStage.WAITING:
-                return await self._begin(leg)
+                return await self._begin(leg, progress)
             case LegStage.LEAVING:
                 if progress.held_ms < 1000 * min(self._wishes.hold_seconds, LEAVE_SECONDS_MAX):
                     return f"the clients of {leg.region} are leaving"
@@ -137,18 +137,26 @@ class _Trip:
             case _:
                 assert_never(leg.stage)
 
-    async def _begin(self, leg: Leg) -> str:
-        """Days may have passed since the plan, so the pre-flight runs again before any client is moved."""
+    async def _begin(self, leg: Leg, progress: RegionProgress) -> str:
+        """Days may have passed since the plan, so the pre-flight runs again before any client is moved.
+
+        It loads every node of the region for minutes. So it is not repeated while the clients cannot leave anyway.
+        """
+        if not leg.in_place and progress.phase not in UPGRADED and (why := await self._why_clients_stay(leg.region)):
+            return why
         if (await self._insist(leg.region, PlanRegion(arguments=self._wishes.roll))).upgraded:
             return await self._note(leg, stage=LegStage.DONE)
         if leg.in_place:
             return await self._note(leg, stage=LegStage.UPGRADING)
-        region, others = await self._with_takers(leg.region)
+        return await self._why_clients_stay(leg.region) or await self._note(leg, stage=LegStage.LEAVING, percent=0)
+
+    async def _why_clients_stay(self, name: str) -> str:
+        region, others = await self._with_takers(name)
         if not others:
-            return f"no other region can take the clients of {leg.region}; see `dwctl region health`"
+            return f"no other region can take the clients of {name}; see `dwctl region health`"
         if all([await self._is_anothers(other) for other in others]):
-            return f"another upgrade has claimed all regions that could take the clients of {leg.region}"
-        return await self._lag(region, others) or await self._note(leg, stage=LegStage.LEAVING, percent=0)
+            return f"another upgrade has claimed all regions that could take the clients of {name}"
+        return await self._lag(region, others)
 
     async def _upgrade(self, leg: Leg, progress: RegionProgress) -> str:
         if not progress.phase and not progress.rolls:

@@ -53,9 +53,11 @@ class PlayedRoll:
         self.book, self._weight = book, weight
         self.outcome, self.blocker = Phase.UPGRADED, ""
         self.weights: list[int] = []
+        self.plans = 0
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         assert arguments == {"target": TARGET}
+        self.plans += 1
         if self.blocker:
             raise SafetyRefused("upgrade.blocked", self.blocker)
         return JobPlan(steps=("roll",))
@@ -322,6 +324,7 @@ async def test_last_region_keeps_its_clients_when_two_upgrades_name_different_re
     await us.start(regions="us")
     await us.waits_for("another upgrade has claimed")
     assert (await eu.weight.percent(), await us.weight.percent()) == (0, 100)
+    assert us.roll.plans == 1, "no pre-flight loads the nodes while the job waits for something else"
     await eu.itineraries.approve("eu", 5, by="ann")
     assert (await us.ended()).state is JobState.DONE
 
