@@ -36,6 +36,8 @@ from dwd.upgrade.ports import Switcher
 SOURCE_SECONDS = 30.0
 RELEASE_SECONDS = EXAMINE_SECONDS + SOURCE_SECONDS
 """The new release opens an image of each node's data in this time."""
+PREFLIGHT_SECONDS = SOURCE_SECONDS + RELEASE_SECONDS
+"""All checks together take no longer."""
 AGAIN_SECONDS = 2.0
 ASKED_AT_ONCE = 64
 ROUNDS = 8

@@ -22,6 +22,7 @@ from dwd.meta.records import CALL_SECONDS, RecordKeeper, Records, until_unconten
 from dwd.upgrade.book import UpgradeBook
 from dwd.upgrade.core.arguments import order_of
 from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Upgrade
+from dwd.upgrade.preflight import PREFLIGHT_SECONDS
 from dwd.upgrade.regions.core import claims
 from dwd.upgrade.regions.core.values import UPGRADED, Claim, Consent, RegionProgress, Warrant
 from dwd.upgrade.regions.messages import (
@@ -39,8 +40,7 @@ A = TypeVar("A")
 CONSENTS, OWN = "upgrade.consent", "own"
 NOTHING_TO_DO = "upgrade.nothing"
 ASK_SECONDS = 15.0
-PLAN_SECONDS = 120.0
-"""A pre-flight asks the new release on every node."""
+PLAN_SECONDS = PREFLIGHT_SECONDS + ASK_SECONDS
 
 
 class Steward:
