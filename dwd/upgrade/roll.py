@@ -35,6 +35,7 @@ from dwd.upgrade.soak import Soak
 
 OPEN, CANARY, SOAK, WAVES = STEPS = ("open the upgrade", "switch the canary", "soak", "roll")
 RESUME = "resume"
+NOTHING_TO_DO = "upgrade.nothing"
 WAVES_SHOWN = 12
 
 
@@ -61,8 +62,9 @@ class RollKind:
         sequence = self._parts.sequence(order.method, back=False)
         wanted = order.canary and node_named(self._parts.meta.view.topology(), order.canary).name
         require_closed(await self._book.newest())
-        warnings = require_clear(await self._findings(order), order.waived)
-        sight = await self._parts.cluster.sight()
+        findings, sight = await self._findings(order), await self._parts.cluster.sight()
+        self._require_change(order, sight)
+        warnings = require_clear(findings, order.waived)
         upgrade = Upgrade(
             number=0,
             order=order,
@@ -184,6 +186,12 @@ class RollKind:
             details=to_json(upgrade),
         )
 
+    def _require_change(self, order: Order, sight: Sight) -> None:
+        """The pre-flight would block this too. But an upgrade of regions has to tell it from a blocker."""
+        finalized = Release.parse(order.target).series == self._series().name
+        if finalized and all(one.release == order.target for one in sight.nodes.values()):
+            raise Conflict(NOTHING_TO_DO, f"every node runs {order.target} already", hint="see `dwctl node list`")
+
     async def _source(self, order: Order, sight: Sight) -> str:
         running = Counter(one.release for one in sight.nodes.values() if one.release not in {"", order.target})
         if len(running) > 1:
@@ -193,7 +201,8 @@ class RollKind:
             return next(iter(running))
         series = self._series().name
         if Release.parse(order.target).series == series:
-            raise Conflict("upgrade.nothing", f"every node runs {order.target} already", hint="see `dwctl node list`")
+            message = f"no node that answers runs another release than {order.target}"
+            raise Conflict("job.plan_changed", message, hint="see `dwctl node list`, then try again")
         return await self._parts.last_release(series, order.method)
 
 

@@ -96,6 +96,7 @@ class Site:
         """Why the version cannot be lowered."""
         self.unfinalizable: DwError | None = None
         self.series = next(one for one in SERIES if source.startswith(one.name))
+        self.findings: tuple[Finding, ...] = ()
         self.on_switch: Callable[[str], None] = lambda _name: None
         self.cluster = JobCluster(lambda _node: (), nodes=len(zones), shards=0, options=OPTIONS)
         self.control, self.clock = self.cluster.machines[CONTROL_GROUP], self.cluster.clock
@@ -336,7 +337,7 @@ class Site:
 
     def _built(self, node: JobNode) -> tuple[JobBook, UpgradeDesk, Sequence[JobKind]]:
         async def findings(_order: Order) -> tuple[Finding, ...]:
-            return ()
+            return self.findings
 
         parts = self._parts(node)
         kinds = (

@@ -19,7 +19,8 @@ from dwd.upgrade.regions.core.claims import has_clients, takers
 from dwd.upgrade.regions.core.values import RUNGS, Itinerary, Leg
 from dwd.upgrade.regions.core.wishes import Wishes
 from dwd.upgrade.regions.messages import PlanRegion
-from dwd.upgrade.regions.steward import NOTHING_TO_DO, Steward
+from dwd.upgrade.regions.steward import Steward
+from dwd.upgrade.roll import NOTHING_TO_DO
 
 CLAIM = "claim the regions"
 TOO_OLD = "upgrade.region_too_old"

@@ -34,11 +34,11 @@ from dwd.upgrade.regions.messages import (
     RollRegion,
     SteerRegion,
 )
+from dwd.upgrade.roll import NOTHING_TO_DO
 
 A = TypeVar("A")
 
 CONSENTS, OWN = "upgrade.consent", "own"
-NOTHING_TO_DO = "upgrade.nothing"
 ASK_SECONDS = 15.0
 PLAN_SECONDS = PREFLIGHT_SECONDS + ASK_SECONDS
 

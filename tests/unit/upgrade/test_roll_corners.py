@@ -16,6 +16,8 @@ from dwd.base.releases import SERIES, Release
 from dwd.dr.core.admin_port import Actor
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import NodeRow, Role
+from dwd.upgrade.core import candidate
+from dwd.upgrade.core.preflight import Daemon
 from dwd.upgrade.core.standing import standing
 from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, TRIES_MAX, Phase
 from tests.twins.upgrade_site import FIRST, NEW, OLD, Site
@@ -196,3 +198,14 @@ def test_a_runbook_is_no_way_for_an_operator_to_finalise() -> None:
     actor = Actor(name="operator/eve", role=Role.OPERATOR, person="operator/eve")
     with pytest.raises(PermissionDenied, match=FINALIZE):
         LocalAdmin(context, ()).starting(actor, ROLL, {"target": NEW, "auto_finalize": "0"})
+
+
+@virtually
+async def test_nothing_is_to_do_when_the_cluster_is_at_the_target_although_the_preflight_blocks() -> None:
+    """An upgrade of regions passes over a region only for this answer."""
+    site = Site(target=OLD)
+    site.findings = (
+        candidate.versions(Release.parse(OLD), [Daemon(name="n1", up=True, release=OLD)], site.series, ()),
+    )
+    assert not site.findings[0].passed
+    await refused("upgrade.nothing", site.start())
