@@ -6,7 +6,7 @@ import asyncio
 from contextlib import suppress
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError
+from dwd.base.errors import Busy, DwError
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_queries import ListJobs
 
@@ -19,5 +19,6 @@ async def until_quorum_is_lost(meta: MetaClient, clock: Clock) -> None:
     """Returns once control does not answer a linearizable read, as when the whole cluster is stopped."""
     with suppress(DwError):
         while True:
-            _ = await meta.read(ListJobs(limit=1), deadline=clock.monotonic() + ANSWER_SECONDS)
+            with suppress(Busy):  # a node under load has the most requests to lose
+                _ = await meta.read(ListJobs(limit=1), deadline=clock.monotonic() + ANSWER_SECONDS)
             await asyncio.sleep(AGAIN_SECONDS)
