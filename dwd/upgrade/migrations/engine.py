@@ -14,7 +14,7 @@ from contextlib import suppress
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, SafetyRefused, Unavailable, VersionRefused, WrongShard
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex
-from dwd.base.migrations import Description, checksum_changed
+from dwd.base.migrations import Description, Scope, checksum_changed
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import NodeRow
@@ -129,7 +129,7 @@ class MigrationEngine:
             raise SafetyRefused(commands.IRREVERSIBLE, "; ".join(final), hint=hint)
         return (
             f"lower the active version to {version}; what only later versions keep is lost",
-            *(f"take back {one}" for one in reversed(begun)),
+            *map(_taking_back, reversed(begun)),
             "cut the logs of all groups, for which every node has to be up",
         )
 
@@ -274,6 +274,13 @@ class MigrationEngine:
 def estimate(rows: int, rows_per_second: int) -> float:
     """Returns the seconds that walking and verifying so many rows take at that pace."""
     return rows * (1 + 1 / LOOKS_A_ROW) / rows_per_second
+
+
+def _taking_back(migration: Description) -> str:
+    """No daemon writes its settings file, and the earlier release does not load one that has the new names."""
+    if Scope.CONFIGURATION in migration.scopes:
+        return f"leave {migration} to you: where `dwd migrate` has applied it, run that again once the version is down"
+    return f"take back {migration}"
 
 
 def _lacks(told: NodeVersions | DwError, version: int) -> bool:

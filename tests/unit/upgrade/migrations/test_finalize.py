@@ -206,6 +206,15 @@ async def test_plan_warns_and_the_way_back_is_refused_after_an_irreversible_migr
     assert world.versions() == {NEXT}
 
 
+@virtually
+async def test_way_back_leaves_the_settings_file_to_the_operator_and_says_so() -> None:
+    renaming = replace(FINAL.description, kind=Kind.OFFLINE, scopes=(Scope.CONFIGURATION,), irreversible="")
+    world = started(offline=(renaming,), objects=0)
+    await ended(world)
+    (line,) = [one for one in (await planned(world, BACK)).lines if renaming.name in one]
+    assert "`dwd migrate`" in line
+
+
 @pytest.mark.parametrize(
     "answer", [DOWN, NodeVersions(checksums={}, groups=(HeldGroup(group=GroupId(1), version=NEXT, leads=False),))]
 )
