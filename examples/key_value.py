@@ -114,7 +114,7 @@ class Machine:
     def version(self) -> int:
         return 1
 
-    def is_walking(self) -> bool:
+    def expects_costly_entries(self) -> bool:
         return False
 
     def rest(self) -> None: ...

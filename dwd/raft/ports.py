@@ -89,8 +89,8 @@ class StateMachine(Protocol):
         """The active version of the group's commands, 0 without a state. Any thread."""
         ...
 
-    def is_walking(self) -> bool:
-        """Whether entries keep coming that each go over many rows, as in a migration. Any thread."""
+    def expects_costly_entries(self) -> bool:
+        """Whether the next entries may take long to apply, so that none should wait for a batch. Any thread."""
         ...
 
     def quarantined(self) -> str | None:

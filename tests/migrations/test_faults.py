@@ -77,16 +77,16 @@ def test_walk_is_not_skipped_when_an_earlier_walk_fills_its_table(shard: Subject
         assert group.sql("SELECT size, count(*) FROM sizes GROUP BY size") == [(-1, OBJECTS)]
 
 
-def test_replica_says_that_it_walks_until_a_while_after_the_last_batch(shard: Subject, tmp_path: Path) -> None:
+def test_replica_expects_costly_entries_until_a_while_after_the_last_batch(shard: Subject, tmp_path: Path) -> None:
     with shard.killed(tmp_path / "g") as group:
         group.climb(NEXT)
-        assert not group.machine.is_walking()
+        assert not group.machine.expects_costly_entries()
         group.send(MigrateRows(number=SIZES.number, limit=5))
         group.send(put("between"))
-        assert group.machine.is_walking()
+        assert group.machine.expects_costly_entries()
         group.now_ms += WALKING_MS
         group.send(put("later"))
-        assert not group.machine.is_walking()
+        assert not group.machine.expects_costly_entries()
 
 
 def test_time_of_a_walk_is_no_reason_to_split_a_shard() -> None:

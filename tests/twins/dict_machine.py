@@ -132,7 +132,7 @@ class DictMachine:
     def version(self) -> int:
         return 1
 
-    def is_walking(self) -> bool:
+    def expects_costly_entries(self) -> bool:
         return False
 
     def quarantined(self) -> str | None:

@@ -133,7 +133,7 @@ class SqliteMachine:
     def version(self) -> int:
         return self._version
 
-    def is_walking(self) -> bool:
+    def expects_costly_entries(self) -> bool:
         return stamp_ms(self._position.stamp) < self._walking_until_ms
 
     def apply(self, entries: Sequence[Entry]) -> Sequence[object]:

@@ -4,7 +4,7 @@ Entries are applied in batches: what is committed while a batch runs joins the n
 (checkpoint, copy, install) takes its turn on the same lane, so the machine never sees two calls at once.
 Where nobody waits for the results - on followers, unless a read does - a batch begins at most every GATHER_SECONDS: one
 transaction for several commits, and none that competes with the log for the processor while a leader waits for that.
-Batches of a migration do not gather, as the next read would have to wait for thousands of rows.
+Entries that the machine expects to be costly do not gather, as the next read would have to wait for all of them.
 Invariant: entries are applied in order, each once; results are reported in that order on the event loop.
 """
 
@@ -142,7 +142,7 @@ class Applier:
 
     def _consider(self) -> None:
         """Begin a batch now, or when enough has gathered."""
-        if self._soon or len(self._queue) >= GATHER_ENTRIES or self.machine.is_walking():
+        if self._soon or len(self._queue) >= GATHER_ENTRIES or self.machine.expects_costly_entries():
             self._launch()
         elif self._queue and self._gathering is None:
             wait = self._batch_began + self._gather_seconds - self._clock.monotonic()

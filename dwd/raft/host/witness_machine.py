@@ -62,7 +62,7 @@ class WitnessMachine:
     def version(self) -> int:
         return 0
 
-    def is_walking(self) -> bool:
+    def expects_costly_entries(self) -> bool:
         return False
 
     def quarantined(self) -> str | None:
