@@ -28,7 +28,7 @@ class UpgradeDesk:
         migrations: MigrationEngine,
     ) -> None:
         self._parts, self._jobs, self.migrations = parts, jobs, migrations
-        self.book, self.method, self.switcher, self.findings = parts.book, parts.method, parts.switcher, findings
+        self.book, self.method, self.findings = parts.book, parts.method, findings
 
     async def job(self) -> JobRow | None:
         """Returns the live job that holds the upgrade, or else one that has yet to take it or needs none."""

@@ -20,7 +20,7 @@ from dwd.base.migrations import Description, checksum_changed
 from dwd.base.numbers import parse_number
 from dwd.base.releases import THIS, series_at
 from dwd.base.units import format_duration
-from dwd.jobs.kinds import JobPlan, LeaseLost, RunningJob
+from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.core.migrations import commands
 from dwd.upgrade.core.arguments import bad_arguments
@@ -102,7 +102,7 @@ class FinalizeKind:
             else:
                 await self._engine.walk(job, by=by, rows_per_second=pace)
         except DwError as error:
-            if not (error.retryable or isinstance(error, LeaseLost) or error.code == FENCED):
+            if not error.retryable and error.code != FENCED:
                 await self._keep(job, Phase.FINALIZING, error.message)
             raise
 

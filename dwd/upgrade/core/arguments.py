@@ -13,19 +13,17 @@ leave           seconds
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
-from enum import StrEnum
-from typing import TypeVar
 
+from dwd.base.choices import parse_choice
 from dwd.base.errors import InvalidArgument
+from dwd.base.numbers import parse_number
 from dwd.base.releases import Release
 from dwd.base.units import DAY_SECONDS
 from dwd.upgrade.core.values import LEAVE_SECONDS, SOAK_SECONDS, Method, OnFailure, Order
 
-E = TypeVar("E", bound=StrEnum)
-
 AT_ONCE_MAX = 16
+_BAD = "upgrade.arguments"
 _RANGES = {
     "soak": (0, 7 * DAY_SECONDS),
     "auto_finalize": (0, 90 * DAY_SECONDS),
@@ -44,10 +42,10 @@ def order_of(arguments: Mapping[str, str], *, method: Method = Method.SLOTS) -> 
     numbers = {name: _number(name, arguments[name]) for name in _RANGES if name in arguments}
     return Order(
         target=str(Release.parse(arguments["target"])),
-        method=_choice("method", arguments, method),
+        method=parse_choice(Method, arguments.get("method", method), "method", _BAD),
         canary=arguments.get("canary", ""),
         soak_seconds=numbers.get("soak", SOAK_SECONDS),
-        on_failure=_choice("on_failure", arguments, OnFailure.STOP),
+        on_failure=parse_choice(OnFailure, arguments.get("on_failure", OnFailure.STOP), "on_failure", _BAD),
         auto_finalize_seconds=numbers.get("auto_finalize"),
         waived=tuple(sorted(set(arguments.get("waive", "").replace(",", " ").split()))),
         at_once=numbers.get("at_once"),
@@ -56,20 +54,12 @@ def order_of(arguments: Mapping[str, str], *, method: Method = Method.SLOTS) -> 
 
 
 def bad_arguments(message: str, hint: str) -> InvalidArgument:
-    return InvalidArgument("upgrade.arguments", message, hint=hint)
+    return InvalidArgument(_BAD, message, hint=hint)
 
 
 def _number(name: str, text: str) -> int:
     least, most = _RANGES[name]
-    if not re.fullmatch(r"[0-9]{1,9}", text) or not least <= int(text) <= most:
+    if (number := parse_number(text)) is None or not least <= number <= most:
         unit = "nodes" if name == "at_once" else "seconds"
         raise bad_arguments(f"{name} is out of range", f"give {least} to {most} {unit}")
-    return int(text)
-
-
-def _choice(name: str, arguments: Mapping[str, str], default: E) -> E:
-    choices = type(default)
-    try:
-        return choices(arguments.get(name, default))
-    except ValueError:
-        raise bad_arguments(f"there is no such {name}", f"choose one of {', '.join(choices)}") from None
+    return number

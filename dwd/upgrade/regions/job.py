@@ -19,7 +19,7 @@ from dwd.failover.orders import lacking
 from dwd.failover.parts import FailoverParts
 from dwd.failover.planned import CLOSE_BEHIND_MS
 from dwd.federation.ports import Ask
-from dwd.jobs.kinds import JobPlan, LeaseLost, RunningJob
+from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.fencing import FENCED
 from dwd.upgrade.core.values import Phase
 from dwd.upgrade.regions.core.claims import SUPERSEDED, takers
@@ -59,7 +59,7 @@ class RegionsKind:
         try:
             await (trip.travel(trip.regions[job.step - 1]) if job.step else trip.claim())
         except DwError as error:
-            if not (error.retryable or isinstance(error, LeaseLost) or error.code == FENCED):
+            if not error.retryable and error.code != FENCED:
                 await trip.end(error.message)
             raise
 

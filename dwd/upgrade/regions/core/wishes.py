@@ -7,10 +7,10 @@ approve   the weights that need an approval, with commas between them, or "none"
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from dwd.base.numbers import parse_number
 from dwd.base.regions import Federation, Region
 from dwd.base.units import DAY_SECONDS
 from dwd.meta.core.control.job_rows import JobArgument, arguments_of
@@ -43,8 +43,8 @@ def wishes_of(arguments: Mapping[str, str]) -> Wishes:
     order = order_of(roll)
     if order.canary:
         raise bad_arguments("an upgrade of regions takes no canary", "each region chooses its own")
-    hold = arguments.get("hold", str(HOLD_SECONDS))
-    if not re.fullmatch(r"[0-9]{1,5}", hold) or int(hold) > DAY_SECONDS:
+    hold = parse_number(arguments.get("hold", str(HOLD_SECONDS)))
+    if hold is None or hold > DAY_SECONDS:
         raise bad_arguments("hold is out of range", f"give 0 to {DAY_SECONDS} seconds")
     gates = set(_words(arguments.get("approve", GATES)))
     if gates != {"none"} and not (gates and gates <= set(map(str, RUNGS))):
@@ -55,7 +55,7 @@ def wishes_of(arguments: Mapping[str, str]) -> Wishes:
     return Wishes(
         target=order.target,
         regions=regions,
-        hold_seconds=int(hold),
+        hold_seconds=hold,
         gates=tuple(rung for rung in RUNGS if str(rung) in gates),
         roll=arguments_of(roll),
     )
