@@ -18,8 +18,8 @@ COPY dwd dwd
 COPY dwctl dwctl
 RUN /build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /dist . \
  && /build/bin/pip --python /opt/dwd/bin/python install --quiet --no-index --no-deps /dist/*.whl
-COPY deploy/docker/sbom.py ./
-RUN /opt/dwd/bin/python -I sbom.py >/sbom.cdx.json
+COPY tools/release/sbom.py ./
+RUN /opt/dwd/bin/python -I sbom.py --system >/sbom.cdx.json
 
 FROM $BASE
 # The base comes without the compiled form of Python's own library, and a read-only root could never keep it.
