@@ -34,11 +34,12 @@ def quickstart(
         from dwd.node.main import run_daemon
         from dwd.node.quickstart import default_folder, prepare
         from dwd.runtime.clock import SystemClock, SystemRng
+        from dwd.runtime.notify import notifier_from
 
     folder = (directory or default_folder(os.environ)).absolute()
     listen = {key: address for key, address in (("s3", s3), ("admin", admin), ("grpc", grpc)) if address}
     settings = prepare(folder, listen, os.environ, clock=SystemClock(), rng=SystemRng())
-    sys.exit(run_daemon(settings, on_ready=lambda: _greet(folder, settings)))
+    sys.exit(run_daemon(settings, notifier=notifier_from(os.environ, greet=lambda: _greet(folder, settings))))
 
 
 def _greet(folder: Path, settings: Settings) -> None:

@@ -50,14 +50,12 @@ class Daemon:
         settings: Settings,
         *,
         on_stop: Callable[[], None],
-        on_ready: Callable[[], None] = lambda: None,
         notifier: Notifier,
         ports: Ports,
     ) -> None:
         self._settings = settings
         self._ports = ports
         self._on_stop = on_stop
-        self._on_ready = on_ready
         self._notifier = notifier
         self._stack = AsyncExitStack()
         self._listeners: Listeners | None = None
@@ -146,7 +144,6 @@ class Daemon:
             await asyncio.sleep(READY_SECONDS)
         self._notifier.ready(f"node {essentials.settings.node.name} serves S3 on {listeners.addresses.s3}")
         _log.info("ready")
-        self._on_ready()
 
     async def _ping(self) -> None:
         while True:

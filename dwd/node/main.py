@@ -6,7 +6,7 @@ import asyncio
 import gc
 import os
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import structlog
 import uvloop
@@ -20,7 +20,7 @@ from dwd.node.daemon import Daemon
 from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
 from dwd.node.ports import Ports
 from dwd.runtime.descriptors import DescriptorLimit
-from dwd.runtime.notify import notifier_from
+from dwd.runtime.notify import Notifier, notifier_from
 from dwd.runtime.process_metrics import STARTS
 from dwd.runtime.threads import put_threads_behind, started_pool
 
@@ -34,7 +34,7 @@ def run_daemon(
     settings: Settings,
     ports: Ports | None = None,
     *,
-    on_ready: Callable[[], None] = lambda: None,
+    notifier: Notifier | None = None,
     former: Sequence[FormerName] = (),
 ) -> int:
     """Run a node until it is told to stop, on `ports` instead of the real ones if any are given.
@@ -46,7 +46,7 @@ def run_daemon(
         _log.warning("a setting has a former name", setting=name.found, now=name.now, hint=name.fault.hint)
     STARTS.add(1)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(_serve(settings, ports or Ports(), on_ready))
+        return runner.run(_serve(settings, ports or Ports(), notifier or notifier_from(os.environ)))
 
 
 def _say_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
@@ -60,15 +60,14 @@ def _say_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
         _log.info("file descriptors", **facts)
 
 
-async def _serve(settings: Settings, ports: Ports, on_ready: Callable[[], None]) -> int:
+async def _serve(settings: Settings, ports: Ports, notifier: Notifier) -> int:
     gc.set_threshold(*GC_THRESHOLDS)
     stopping = asyncio.Event()
-    notifier = notifier_from(os.environ)
     loop = asyncio.get_running_loop()
     loop.set_default_executor(started_pool(DEFAULT_THREADS, "dwd-work"))
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
-    daemon = Daemon(settings, on_ready=on_ready, on_stop=stopping.set, notifier=notifier, ports=ports)
+    daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports)
     try:
         await daemon.start()
         gc.collect()

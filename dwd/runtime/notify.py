@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 import structlog
 
@@ -18,9 +18,15 @@ _log = structlog.get_logger("dwd.runtime")
 
 
 class Notifier:
-    """Never raises and never blocks: a supervisor that does not listen must not stop the daemon."""
+    """Never raises and never blocks: a supervisor that does not listen must not stop the daemon.
 
-    def __init__(self, address: str = "", *, watchdog_seconds: float = 0.0) -> None:
+    `greet` tells a person who has started the daemon that it is ready.
+    """
+
+    def __init__(
+        self, address: str = "", *, watchdog_seconds: float = 0.0, greet: Callable[[], None] | None = None
+    ) -> None:
+        self._greet = greet
         self._address = "\0" + address[1:] if address.startswith("@") else address
         self.ping_seconds = watchdog_seconds * WATCHDOG_SHARE
         """How often to call `watchdog`; 0.0 when nobody watches."""
@@ -28,6 +34,8 @@ class Notifier:
     def ready(self, status: str) -> None:
         """The daemon serves. `status` is what `systemctl status` shows."""
         self._send(f"READY=1\nSTATUS={_line(status)}")
+        if self._greet is not None:
+            self._greet()
 
     def status(self, status: str) -> None:
         self._send(f"STATUS={_line(status)}")
@@ -50,13 +58,15 @@ class Notifier:
             _log.warning("cannot notify the supervisor", error=str(error))
 
 
-def notifier_from(environment: Mapping[str, str]) -> Notifier:
+def notifier_from(environment: Mapping[str, str], *, greet: Callable[[], None] | None = None) -> Notifier:
     """The notifier that the variables NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID ask for."""
     watched_pid = environment.get("WATCHDOG_PID", "")
     microseconds = environment.get("WATCHDOG_USEC", "")
     watched = microseconds.isdigit() and watched_pid in {"", str(os.getpid())}
     return Notifier(
-        environment.get("NOTIFY_SOCKET", ""), watchdog_seconds=int(microseconds) / 1_000_000 if watched else 0.0
+        environment.get("NOTIFY_SOCKET", ""),
+        watchdog_seconds=int(microseconds) / 1_000_000 if watched else 0.0,
+        greet=greet,
     )
 
 

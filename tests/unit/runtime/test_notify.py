@@ -35,6 +35,15 @@ def test_supervisor_hears_each_state_when_notified(supervisor: socket.socket) ->
     ]
 
 
+def test_person_is_greeted_only_when_the_daemon_is_ready() -> None:
+    greetings: list[str] = []
+    notifier = notifier_from({}, greet=lambda: greetings.append("hello"))
+    notifier.status("starting")
+    assert not greetings
+    notifier.ready("it serves")
+    assert greetings == ["hello"]
+
+
 def test_abstract_address_is_reached_when_it_starts_with_an_at_sign() -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
         name = f"dwd-test-{os.getpid()}-{id(listener)}"
