@@ -23,12 +23,14 @@ from dwd.observability import metrics
 from dwd.observability.metrics import Audience
 from dwd.upgrade import notices
 from dwd.upgrade.core.sight import NodeSight, Sight, not_caught_up, not_redundant
-from dwd.upgrade.core.values import TRIES_MAX, Passage, Stage, Upgrade
+from dwd.upgrade.core.values import Method, Passage, Stage, Upgrade
 from dwd.upgrade.parts import UpgradeParts
 
 PATIENCE_SECONDS = 420.0
 """A stage fails after so long without progress. A drain and a supervisor's wait for a start both fit in."""
 CRASHES_MAX = 3
+HOOK_TRIES_MAX = 10
+"""A hook may end the daemon that calls it, and switch nothing. Each runner would then begin its patience anew."""
 NODES_A_SECOND = 50
 """A look asks every node, so a large cluster is looked at less often."""
 POLL_SECONDS, POLL_SECONDS_MAX = 0.5, 10.0
@@ -164,18 +166,12 @@ class Ferry:
         if chosen == self.release == node.release and (installation is None or installation.running):
             return "", False
         if chosen != self.release and not waiting.ordered:
+            if self._upgrade.order.method is Method.HOOK and not waiting.counted:
+                return await self._count_try(passage, waiting)
             wave = [one for name, one in sight.nodes.items() if name in self._wave]
             gone = [one.name for one in wave if one.release in {"", self.release}]
             if not node.is_down and (holdup := await self._holdup(sight, wave, gone)):
                 return holdup, False
-            if not waiting.counted:
-                if passage.tries >= TRIES_MAX:
-                    return (
-                        f"{passage.tries} runners have ended while they switched it; does a hook stop its caller?",
-                        True,
-                    )
-                await self._note(replace(passage, tries=passage.tries + 1))
-                waiting.counted = True
             await self._job.wait(0)  # raises where the lease is gone
             try:
                 await self._switcher.switch(node.row, Release.parse(self.release))
@@ -183,6 +179,14 @@ class Ferry:
                 return f"{node.name} cannot be switched: {error.message}", not error.retryable
             waiting.ordered = True
         return f"{node.name} does not run {self.release} yet", False
+
+    async def _count_try(self, passage: Passage, waiting: _Waiting) -> tuple[str, bool]:
+        """Returns as `_switch` does. The order waits for the next look, for a node may fail while this is written."""
+        if passage.tries >= HOOK_TRIES_MAX:
+            return f"{passage.tries} runners have ended before it was switched; does the hook stop its caller?", True
+        await self._note(replace(passage, tries=passage.tries + 1))
+        waiting.counted = True
+        return f"the hook has yet to switch {passage.node}", False
 
     def _unverified(self, passage: Passage, sight: Sight, waiting: _Waiting) -> str:
         if passage.stage is Stage.HEALING:

@@ -16,11 +16,13 @@ from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.records import RecordCopy
 from dwd.runtime.worker import Progress
 from dwd.upgrade.book import UPGRADES
-from dwd.upgrade.core.values import FINALIZE, TRIES_MAX, Straggler, Upgrade
+from dwd.upgrade.core.values import FINALIZE, Straggler, Upgrade
 from dwd.upgrade.endings import REASON_CHARACTERS_MAX
 from dwd.upgrade.parts import UpgradeParts
 
 START_SECONDS = 180.0
+TRIES_MAX = 3
+"""A hook may end the daemon that calls it, and switch nothing. So each try is counted in control beforehand."""
 
 _log = structlog.get_logger("dwd.upgrade")
 

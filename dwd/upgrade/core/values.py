@@ -13,8 +13,6 @@ from dwd.base.releases import Release
 
 SOAK_SECONDS = 600
 LEAVE_SECONDS = 5
-TRIES_MAX = 3
-"""A hook may end the daemon that calls it, and switch nothing. So tries are counted in control, before each is made."""
 ROLL, ROLLBACK, FINALIZE = "upgrade.roll", "upgrade.rollback", "upgrade.finalize"
 """The kinds of the jobs that work on an upgrade."""
 
@@ -181,7 +179,7 @@ class Passage:
     short_before: int = 0
     """So many blocks lacked fragments before it left."""
     tries: int = 0
-    """So many runners have set about ordering the switch."""
+    """So many runners have set about calling a hook for it."""
 
     @property
     def under_way(self) -> bool:

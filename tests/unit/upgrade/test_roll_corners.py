@@ -16,10 +16,12 @@ from dwd.base.releases import SERIES, Release
 from dwd.dr.core.admin_port import Actor
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import NodeRow, Role
+from dwd.upgrade import ferry
 from dwd.upgrade.core import candidate
 from dwd.upgrade.core.preflight import Daemon
 from dwd.upgrade.core.standing import standing
-from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, TRIES_MAX, Phase
+from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase
+from dwd.upgrade.tending import TRIES_MAX
 from tests.twins.upgrade_site import FIRST, NEW, OLD, Site
 from tests.unit.upgrade.test_roll import failed, impatient, is_at, refused, resumed, virtually
 
@@ -175,11 +177,12 @@ def hook_that_stops_its_caller(site: Site, monkeypatch: pytest.MonkeyPatch) -> l
 
 @virtually
 async def test_canary_fails_when_its_hook_stops_runner_after_runner(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ferry, "HOOK_TRIES_MAX", 2)
     site = Site(zones="a")
     calls = hook_that_stops_its_caller(site, monkeypatch)
     job = await site.start(waive="quorum", method="hook")
-    await site.until(lambda: len(calls) > TRIES_MAX or site.cluster.job(job).over)
-    failed(site.cluster.job(job), "upgrade.rolled_back", "does a hook stop its caller?")
+    await site.until(lambda: len(calls) > 2 or site.cluster.job(job).over)
+    failed(site.cluster.job(job), "upgrade.rolled_back", "does the hook stop its caller?")
 
 
 @virtually
