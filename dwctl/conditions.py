@@ -101,7 +101,9 @@ def _upgrade(client: AdminClient, wanted: str) -> Seen:
     phase = status.upgrade.phase.replace(" ", "-")
     # The last node of a rollback may switch after the record says that it is over.
     late = phase == "rolled-back" and any(one.release in {"", status.upgrade.target} for one in status.nodes)
-    return Seen(holds=phase == wanted and not late, found=status.summary)
+    # A job that was just started has yet to change the record, which still tells how the job before it ended.
+    outdated = status.HasField("job") and status.job.job != status.upgrade.job
+    return Seen(holds=phase == wanted and not late and not outdated, found=status.summary)
 
 
 _FORMS: dict[str, Callable[..., Seen]] = {

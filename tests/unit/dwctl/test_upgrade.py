@@ -165,6 +165,14 @@ def test_a_rollback_to_the_first_release_is_told_from_its_jobs(dwctl: Dwctl, old
     assert "reason: n2 is slow" in dwctl("upgrade", "status").out
 
 
+def test_the_end_of_the_last_upgrade_does_not_hold_when_the_next_is_queued(dwctl: Dwctl, node: Node) -> None:
+    last = pb.UpgradeInfo(number=1, source="1.1.0", target="1.1.1", phase="upgraded", job="j7")
+    node.answers["ShowUpgrade"] = pb.UpgradeStatus(upgrade=last, job=jobs_pb2.JobInfo(job="j9", state="queued"))
+    assert dwctl("wait", "upgrade=upgraded", "--timeout", "0s").code == 1
+    node.answers["ShowUpgrade"] = pb.UpgradeStatus(upgrade=last)
+    assert dwctl("wait", "upgrade=upgraded", "--timeout", "0s").code == 0
+
+
 @pytest.mark.parametrize(
     ("verb", "job", "code"),
     [
