@@ -40,6 +40,8 @@ AGAIN_SECONDS = 1.0
 """Between tries to reach another node."""
 SILENT_SECONDS_MAX = 120.0
 """How long no node may answer before following is given up; the job goes on."""
+OVERTAKEN = frozenset({"job.plan_changed", "upgrade.under_way"})
+"""A job fails with these codes when another operator came first."""
 
 
 def run_job(
@@ -168,7 +170,7 @@ def require_done(job: jobs_pb2.JobInfo) -> None:
     """Raises DwError when a job that is over failed, and Conflict when it was cancelled or overtaken."""
     see = f"see `dwctl job show {job.job}`"
     if job.state == "failed":
-        kind = Conflict if job.error_code == "job.plan_changed" else DwError  # another operator came first
+        kind = Conflict if job.error_code in OVERTAKEN else DwError
         raise kind(job.error_code or "job.failed", f"{job.job} failed: {job.error}", hint=see, job=job.job)
     if job.state == "cancelled":
         raise Conflict("job.cancelled", f"{job.job} was cancelled", hint=see, job=job.job)

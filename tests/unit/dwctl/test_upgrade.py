@@ -173,6 +173,11 @@ def test_the_end_of_the_last_upgrade_does_not_hold_when_the_next_is_queued(dwctl
     assert dwctl("wait", "upgrade=upgraded", "--timeout", "0s").code == 0
 
 
+def test_start_exits_8_when_another_operators_job_opened_its_upgrade_first(dwctl: Dwctl, node: Node) -> None:
+    ends(node, state="failed", error_code="upgrade.under_way")
+    assert dwctl("upgrade", "start", "1.1.0", "-y").code == 8
+
+
 @pytest.mark.parametrize(
     ("verb", "job", "code"),
     [
