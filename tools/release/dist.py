@@ -26,6 +26,8 @@ def main() -> None:
     parser.add_argument("out", type=Path)
     parser.add_argument("--key", type=Path, help="from `dwd slot keygen`; without it nothing is signed")
     asked = parser.parse_args()
+    if asked.key and asked.key.resolve().is_relative_to(wheels.ROOT):
+        parser.error(f"{asked.key} lies in the tree, and the sdist would publish it: keep it elsewhere")
     out, key = asked.out.absolute(), asked.key and read_signing_key(asked.key, keygen="dwd slot keygen")
     wheels.build(out)
     with tempfile.TemporaryDirectory() as scratch:

@@ -29,6 +29,16 @@ def test_checksums_notice_a_changed_file_and_leave_out_other_releases(tmp_path: 
     assert tool("sha256sum", "--check", dist.SUMS, folder=tmp_path).returncode == 1
 
 
+def test_nothing_is_built_when_the_signing_key_would_be_packed_into_the_sdist(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.chdir(wheels.ROOT)
+    monkeypatch.setattr("sys.argv", ["dist", str(tmp_path), "--key", "release.key"])
+    with pytest.raises(SystemExit):
+        dist.main()
+    assert ("would publish it" in capsys.readouterr().err, list(tmp_path.iterdir())) == (True, [])
+
+
 @pytest.mark.campaign
 def test_package_of_the_service_keeps_settings_and_depends_on_its_slot(tmp_path: Path) -> None:
     tool("dpkg-deb", "--version")
