@@ -39,6 +39,11 @@ def test_nothing_is_built_when_the_signing_key_would_be_packed_into_the_sdist(
     assert ("would publish it" in capsys.readouterr().err, list(tmp_path.iterdir())) == (True, [])
 
 
+def test_unit_hides_no_locks_from_the_release_that_is_examined() -> None:
+    """Without /proc/locks it takes the daemon's ports for a stranger's, and pre-flight blocks every upgrade."""
+    assert "ProcSubset=pid" not in (wheels.ROOT / "deploy/systemd/dwd.service").read_text().splitlines()
+
+
 @pytest.mark.campaign
 def test_package_of_the_service_keeps_settings_and_depends_on_its_slot(tmp_path: Path) -> None:
     tool("dpkg-deb", "--version")
