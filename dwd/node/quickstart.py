@@ -54,6 +54,9 @@ def prepare(
             hint = f"leave out --{key}, or change listen.{key} in {config}"
             raise Conflict("quickstart.other_address", f"the store in {folder} has another address", hint=hint)
     if not identity.exists(settings.node.identity_dir):
+        if (folder / ENV).exists():  # a new store would overwrite the keys of the one that was here
+            hint = "put the identity back, or make another store with --dir"
+            raise Conflict("quickstart.moved", f"{folder} held a store, and its identity is gone", hint=hint)
         initialise(settings, cluster_name="quickstart", operator_dir=folder / OPERATOR, clock=clock, rng=rng)
     _write_env(folder, settings)
     return settings

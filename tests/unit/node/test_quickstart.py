@@ -35,6 +35,16 @@ def test_store_keeps_its_key_and_addresses_when_started_again(tmp_path: Path, li
         make(folder, {"s3": "127.0.0.1:9"})
 
 
+def test_first_keys_are_kept_when_the_store_was_moved_away(tmp_path: Path, listen: dict[str, str]) -> None:
+    folder = tmp_path / "store"
+    make(folder, listen)
+    key = (folder / "operator" / "s3.json").read_text()
+    (folder / "identity").rename(tmp_path / "identity")
+    with pytest.raises(Conflict, match="identity is gone"):
+        make(folder, {})
+    assert (folder / "operator" / "s3.json").read_text() == key
+
+
 def test_nothing_is_made_when_a_port_is_taken(tmp_path: Path, listen: dict[str, str]) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(InvalidArgument, match="cannot listen"):
         make(tmp_path / "store", listen | {"s3": f"127.0.0.1:{taken.getsockname()[1]}"})
