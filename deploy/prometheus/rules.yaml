@@ -815,7 +815,7 @@ groups:
       severity: info
     annotations:
       summary: An upgrade is not finalised
-      description: Every node has run the new release for a week, and no time is set for finalising it. What the new release adds stays off, and the next release cannot be installed.
+      description: Every node has run the new release for a week, and no time is set for finalising it. What the new release adds stays off, and no other upgrade can begin.
       command: dwctl upgrade finalize --dry-run
       runbook: docs/how-to/upgrade-a-cluster.md
 - name: 'dwd: objectives and alerts'
