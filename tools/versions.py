@@ -35,7 +35,7 @@ A binary outside its window says why, and changes nothing:
 
 | case | code |
 | --- | --- |
-| it starts on data that is finalised at a later series | `release.finalized`; dwd 1.0 says `node.data_format` |
+| it starts on data that is finalised at a later series | `release.finalized`; dwd 1.0 says `identity.format` |
 | it starts on data that is two series behind, or joins such a cluster | `release.skipped` |
 | it joins a cluster that is finalised at a later series | `join.version_older` |
 | its cluster was finalised at a later series while it was away | `meta.version_newer` |
