@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import jobs_pb2
 
 PLAN_SECONDS = 60.0
-_SLOW_PLANS = {"upgrade.roll": 330.0, "upgrade.regions": 600.0}
-"""The plan of an upgrade has the new release tried on every node."""
+_SLOW_PLANS = {"upgrade.roll": 330.0, "upgrade.rollback": 330.0, "upgrade.regions": 600.0}
+"""The plan of an upgrade has a release tried on every node."""
 HASH_CHARS_SHOWN = 16
 JOBS_NAMED_MAX = 5
 _HASH = re.compile(r"[0-9a-f]{8,64}")

@@ -29,9 +29,12 @@ from dwd.upgrade.core.values import FINALIZE, ROLLBACK, Method, Phase, Upgrade
 from dwd.upgrade.course import FIRST_RUNNER
 from dwd.upgrade.parts import UpgradeParts
 from dwd.upgrade.ports import WayBack
+from dwd.upgrade.preflight import visit_sites
 
 TAKE_OVER, LOWER, WAVES = "take the upgrade over", "lower the active version", "roll back"
 ASKED_AT_ONCE = 64
+DATA_FAULT = "node.data_dir:"
+"""How release 1.0 begins its refusal of finalised data. Lowering the version mends that fault."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,6 +59,8 @@ class RollbackKind:
         lowers = _is_raised(upgrade)
         lowering = await self._lowering(upgrade) if lowers else ()
         await self._require_installed(upgrade)
+        if lowers and Release.parse(upgrade.source) < FIRST_RUNNER:
+            await self._require_known_settings(upgrade)
         last = f"{upgrade.source} cannot run this job, so the last node changes after the job has ended"
         return JobPlan(
             steps=(TAKE_OVER, LOWER, WAVES) if lowers else (TAKE_OVER, WAVES),
@@ -154,6 +159,20 @@ class RollbackKind:
             raise SafetyRefused(
                 "upgrade.not_installed", f"{upgrade.source} is not on {first_few(sorted(lacking))}", hint=hint
             )
+
+    async def _require_known_settings(self, upgrade: Upgrade) -> None:
+        """`dwd migrate` may have renamed some. The last node would find that out when no job is left to resume."""
+        if upgrade.order.method is not Method.SLOTS:
+            return
+        rows, source = self._parts.meta.view.topology().nodes, Release.parse(upgrade.source)
+        for site in await visit_sites(rows, source, self._parts.switcher(Method.SLOTS), fetches=False):
+            if faults := [
+                one for one in (site.fitness.faults if site.fitness else ()) if not one.startswith(DATA_FAULT)
+            ]:
+                hint = (
+                    "mend dwd.toml there; where `dwd migrate` has renamed keys, docs/versions.md has the former names"
+                )
+                raise SafetyRefused("upgrade.settings", f"{source} cannot run on {site.node}: {faults[0]}", hint=hint)
 
 
 async def _cancel(job: RunningJob, other: JobId) -> None:

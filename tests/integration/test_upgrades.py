@@ -86,6 +86,10 @@ def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_
         assert refused.returncode
         assert "finalised" in refused.stderr
         lab.await_whole()
+        settings = lab.config("n3").read_text()
+        lab.config("n3").write_text(f"{settings}\n[postgres]\nenabled = false\n")
+        assert "n3: postgres" in lab.ask("upgrade", "rollback", "--yes", code=BLOCKED)["error"]["message"]
+        lab.config("n3").write_text(settings)
         roll_back(lab, TAGGED)
         assert versions(lab) == {17}
     require_no_failure(traffic)

@@ -15,7 +15,7 @@ from typing import Any
 
 from dwd.base.errors import DwError, NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
-from dwd.base.installation import Installation
+from dwd.base.installation import Fitness, Installation
 from dwd.base.policy import Goal
 from dwd.base.releases import SERIES, Release
 from dwd.base.units import MIB
@@ -60,6 +60,8 @@ class Machine:
     on: bool = True
     lacks: str = ""
     """A release that is not installed."""
+    faults: tuple[str, ...] = ()
+    """What a release says when it is examined."""
 
 
 @dataclass(kw_only=True)
@@ -178,8 +180,8 @@ class Site:
             switched_unix_ms=machine.switched,
         )
 
-    async def examine(self, node: NodeRow, release: Release) -> None:
-        return None
+    async def examine(self, node: NodeRow, release: Release) -> Fitness:
+        return Fitness(series=self.series, faults=self._supervisor(node).faults)
 
     async def switch(self, node: NodeRow, release: Release) -> None:
         machine, name = self._supervisor(node), node.name

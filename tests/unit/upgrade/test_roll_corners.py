@@ -73,6 +73,19 @@ async def test_version_is_not_lowered_when_no_supervisor_could_take_a_node_back(
 
 
 @virtually
+async def test_version_is_not_lowered_while_the_first_release_cannot_read_a_nodes_settings() -> None:
+    site = Site(source=FIRST, target=OLD)
+    await site.activate("n1", OLD)
+    await finalized(site)
+    for machine in site.machines.values():
+        machine.faults = ("node.data_dir: it is finalised",)
+    site.machines["n2"].faults = ("postgres: no such section",)
+    assert "n2: postgres" in (await refused("upgrade.settings", site.start(ROLLBACK))).message
+    site.machines["n2"].faults = ()
+    await site.start(ROLLBACK)
+
+
+@virtually
 async def test_upgrade_stays_finalised_when_the_way_back_closes_after_the_plan_of_a_rollback() -> None:
     site = Site()
     await finalized(site, Phase.FINALIZING)
