@@ -6,6 +6,8 @@ and again, while it holds votes and data that have to be moved.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId
 from dwd.meta.core.control.queries import Topology
@@ -15,6 +17,9 @@ from dwd.node.catching_up import CatchingUp
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.observability.health import Health
+from dwd.placement.core.layout import Layout
+from dwd.placement.settings import AUTOMATIC_LAYOUT
+from dwd.placement.topology import DeviceView
 
 _WORKING = frozenset({DeviceState.ACTIVE, DeviceState.DRAINING, DeviceState.READ_ONLY})
 
@@ -39,12 +44,20 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
             return error.message
         return ""
 
+    def placed() -> str:
+        if layout() or not AUTOMATIC_LAYOUT.of(metadata.client.view.topology()):
+            return ""
+        return why_not_placed(background.topology.layout(), background.topology.devices().values(), node)
+
     health.add_started("certificate", network.certificate.check)
     health.add_started("control", control)
     health.add_started("layout", layout)
     health.add_ready("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
     health.add_ready("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
     health.add_ready("failover", background.survival.door.why_not_ready)
+    if background.essentials.settings.kubernetes.stateful_set:
+        # `helm --wait` and `kubectl rollout status` go by readiness, and whatever follows them writes at once.
+        health.add_ready("placed", placed)
     catching_up = CatchingUp(metadata.host, background.essentials.clock)
     _ = background.tasks.spawn(catching_up.run(metadata.client.freshness.is_fresh), name="catching up")
     health.add_ready("replicas", catching_up.why_not)
@@ -56,6 +69,13 @@ def why_no_devices(topology: Topology | None, node: NodeId) -> str:
     if topology is not None and any(row.node == node and row.state in _WORKING for row in topology.devices):
         return ""
     return "no device of this node is known to work; see `dwctl device list`"
+
+
+def why_not_placed(layout: Layout, devices: Iterable[DeviceView], node: NodeId) -> str:
+    """Returns a reason while a new node waits for its first layout. Until then `auto` chooses as if it were absent."""
+    if any(one.node == node for one in layout.devices) or not any(one.node == node and one.placed for one in devices):
+        return ""
+    return "the layout has not taken this node in yet; see `dwctl layout show`"
 
 
 def why_draining(topology: Topology | None, node: NodeId) -> str:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from dwd.base.ids import NodeId
+from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
-from dwd.node.readiness import why_draining, why_no_devices
+from dwd.node.readiness import why_draining, why_no_devices, why_not_placed
+from dwd.placement.core.placement import plan_layout
+from dwd.placement.topology import DeviceHealth, DeviceView
 from tests.unit.node.rows import device_row, node_row, topology
 
 OWN, OTHER = NodeId(1), NodeId(2)
@@ -24,3 +26,15 @@ def test_node_is_not_ready_when_its_last_device_is_gone(state: DeviceState) -> N
     devices = (device_row(OWN, state=DeviceState.FAILED), device_row(OTHER), device_row(3, node=OWN, state=state))
     gone = state in {DeviceState.FAILED, DeviceState.LOST, DeviceState.RETIRED}
     assert bool(why_no_devices(topology(devices=devices), OWN)) == gone
+
+
+def test_node_waits_for_a_layout_only_when_one_will_take_it_in() -> None:
+    def device(node: NodeId, *, writable: bool = True) -> DeviceView:
+        return DeviceView(
+            device=DeviceId(node), node=node, zone="", rack="", weight=1, health=DeviceHealth.UP, writable=writable
+        )
+
+    layout = plan_layout([device(OTHER).placement()], epoch=LayoutEpoch(1))
+    assert why_not_placed(layout, [device(OWN), device(OTHER)], OWN)
+    assert not why_not_placed(layout, [device(OWN), device(OTHER)], OTHER)
+    assert not why_not_placed(layout, [device(OWN, writable=False), device(OTHER)], OWN)
