@@ -111,6 +111,7 @@ def test_prometheus_gets_the_rules_and_the_labels_that_they_need():
         ("image.tag=1.0.0", "tag"),
         ("tls.source=cert-manager", "issuerRef"),
         ("config.listen.s3=:80", "config.listen.s3 is set by the chart"),
+        ("extraVolumeMounts[0].name=keys,extraVolumeMounts[0].subPath=one", "the mount keys has a subPath"),
     ],
 )
 def test_a_wrong_value_is_named(value, said):

@@ -96,7 +96,7 @@ tolerations: []
 priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
-# For backups in a directory, or the keys of a repository.
+# For backups in a directory, or the keys of a repository. While upgrades.managed is true, no mount may have a subPath.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

@@ -10,6 +10,12 @@
 {{- end -}}
 {{- end -}}
 {{- end -}}
+{{- /* The pre-flight gives the daemon's mounts to an ephemeral container, and Kubernetes allows that no subPath. */ -}}
+{{- range .Values.extraVolumeMounts -}}
+{{- if and $.Values.upgrades.managed (or .subPath .subPathExpr) -}}
+{{- fail (printf "the mount %s has a subPath, which would block every upgrade; mount the whole volume" .name) -}}
+{{- end -}}
+{{- end -}}
 {{- $image := printf "%s:%s" .Values.image.repository $tag -}}
 
 {{- /* What the init container and the daemon's container have in common. */ -}}
@@ -164,7 +170,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # It passes once the node has caught up, so the next pod is not stopped before.
+          # It passes once the node has caught up, so the next pod is not stopped before. A new node also waits for
+          # the layout to take it in.
           readinessProbe:
             httpGet: {path: /health/ready, port: admin, scheme: {{ $scheme }}}
             periodSeconds: 2
