@@ -25,7 +25,8 @@ from tests.integration.harness import until
 CHART = Path(__file__).parents[2] / "deploy" / "helm" / "dwd"
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "helm")
 CONTROLLERS = "statefulset,serviceaccount,garbagecollector,persistentvolume-binder,pvc-protection,disruption"
-PATIENCE_SECONDS = 300.0
+PATIENCE_SECONDS = 480.0
+"""Longer than a stage of an upgrade may take, so that the job names what is stuck."""
 
 T = TypeVar("T")
 

@@ -37,6 +37,10 @@ class Installed:
     def uids(self) -> dict[str, str]:
         return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in self.kubelet.pods()}
 
+    def tags(self) -> tuple[str, ...]:
+        """Returns those of the pods' images, by ordinal."""
+        return tuple(map(_tag, self.kubelet.seen))
+
     def evict(self, pod: str) -> None:
         """Deletes the pod, and waits for the next one of its name."""
         before = self.uids()[pod]
@@ -46,16 +50,15 @@ class Installed:
     def settles_at(self, *tags: str) -> None:
         """Waits until the pods have these tags, by ordinal. A `!` behind one says that its pod is not ready."""
 
-        def seen() -> tuple[str, ...]:
-            return tuple(
-                pod["spec"]["containers"][0]["image"].rpartition(":")[2] + ("" if is_ready(pod) else "!")
-                for pod in self.kubelet.pods()
-            )
+        def require(pods: list[dict[str, Any]]) -> None:
+            seen = tuple(_tag(pod) + ("" if is_ready(pod) else "!") for pod in pods)
+            assert seen == tags, seen
 
         def settled() -> bool:
+            require(self.kubelet.seen)
             found = self.stateful_set()
             assert found["status"]["observedGeneration"] == found["metadata"]["generation"]
-            assert (tags_seen := seen()) == tags, tags_seen
+            require(self.kubelet.pods())
             return True
 
         eventually(settled, f"{tags}; see {self.kubelet.root}")
@@ -68,3 +71,7 @@ def installed(plane: ControlPlane, root: Path, images: dict[str, Path | str], **
         made = Installed(plane, kubelet)
         made.helm_upgrade(image={"tag": next(iter(images))}, **values)
         yield made
+
+
+def _tag(pod: dict[str, Any]) -> str:
+    return pod["spec"]["containers"][0]["image"].rpartition(":")[2]

@@ -7,6 +7,7 @@ command, variables and settings. So it shows nothing of container runtimes, DNS,
 from __future__ import annotations
 
 import base64
+import math
 import os
 import re
 import secrets
@@ -24,6 +25,7 @@ from tests.kubernetes.control_plane import ControlPlane, Refused
 
 Document = dict[str, Any]
 TURN_SECONDS = 0.3
+LIST_SECONDS = 1.0
 BACK_OFF_SECONDS = 2.0
 INERT, BROKEN = "inert", "broken"
 """Images without a process: the first is ready at once, the second never. Any other is a directory of programs."""
@@ -39,6 +41,8 @@ class Kubelet:
         self.network = f"127.{1 + secrets.randbelow(250)}.{secrets.randbelow(250)}"
         self.closing = threading.Event()
         self.sandboxes: dict[str, Sandbox] = {}
+        self.seen: list[Document] = []
+        """The pods as they were last listed. Looking here costs the API server nothing."""
         self._thread = threading.Thread(target=self._watch)
 
     def __enter__(self) -> Kubelet:
@@ -65,11 +69,12 @@ class Kubelet:
         return self.root / "claims" / f"{claim}.{uid[:8]}"
 
     def _watch(self) -> None:
-        while not self.closing.wait(TURN_SECONDS):
+        while not self.closing.wait(LIST_SECONDS):
             for claim in self.plane.call("GET", f"{self.api}/persistentvolumeclaims")["items"]:
                 if not claim["spec"].get("volumeName"):
                     self._provide(claim)
-            for pod in self.pods():
+            self.seen = self.pods()
+            for pod in self.seen:
                 uid = pod["metadata"]["uid"]
                 if uid in self.sandboxes:
                     self.sandboxes[uid].pod = pod
@@ -101,6 +106,7 @@ class Sandbox(threading.Thread):
         self.states: dict[str, Document] = {}
         self.restarts: dict[str, int] = {}
         self._told: Document = {}
+        self._probe_at, self._misses = 0.0, math.inf
 
     def run(self) -> None:
         (prepare,), (daemon,) = self.pod["spec"]["initContainers"], self.pod["spec"]["containers"]
@@ -158,6 +164,8 @@ class Sandbox(threading.Thread):
     def _start(self, container: Document) -> None:
         env = self._env(container)
         words = [self._here(_expanded(word, env)) for word in container["command"]]
+        if container in self.pod["spec"].get("ephemeralContainers", ()):
+            words = ["nice", "-n", "10", *words]  # it can request no CPU, so a kubelet gives it the least weight
         with (self.root / f"{container['name']}.log").open("ab") as log:
             self.processes[container["name"]] = subprocess.Popen(words, env=env, stdout=log, stderr=log)
         self.states[container["name"]] = {"running": {}}
@@ -205,13 +213,21 @@ class Sandbox(threading.Thread):
 
     def _ready(self, daemon: Document) -> bool:
         if "running" not in self.states.get(daemon["name"], {}):
+            self._misses = math.inf
             return False
         if isinstance(image := self._image(daemon), str):
             return image == INERT
-        probe = daemon["readinessProbe"]["httpGet"]
-        port = next(one["containerPort"] for one in daemon["ports"] if one["name"] == probe["port"])
-        url = f"{probe['scheme'].lower()}://{self.kubelet.address(self.name)}:{port}{probe['path']}"
-        with suppress(OSError), urlopen(url, timeout=5, context=ssl._create_unverified_context()):
+        probe, now = daemon["readinessProbe"], SystemClock().monotonic()
+        if now >= self._probe_at:
+            self._probe_at = now + probe["periodSeconds"]
+            self._misses = 0 if self._answers(daemon, probe) else self._misses + 1
+        return self._misses < probe["failureThreshold"]
+
+    def _answers(self, daemon: Document, probe: Document) -> bool:
+        asked = probe["httpGet"]
+        port = next(one["containerPort"] for one in daemon["ports"] if one["name"] == asked["port"])
+        url = f"{asked['scheme'].lower()}://{self.kubelet.address(self.name)}:{port}{asked['path']}"
+        with suppress(OSError), urlopen(url, timeout=probe["timeoutSeconds"], context=ssl._create_unverified_context()):
             return True
         return False
 
