@@ -111,7 +111,6 @@ class Ferry:
     async def finish(self, passages: Sequence[Passage]) -> None:
         """Returns once each of them is done or has failed, or its node was removed."""
         self._waiting, self._wave = {}, {one.node for one in passages}
-        began = self._clock.monotonic()
         while passages:
             sight = await self._parts.cluster.sight()
             passages = [one for one in passages if one.under_way and one.node in sight.nodes]
@@ -122,7 +121,8 @@ class Ferry:
             passages = [passage for passage, _ in moved]
             if blockers := [blocker for _, blocker in moved if blocker]:
                 await self._job.report(blocker="; ".join(blockers))
-                await self._job.wait(poll_seconds(sight, self._clock.monotonic() - began))
+                in_stage_ms = self._clock.unix_ms() - max(one.stage_unix_ms for one in passages)
+                await self._job.wait(poll_seconds(sight, in_stage_ms / 1000))
 
     async def fail(self, passage: Passage, reason: str) -> Passage:
         return await self._enter(passage, Stage.FAILED, reason)
@@ -152,7 +152,7 @@ class Ferry:
         else:
             blocker = self._unverified(passage, sight, waiting)
         if not blocker:
-            return await self._go_on(passage, node), ""
+            return await self._go_on(passage, sight), ""
         if now - waiting.since > PATIENCE_SECONDS:
             return await self.fail(passage, f"after {format_duration(PATIENCE_SECONDS)}, {blocker}"), ""
         return passage, blocker
@@ -197,8 +197,11 @@ class Ferry:
         self._note_progress(waiting, _entries_left(node, waiting.marks))
         return not_caught_up(sight, node, waiting.marks)
 
-    async def _go_on(self, passage: Passage, node: NodeSight) -> Passage:
+    async def _go_on(self, passage: Passage, sight: Sight) -> Passage:
+        node = sight.nodes[passage.node]
         if passage.stage is Stage.SWITCHING:
+            # Under load a follower is always behind the marks of the same look, so the next look gets those of this.
+            self._waiting[node.name, Stage.CATCHING_UP] = _Waiting(since=self._clock.monotonic(), marks=sight.commits())
             return await self._enter(passage, Stage.CATCHING_UP)
         if passage.stage is Stage.CATCHING_UP:
             await notices.withdraw(self._parts, self._job, node=node.row.node)

@@ -20,9 +20,9 @@ from dwd.upgrade import ferry
 from dwd.upgrade.core import candidate
 from dwd.upgrade.core.preflight import Daemon
 from dwd.upgrade.core.standing import standing
-from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase
+from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Stage
 from dwd.upgrade.tending import TRIES_MAX
-from tests.twins.upgrade_site import FIRST, NEW, OLD, Site
+from tests.twins.upgrade_site import CATCH_UP_SECONDS, FIRST, NEW, OLD, START_SECONDS, Site
 from tests.unit.upgrade.test_roll import failed, impatient, is_at, refused, resumed, virtually
 
 __all__ = ["impatient"]
@@ -225,3 +225,11 @@ async def test_nothing_is_to_do_when_the_cluster_is_at_the_target_although_the_p
     )
     assert not site.findings[0].passed
     await refused("upgrade.nothing", site.start())
+
+
+@virtually
+async def test_node_gets_its_clients_back_soon_when_it_took_long_to_leave() -> None:
+    site = Site()
+    await site.run(soak="0", leave="60")
+    away_ms = [one.took_ms[Stage.SWITCHING] + one.took_ms[Stage.CATCHING_UP] for one in await site.book.passages(1)]
+    assert 0 < max(away_ms) <= 1000 * (START_SECONDS + CATCH_UP_SECONDS + 2 * ferry.POLL_SECONDS)
