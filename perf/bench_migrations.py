@@ -1,10 +1,12 @@
 """How fast an online migration goes over a shard, and what its clients notice.
 
-    python -m perf.bench_migrations --objects 1_000_000
+    python -m perf.bench_migrations --objects 1_000_000 [--pause 0.1]
 
 Three daemons get one shard of small objects, as in `perf.bench_split`. They start again as the synthetic next release,
 whose migration fills a new table from every object. Clients put and get while that upgrade is finalised. Their latency
 is compared with that before. The rate is that of the shard's own ledger, and includes the pass that verifies.
+
+Without a pause the clients take all the processor time that they can get, and a small machine has none to spare.
 """
 
 from __future__ import annotations
@@ -40,11 +42,11 @@ Samples = list[tuple[float, float]]
 """When each request ended, in Unix seconds, and how long it took."""
 
 
-def one_round(cluster: Cluster, seconds: float) -> tuple[list[Samples], int]:
+def one_round(cluster: Cluster, seconds: float, pause: float) -> tuple[list[Samples], int]:
     """Returns the samples of each verb, and how many requests failed."""
 
     def client(side: str, verb: str) -> tuple[Samples, int]:
-        result = ask(cluster, side, verb, seconds=seconds)
+        result = ask(cluster, side, verb, seconds=seconds, pause_seconds=pause)
         began = time.time() - result.seconds
         return [(began + at, took) for at, took in zip(result.ended, result.latencies, strict=True)], len(result.errors)
 
@@ -61,10 +63,10 @@ def finished_walk(cluster: Cluster) -> LedgerRow | None:
         )
 
 
-def measure(cluster: Cluster, root: Path, arguments: Sequence[str]) -> tuple[list[Figure], bool]:
+def measure(cluster: Cluster, root: Path, arguments: Sequence[str], pause: float) -> tuple[list[Figure], bool]:
     """Returns the figures, and whether all aims are met."""
-    one_round(cluster, ROUND_SECONDS / 2)
-    before, failed = one_round(cluster, 2 * ROUND_SECONDS)
+    one_round(cluster, ROUND_SECONDS / 2, pause)
+    before, failed = one_round(cluster, 2 * ROUND_SECONDS, pause)
     during: list[Samples] = [[] for _ in VERBS]
     began = time.time()
     with ThreadPoolExecutor() as pool:
@@ -72,7 +74,7 @@ def measure(cluster: Cluster, root: Path, arguments: Sequence[str]) -> tuple[lis
         while (walk := finished_walk(cluster)) is None:
             if time.time() > began + PATIENCE_SECONDS or (job.done() and job.exception()):
                 sys.exit(f"the migration did not end: {job.exception(0)}\n{cluster.complaints()}")
-            samples, more_failed = one_round(cluster, ROUND_SECONDS)
+            samples, more_failed = one_round(cluster, ROUND_SECONDS, pause)
             during, failed = [old + new for old, new in zip(during, samples, strict=True)], failed + more_failed
         job.result()
     start, seconds = walk.started_unix_ms / 1000, walk.duration_ms / 1000
@@ -96,6 +98,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--objects", type=int, default=1_000_000, help="in the shard that is migrated")
     parser.add_argument("--rows-per-second", type=int, help="the pace, if not the job's default")
+    parser.add_argument("--pause", type=float, default=0.0, help="seconds that a client waits after each request")
     chosen = parser.parse_args()
     arguments = [f"rows_per_second={chosen.rows_per_second}"] if chosen.rows_per_second else []
     with tempfile.TemporaryDirectory(prefix="dwd-migrations-") as scratch:
@@ -106,7 +109,7 @@ def main() -> int:
         print(f"load average {os.getloadavg()[0]:.2f}, {os.cpu_count()} cores", flush=True)
         cluster = Cluster.up(folder, nodes=3, profile="auto", root=root)
         try:
-            figures, met = measure(cluster, root, arguments)
+            figures, met = measure(cluster, root, arguments, chosen.pause)
         finally:
             cluster.down()
     print(*figures, sep="\n")

@@ -59,6 +59,8 @@ class Load:
     """The number of the first object."""
     abandon: bool = False
     """Gives up what is under way after `seconds`, instead of waiting for it."""
+    pause_seconds: float = 0.0
+    """Each worker waits so long after each operation."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -108,6 +110,8 @@ class Client:
             else:
                 result.latencies.append(time.perf_counter() - began)
                 result.ended.append(time.perf_counter() - self._ends + load.seconds)
+            if load.pause_seconds:
+                await asyncio.sleep(load.pause_seconds)
 
     async def _put(self, store: S3Store, number: int) -> None:
         start = number % 4096
