@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 import zipfile
 from contextlib import closing, suppress
@@ -88,7 +89,8 @@ def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_
         lab.await_whole()
         settings = lab.config("n3").read_text()
         lab.config("n3").write_text(f"{settings}\n[postgres]\nenabled = false\n")
-        assert "n3: postgres" in lab.ask("upgrade", "rollback", "--yes", code=BLOCKED)["error"]["message"]
+        blocked = lab.ask("upgrade", "rollback", "--yes", code=BLOCKED)["error"]["message"]
+        assert re.search("n3: .*postgres: no such section", blocked), blocked
         lab.config("n3").write_text(settings)
         roll_back(lab, TAGGED)
         assert versions(lab) == {17}
