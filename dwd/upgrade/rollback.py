@@ -33,8 +33,8 @@ from dwd.upgrade.preflight import visit_sites
 
 TAKE_OVER, LOWER, WAVES = "take the upgrade over", "lower the active version", "roll back"
 ASKED_AT_ONCE = 64
-DATA_FAULT = "node.data_dir:"
-"""How release 1.0 begins its refusal of finalised data. Lowering the version mends that fault."""
+FINALIZED = "(finalised at dwd "
+"""Release 1.0 quotes this from a node's data and identity when it refuses them. Lowering the version mends that."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,7 +59,7 @@ class RollbackKind:
         lowers = _is_raised(upgrade)
         lowering = await self._lowering(upgrade) if lowers else ()
         await self._require_installed(upgrade)
-        if lowers and Release.parse(upgrade.source) < FIRST_RUNNER:
+        if lowers and not force and Release.parse(upgrade.source) < FIRST_RUNNER:
             await self._require_known_settings(upgrade)
         last = f"{upgrade.source} cannot run this job, so the last node changes after the job has ended"
         return JobPlan(
@@ -166,9 +166,8 @@ class RollbackKind:
             return
         rows, source = self._parts.meta.view.topology().nodes, Release.parse(upgrade.source)
         for site in await visit_sites(rows, source, self._parts.switcher(Method.SLOTS), fetches=False):
-            if faults := [
-                one for one in (site.fitness.faults if site.fitness else ()) if not one.startswith(DATA_FAULT)
-            ]:
+            found = site.fitness.faults if site.fitness else ()
+            if faults := [one for one in found if FINALIZED not in one]:
                 hint = (
                     "mend dwd.toml there; where `dwd migrate` has renamed keys, docs/versions.md has the former names"
                 )

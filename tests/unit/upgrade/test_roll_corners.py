@@ -78,7 +78,7 @@ async def test_version_is_not_lowered_while_the_first_release_cannot_read_a_node
     await site.activate("n1", OLD)
     await finalized(site)
     for machine in site.machines.values():
-        machine.faults = ("node.data_dir: it is finalised",)
+        machine.faults = ("node.identity_dir: identity.json has format '2 (finalised at dwd 1.1)'",)
     site.machines["n2"].faults = ("postgres: no such section",)
     assert "n2: postgres" in (await refused("upgrade.settings", site.start(ROLLBACK))).message
     site.machines["n2"].faults = ()
