@@ -37,6 +37,11 @@ histogram add `_bucket`, `_sum` and `_count` to that. A counter or histogram app
 * `device` and `peer` are ids as `dwctl` shows them, and `group` is the number of a Raft group; 0 is control.
 * The gauges of a gateway worker have one more label, `gateway_worker`. Its counters are added to the daemon's.
 * What comes after 1,000 label sets of one counter or histogram is counted under the label `overflow`.
+
+`/metrics` also has the standard metrics of Prometheus's client libraries, for the daemon's own process:
+`process_cpu_seconds_total`, `process_resident_memory_bytes`, `process_virtual_memory_bytes`, `process_open_fds`,
+`process_max_fds` and `process_start_time_seconds`, and by `generation` `python_gc_collections_total`,
+`python_gc_objects_collected_total` and `python_gc_objects_uncollectable_total`.
 """
 
 

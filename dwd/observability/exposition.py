@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from enum import Enum
 from functools import lru_cache
 from itertools import accumulate, chain, islice
@@ -30,13 +30,15 @@ class Form(Enum):
     OPENMETRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 
 
-def render(form: Form = Form.PROMETHEUS, *, gzip: bool = False, by_bucket: bool = True) -> Work[list[bytes]]:
+def render(
+    form: Form = Form.PROMETHEUS, *, gzip: bool = False, by_bucket: bool = True, also: Iterable[Instrument] = ()
+) -> Work[list[bytes]]:
     """Returns the text in pieces. Run it on the event loop, where gauges are read. Only OpenMetrics has exemplars.
 
-    Without `by_bucket`, the metrics that name buckets are left out.
+    Without `by_bucket`, the metrics that name buckets are left out. `also` are instruments that are not declared.
     """
     shown = (one for one in metrics.instruments() if by_bucket or BUCKETS.name not in one.labels)
-    lines = chain.from_iterable(_family(instrument, form) for instrument in shown)
+    lines = chain.from_iterable(_family(instrument, form) for instrument in chain(shown, also))
     if form is Form.OPENMETRICS:
         lines = chain(lines, ["# EOF\n"])
     packer = zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP_WINDOW) if gzip else None

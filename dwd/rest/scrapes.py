@@ -18,6 +18,7 @@ from dwd.gateway.exchange import Reply
 from dwd.observability import increments
 from dwd.observability.exposition import Form, render
 from dwd.rest.exchange import Exchange
+from dwd.runtime.process_metrics import STANDARD
 from dwd.runtime.turns import in_turns
 
 SENT_MAX = 4
@@ -69,7 +70,7 @@ class Scrapes:
                 if text is None or text.number <= stale or not text.pieces:
                     self._begun += 1
                     await increments.gather()
-                    pieces = await in_turns(render(form, gzip=gzip, by_bucket=by_bucket))
+                    pieces = await in_turns(render(form, gzip=gzip, by_bucket=by_bucket, also=STANDARD))
                     text = self._newest[form, gzip, by_bucket] = _Text(self._begun, pieces)
                 return text
         finally:

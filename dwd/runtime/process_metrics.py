@@ -1,14 +1,21 @@
-"""What this process takes of its machine: processor time, memory, file descriptors and threads."""
+"""What this process takes of its machine: processor time, memory, file descriptors and threads.
+
+Source: Prometheus, "Writing client libraries", section "Standard and runtime collectors", for the names in STANDARD.
+"""
 
 from __future__ import annotations
 
 import errno
+import gc
+import mmap
 import os
 import resource
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from dwd.base.clock import Clock
-from dwd.observability.metrics import Audience, Reading, counter, gauge
+from dwd.observability.metrics import Audience, Counter, Declaration, Gauge, Instrument, Reading, counter, gauge
 from dwd.runtime.processes import resident_bytes
 
 _CPU = counter(
@@ -34,7 +41,12 @@ STARTS = counter(
     needed_by=Audience.ON_CALL,
 )
 
-_DESCRIPTORS, _TASKS = Path("/proc/self/fd"), Path("/proc/self/task")
+STANDARD: list[Instrument] = []
+"""`process_*` and `python_gc_*`, which stock dashboards expect. `watch_process` fills it. Only `/metrics` serves them:
+they are not declared, so that the history and OTLP do not hold the same figures twice.
+"""
+
+_DESCRIPTORS, _TASKS, _PAGES = Path("/proc/self/fd"), Path("/proc/self/task"), Path("/proc/self/statm")
 
 
 def watch_process(clock: Clock) -> None:
@@ -43,11 +55,56 @@ def watch_process(clock: Clock) -> None:
         return
     began = clock.monotonic()
     _CPU.follow(_processor_seconds)
-    _MEMORY.watch(lambda: resident_bytes(os.getpid()) or ())  # 0 means that no descriptor was left to look with
+    _MEMORY.watch(_resident_bytes)
     _OPEN.watch(_open_descriptors)
     _LIMIT.watch(_descriptors_max)
     _THREADS.watch(lambda: _TASKS.stat().st_nlink - 2)  # a directory has a link for each directory in it, and two more
     _UPTIME.watch(lambda: clock.monotonic() - began)
+    STANDARD.extend(_standard_metrics(clock.unix_ms() / 1_000))
+
+
+def _standard_metrics(started_unix_seconds: float) -> list[Instrument]:
+    of_gc = {
+        "objects_collected": ("Objects collected during GC", "collected"),
+        "objects_uncollectable": ("Uncollectable objects found during GC", "uncollectable"),
+        "collections": ("Collections of this generation", "collections"),
+    }
+    return [
+        _counter("process_cpu_seconds", "User and system processor time", lambda: sum(os.times()[:2])),
+        _gauge("process_resident_memory_bytes", "Resident memory", _resident_bytes),
+        _gauge("process_virtual_memory_bytes", "Virtual memory", _virtual_bytes),
+        _gauge("process_open_fds", "Open file descriptors", _open_descriptors),
+        _gauge("process_max_fds", "File descriptors that may be open", _descriptors_max),
+        _gauge("process_start_time_seconds", "Unix time at which the process started", lambda: started_unix_seconds),
+        *(
+            _counter(f"python_gc_{name}", description, partial(_by_generation, figure), labels=("generation",))
+            for name, (description, figure) in of_gc.items()
+        ),
+    ]
+
+
+def _counter(name: str, description: str, read: Callable[[], Reading], labels: tuple[str, ...] = ()) -> Counter:
+    made = Counter(Declaration(name=name, description=description, unit="1", labels=labels, needed_by=None))
+    made.follow(read)
+    return made
+
+
+def _gauge(name: str, description: str, read: Callable[[], Reading]) -> Gauge:
+    made = Gauge(Declaration(name=name, description=description, unit="1", labels=(), needed_by=None))
+    made.watch(read)
+    return made
+
+
+def _by_generation(figure: str) -> Reading:
+    return [(stats[figure], {"generation": generation}) for generation, stats in enumerate(gc.get_stats())]
+
+
+def _resident_bytes() -> Reading:
+    return resident_bytes(os.getpid()) or ()  # 0 means that no descriptor was left to look with
+
+
+def _virtual_bytes() -> int:
+    return int(_PAGES.read_text().split()[0]) * mmap.PAGESIZE
 
 
 def _processor_seconds() -> Reading:

@@ -15,6 +15,7 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from dwd.base.units import KIB, MIB
 from dwd.observability.naming import family_name, prometheus_name
+from dwd.runtime.clock import SystemClock
 from tests.integration.clients import bucket, catch_up, client_at, content
 from tests.integration.harness import Cluster, until
 from tests.twins.collector import Collector, Seen, collecting
@@ -66,10 +67,28 @@ def test_nodes_serve_the_golden_signals_with_the_labels_that_are_declared(cluste
     assert {family.name for family in found} >= {f"dwd_{name}" for name in GOLDEN.split()}
     assert families(cluster, "n1")["dwd_process_memory_bytes"].samples[0].value > 1e6
     labels = {family_name(one.name, one.unit): set(one.labels) for one in declared()}
-    for family in found:
+    for family in (one for one in found if one.name.startswith("dwd_")):
         for sample in family.samples:
             used = sample.labels.keys() - {"le", "gateway_worker"}
             assert used in (labels[family.name], {"overflow"}), sample
+
+
+def test_node_serves_the_standard_metrics_of_its_process(cluster: Cluster) -> None:
+    samples = [one for family in families(cluster, "n1").values() for one in family.samples]
+    value = {one.name: one.value for one in samples}
+    for standard, ours in {
+        "process_resident_memory_bytes": "dwd_process_memory_bytes",
+        "process_open_fds": "dwd_process_descriptors_open",
+        "process_max_fds": "dwd_process_descriptors_limit",
+    }.items():
+        assert value[standard] == pytest.approx(value[ours], rel=0.5)
+    assert value["process_virtual_memory_bytes"] > value["process_resident_memory_bytes"]
+    used = sum(one.value for one in samples if one.name == "dwd_process_cpu_seconds_total")
+    assert 0 < value["process_cpu_seconds_total"] < used + 5
+    now = value["process_start_time_seconds"] + value["dwd_process_uptime_seconds"]
+    assert now == pytest.approx(SystemClock().unix_ms() / 1_000, abs=120)
+    for name in ("collections", "objects_collected", "objects_uncollectable"):
+        assert [one.labels["generation"] for one in samples if one.name == f"python_gc_{name}_total"] == ["0", "1", "2"]
 
 
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool, which comes with Prometheus")
