@@ -230,14 +230,15 @@ def can_ask() -> bool:
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 
-def confirm(question: str, *, yes: bool, name: str = "") -> None:
+def confirm(question: str, *, yes: bool, name: str = "", scripts_pass: bool = False) -> None:
     """Asks a person at a terminal before a change that is not easily undone. It is the one place that asks.
 
     `yes` means that `--yes` answered in advance. A verb that destroys something says in `question` what is lost, and
     gives its `name`: only that name, typed out, is then a yes. Raises SafetyRefused when the answer is no, and where
-    nobody can be asked: a pipe that happens to say nothing must not mean yes.
+    nobody can be asked: a pipe that happens to say nothing must not mean yes. With `scripts_pass`, only a person is
+    asked, and a call without a terminal goes ahead.
     """
-    if yes or current().dry_run:
+    if yes or current().dry_run or (scripts_pass and not can_ask()):
         return
     if not can_ask():
         raise SafetyRefused(

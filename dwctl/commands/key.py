@@ -40,7 +40,7 @@ def enable(key: IdArgument, context: ContextOption = None, as_json: JsonFlag = F
 @app.command(epilog="Example: dwctl key disable DWAKEXAMPLE --yes")
 def disable(key: IdArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
     """Refuse the key on every node."""
-    confirm(f"Refuse access key {key} from now on?", yes=yes)
+    confirm(f"Refuse access key {key} from now on?", yes=yes, scripts_pass=True)
     _set(key, enabled=False, context=context, as_json=as_json)
 
 

@@ -285,7 +285,7 @@ def delete(
             found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
         output(as_json).value(as_document(found), f"would delete {bucket}/{key}: {format_bytes(found.size)}")
         return
-    confirm(f"Delete {bucket}/{key}?", yes=yes, name=key)
+    confirm(f"Delete {bucket}/{key}?", yes=yes, name=key, scripts_pass=True)
     with admin(context) as client:
         reply = client.change(client.stub.DeleteObject, client.pb.DeleteObjectRequest(bucket=bucket, key=key))
     if not reply.existed:

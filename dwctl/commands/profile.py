@@ -1,4 +1,4 @@
-"""dwctl profile: which profiles there are, and what a bucket gets and why."""
+"""dwctl profile: which profiles there are, what a bucket gets and why, and the cluster's tier."""
 
 from __future__ import annotations
 
@@ -78,6 +78,19 @@ def explain(
         )
         found = client.ask(client.profiles.ExplainProfile, request)
     output(as_json).value(as_document(found), "\n".join(explanation_lines(found)))
+
+
+@app.command("tier", epilog="Example: dwctl profile tier; dwctl profile tier enterprise")
+def tier_(
+    name: Annotated[str, typer.Argument(help="The new tier; without it the present one is shown.")] = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show or set the cluster's customer tier. It does not ask; `dwctl cluster tier set` shows the effects first."""
+    with admin(context) as client:
+        call = client.change if name else client.ask
+        found = call(client.profiles.SetTier, client.profiles_pb.SetTierRequest(tier=name))
+    output(as_json).value(as_document(found), f"tier {found.tier}" + (" from now on" if found.changed else ""))
 
 
 def explanation_lines(found: profiles_pb2.ProfileExplanation) -> Iterator[str]:

@@ -92,7 +92,7 @@ def enable(name: NameArgument, context: ContextOption = None, as_json: JsonFlag 
 @app.command(epilog="Example: dwctl user disable ann --yes")
 def disable(name: NameArgument, yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
     """Refuse all the user's keys."""
-    confirm(f"Refuse user {name} everything from now on?", yes=yes)
+    confirm(f"Refuse user {name} everything from now on?", yes=yes, scripts_pass=True)
     _set(name, enabled=False, context=context, as_json=as_json)
 
 

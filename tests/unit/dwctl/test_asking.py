@@ -85,7 +85,7 @@ ADD_OR_TUNE = """
     layout auto; layout drop; node join-token; object put; object share;
     operator add; operator renew; raft compact;
     bucket survive; node maintenance off; node maintenance on;
-    runbook answer; runbook test;
+    profile tier; runbook answer; runbook test;
     raft transfer; remote add; scrub period; storage-class set; token create; user create; user enable; user quota;
     shard mode pause; shard mode resume; shard mode set; sql cancel; sql table create;
     alert ack; alert channels add; alert escalation remove; alert escalation set; alert outbox retry; alert resolve;
@@ -159,7 +159,7 @@ def sample(name: str) -> list[str]:
 
 
 @pytest.mark.parametrize("as_json", [False, True])
-@pytest.mark.parametrize("name", ASKING)
+@pytest.mark.parametrize("name", [name for name in ASKING if name not in {"user disable", "key disable"}])
 def test_nothing_is_changed_without_yes_when_nobody_can_be_asked(
     dwctl: Dwctl, node: Node, tmp_path: Path, name: str, as_json: bool
 ) -> None:
@@ -186,6 +186,30 @@ def test_nothing_is_changed_without_yes_when_nobody_can_be_asked(
     assert ran.code == 4, ran
     assert "say --yes" in ran.err
     assert node.changed == ["PlanLayout"] * (name == "layout revert")  # it is staged, to be shown; nothing is in force
+
+
+ONLY_AT_A_TERMINAL = [
+    ("user disable ann", "SetUser", admin_pb2.User()),
+    ("key disable DWAKEXAMPLE", "SetAccessKey", admin_pb2.AccessKey()),
+    ("object delete photos cat.jpg", "DeleteObject", admin_pb2.DeleteObjectReply(existed=True)),
+]
+
+
+@pytest.mark.parametrize(("line", "method", "reply"), ONLY_AT_A_TERMINAL)
+def test_script_needs_no_yes_to_disable_or_to_delete_one_object(
+    dwctl: Dwctl, node: Node, line: str, method: str, reply: object
+) -> None:
+    node.answers[method] = reply
+    assert (dwctl(*line.split()).code, node.changed) == (0, [method])
+
+
+@pytest.mark.usefixtures("person")
+@pytest.mark.parametrize("line", [line for line, _, _ in ONLY_AT_A_TERMINAL])
+def test_person_is_still_asked_before_these(
+    dwctl: Dwctl, node: Node, monkeypatch: pytest.MonkeyPatch, line: str
+) -> None:
+    monkeypatch.setattr("sys.stdin.readline", lambda: "n\n")
+    assert (dwctl(*line.split()).code, node.changed) == (4, [])
 
 
 @pytest.mark.parametrize("answer", ["n\n", "\n", "", "yess\n"])

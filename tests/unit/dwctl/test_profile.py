@@ -157,3 +157,11 @@ def test_set_profile_starts_the_job_with_what_was_said(
     assert dwctl("bucket", "set-profile", "b", "rs-6-3", *options, "--no-wait").code == 0
     wanted = {"bucket": "b", "profile": "rs-6-3", "convert": "yes", **arguments}
     assert started == [("bucket.profile", wanted, False)]
+
+
+def test_profile_tier_shows_the_tier_and_sets_it_without_a_question(dwctl: Dwctl, node: Node) -> None:
+    node.answers["SetTier"] = profiles_pb2.SetTierReply(tier="smb")
+    assert (dwctl("profile", "tier").out, node.changed) == ("tier smb\n", [])
+    node.answers["SetTier"] = profiles_pb2.SetTierReply(tier="enterprise", changed=True)
+    assert dwctl("profile", "tier", "enterprise").out == "tier enterprise from now on\n"
+    assert (node.changed, node.asked[-1][1].tier) == (["SetTier"], "enterprise")
