@@ -8,7 +8,7 @@ import typer
 
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.short_ids import chosen_id
 from dwd.base.units import format_bytes, natural
 
@@ -28,7 +28,10 @@ def list_(
     names = {n.id: n.name for n in known}
     if node is not None:
         by_name = {name: node_id for node_id, name in names.items()}
-        chosen = by_name.get(node) or chosen_id(node, names, what="node", see="dwctl node list")
+        try:
+            chosen = by_name.get(node) or chosen_id(node, names, what="node", see="dwctl node list")
+        except NotFound as error:
+            raise NotFound("dwctl.no_such_node", error.message, hint=error.hint) from None
         found = [w for w in found if w.node == chosen]
     columns = (
         "node",

@@ -114,7 +114,7 @@ def defaults(context: AdminContext) -> Defaults:
 
 async def set_defaults(context: AdminContext, *, compression: int | None, encryption: str, by: str) -> Defaults:
     """Raises as `change` does."""
-    wishes = [] if compression is None else [wish(DEFAULT_COMPRESSION, str(compression))]
-    wishes += [wish(DEFAULT_ENCRYPTION, encryption)] if encryption else []
+    wishes = [] if compression is None else [wish(DEFAULT_COMPRESSION, str(compression), code="bucket.compression")]
+    wishes += [wish(DEFAULT_ENCRYPTION, encryption, code="bucket.encryption")] if encryption else []
     await change(context, wishes, by=by)
     return defaults(context)

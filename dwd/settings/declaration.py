@@ -16,6 +16,8 @@ from dwd.settings.keys import CLUSTER, Scope
 from dwd.settings.keys import Level as Level  # noqa: PLC0414 - a declaration names it
 from dwd.settings.kinds import Kind, OneOf
 
+BAD_VALUE = "settings.bad_value"
+
 T = TypeVar("T")
 
 
@@ -105,15 +107,15 @@ class Setting(Generic[T]):
         """Does what `key` does, for a scope."""
         return self.name + scope.suffix(self.per)
 
-    def parse(self, text: str) -> T:
-        """Reads what an operator wrote. Raises InvalidArgument settings.bad_value."""
+    def parse(self, text: str, *, code: str = BAD_VALUE) -> T:
+        """Reads what an operator wrote. Raises InvalidArgument with `code`."""
         try:
             return self.kind.parse(text.strip())
         except (InvalidArgument, ValueError) as error:
             message = f"{text[:40]!r} is no value of {self.name}"
             if isinstance(error, InvalidArgument):
                 message += f": {error.message}"
-            raise InvalidArgument("settings.bad_value", message, hint=f"it takes {self.kind.allowed}") from None
+            raise InvalidArgument(code, message, hint=f"it takes {self.kind.allowed}") from None
 
     def shown(self, text: str) -> str:
         """Returns a stored text as people read it, or as it is where it cannot be read."""

@@ -44,7 +44,7 @@ class DevicesServicer(devices_pb2_grpc.DevicesServicer):
         return await list_devices(self._context)
 
     async def SetScrubPeriod(self, request: pb.SetScrubPeriodRequest, context: Context) -> pb.SetScrubPeriodReply:
-        wished = wish(PERIOD_DAYS, str(request.days) if request.days else None)
+        wished = wish(PERIOD_DAYS, str(request.days) if request.days else None, code="scrub.bad_period")
         await change(self._context, [wished], by=str(peer_of(context)))
         return pb.SetScrubPeriodReply(days=PERIOD_DAYS.of(self._context.meta.view.topology()))
 

@@ -97,9 +97,9 @@ class HealingServicer(heal_pb2_grpc.HealingServicer):
     async def SetHealing(self, request: pb.SetHealingRequest, context: Context) -> pb.SetHealingReply:
         wishes = []
         if request.HasField("pace"):
-            wishes.append(wish(PACE, None if request.pace == AUTO else request.pace))
+            wishes.append(wish(PACE, None if request.pace == AUTO else request.pace, code="heal.bad_pace"))
         if request.HasField("exposure_minutes"):
-            wishes.append(wish(EXPOSURE_MINUTES, str(request.exposure_minutes)))
+            wishes.append(wish(EXPOSURE_MINUTES, str(request.exposure_minutes), code="heal.bad_objective"))
         await change(self._context, wishes, by=str(peer_of(context)))
         topology = self._context.meta.view.topology()
         return pb.SetHealingReply(

@@ -26,7 +26,7 @@ from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, GetSettingsHistory, SettingChangeRow, SettingEdit
 from dwd.meta.core.control.settings.compatible import commands_for
 from dwd.placement.core.depots import is_depot
-from dwd.settings.declaration import AnySetting, Values
+from dwd.settings.declaration import BAD_VALUE, AnySetting, Values
 from dwd.settings.keys import split_key
 from dwd.settings.proposal import Proposal
 
@@ -57,9 +57,13 @@ def wish(
     node: NodeId | None = None,
     bucket: str = "",
     region: RegionId | None = None,
+    code: str = BAD_VALUE,
 ) -> SettingEdit:
-    """Returns the edit that gives a setting what an operator wrote; None unsets it. Raises InvalidArgument."""
-    value = "" if text is None else setting.kind.store(setting.parse(text))
+    """Returns the edit that gives a setting what an operator wrote; None unsets it.
+
+    Raises InvalidArgument with `code`. Calls that have a released code of their own for a bad value pass that.
+    """
+    value = "" if text is None else setting.kind.store(setting.parse(text, code=code))
     return SettingEdit(key=setting.key(node=node, bucket=bucket, region=region), value=value)
 
 

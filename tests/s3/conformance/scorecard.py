@@ -62,6 +62,8 @@ APART: Sequence[tuple[str, frozenset[str], str]] = (
         frozenset(),
         "AWS wants customers' keys on completion only of uploads with checksums",
     ),
+    (r"^encryption_sse_c_(other_key|multipart_bad_download)$", frozenset(), "AWS answers a wrong SSE-C key with 403"),
+    (r"^(non_)?multipart_(sse_c_|single_)?get_part$", frozenset(), "AWS answers a part beyond the last with 416"),
     (r"^multipart_resend_first_finishes_last$", frozenset(), "AWS refuses a part that is named twice"),
     (r"^delete_marker_(expiration|nonversioned)$", frozenset(), "AWS sends x-amz-delete-marker only where it is true"),
     (r"^delete_object_(current_)?if_match$", frozenset(), "AWS does not find what is to match where nothing is"),

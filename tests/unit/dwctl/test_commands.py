@@ -148,6 +148,7 @@ def test_workers_are_listed_by_the_names_of_nodes_that_cluster_json_never_heard_
     assert [line.split("\t")[0] for line in dwctl("worker", "list").out.splitlines()] == ["node", "n2", "n10"]
     for told in ("n10", "a1"):
         assert dwctl("worker", "list", "--node", told).out.splitlines()[1:] == ["n10\tblocks.gc\tidle\t0\t2\t-"]
+    assert "dwctl.no_such_node" in dwctl("worker", "list", "--node", "n3", "--json").err
     refused = dwctl("worker", "list", "--node", "n3")
     assert (refused.code, "dwctl node list" in refused.err) == (3, True)
 

@@ -64,7 +64,7 @@ async def test_parts_of_whole_objects(running: Gateway) -> None:
     await running.call("PUT", "/bkt/k", b"body")
     whole = await running.call("GET", "/bkt/k?partNumber=1")
     assert whole.body == b"body"
-    assert told(await running.call("GET", "/bkt/k?partNumber=2")) == (400, "InvalidPart")
+    assert told(await running.call("GET", "/bkt/k?partNumber=2")) == (416, "InvalidPartNumber")
     assert told(await running.call("GET", "/bkt/k?partNumber=10001")) == (400, "InvalidArgument")
 
 

@@ -318,7 +318,7 @@ async def test_parts_become_one_object_when_completed(running: Gateway) -> None:
     assert (part.status, part.body, part.headers["x-amz-mp-parts-count"]) == (206, b"world", "2")
     assert part.headers["content-range"] == "bytes 6-10/11"
     assert (await running.call("HEAD", "/bkt/big?partNumber=1")).headers["content-length"] == "6"
-    assert (await running.call("GET", "/bkt/big?partNumber=3")).status == 400
+    assert (await running.call("GET", "/bkt/big?partNumber=3")).status == 416
     assert text(await running.call("GET", f"/bkt/big?uploadId={upload}"), "Code") == "NoSuchUpload"
 
 

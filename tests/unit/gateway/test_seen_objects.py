@@ -120,6 +120,6 @@ async def test_parts_are_sought_only_in_objects_that_are_there(running: Gateway)
     await running.call("PUT", "/bkt/empty")
     whole = await running.call("GET", "/bkt/empty?partNumber=1")
     assert (whole.status, whole.body) == (200, b"")
-    for key, answer in (("empty", (400, "InvalidPart")), ("missing", (404, "NoSuchKey"))):
+    for key, answer in (("empty", (416, "InvalidPartNumber")), ("missing", (404, "NoSuchKey"))):
         refused = await running.call("GET", f"/bkt/{key}?partNumber=2")
         assert (refused.status, text(refused, "Code")) == answer

@@ -210,6 +210,21 @@ async def test_change_is_judged_anew_when_another_setting_changed_meanwhile(
         await desk.set(LOW.name, "30")
 
 
+async def test_older_verbs_keep_their_own_codes_for_a_bad_value(desk: Desk) -> None:
+    context = desk.context
+    devices, healing = DevicesServicer(context), HealingServicer(context)
+    for code, attempt in {
+        "scrub.bad_period": lambda: devices.SetScrubPeriod(devices_pb2.SetScrubPeriodRequest(days=99_999), context),
+        "heal.bad_pace": lambda: healing.SetHealing(heal_pb2.SetHealingRequest(pace="1"), context),
+        "heal.bad_objective": lambda: healing.SetHealing(heal_pb2.SetHealingRequest(exposure_minutes=0), context),
+        "bucket.compression": lambda: keys.set_defaults(context, compression=99, encryption="", by="ann"),
+        "bucket.encryption": lambda: keys.set_defaults(context, compression=None, encryption="maybe", by="ann"),
+    }.items():
+        with calling(operator("ann")), pytest.raises(InvalidArgument) as caught:
+            await attempt()
+        assert caught.value.code == code
+
+
 async def test_older_verbs_are_checked_and_kept_in_the_same_history(desk: Desk) -> None:
     context, call = desk.context, desk.context
     with calling(operator("ann")):
