@@ -112,8 +112,8 @@ class Exchange:
 
     @property
     def secure(self) -> bool:
-        """Whether a client may send a key of its own."""
-        return self.options.tls is not None or self.options.customer_keys_over_http
+        """Whether a client may send a key of its own. A listener with TLS may take plain connections too."""
+        return bool(self.request.tls_version) or self.options.customer_keys_over_http
 
     def deadline(self, transfer_bytes: int = 0) -> float:
         """When an operation that moves so many bytes must be done, on the monotonic clock."""

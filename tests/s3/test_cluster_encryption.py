@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import base64
 import os
+from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.integration.clients import catch_up
+from tests.integration.clients import catch_up, client_at
+from tests.integration.harness import Cluster, running
 from tests.s3.clients import Clients
 
 pytestmark = pytest.mark.integration
@@ -25,7 +26,10 @@ MINE = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": KEY}
 
 @pytest.fixture(scope="module")
 def s3(clients: Clients) -> Any:
-    made = clients.boto3
+    return with_bucket(clients.boto3)
+
+
+def with_bucket(made: Any) -> Any:
     made.create_bucket(Bucket=BUCKET)
     made.put_bucket_encryption(
         Bucket=BUCKET,
@@ -34,6 +38,25 @@ def s3(clients: Clients) -> Any:
         },
     )
     return made
+
+
+@pytest.fixture(scope="module")
+def over_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """A node of its own, because SSE-C needs TLS and the shared cluster has none."""
+    cluster = Cluster(tmp_path_factory.mktemp("tls") / "own", 1)
+    cluster.options = ("--tls",)
+    running.append(cluster)
+    try:
+        yield cluster.up()
+    finally:
+        cluster.down()
+        running.remove(cluster)
+
+
+@pytest.fixture(scope="module")
+def https(over_tls: Cluster) -> Any:
+    keys = over_tls.document["s3"]
+    return with_bucket(client_at(keys, keys["endpoint"], read_seconds=60))
 
 
 def refused(call: Any, **arguments: Any) -> tuple[str, int]:
@@ -77,39 +100,47 @@ def test_a_request_encrypts_where_the_bucket_does_not(s3: Any) -> None:
 
 
 @pytest.mark.parametrize("data", [SMALL, LARGE], ids=["small", "large"])
-def test_a_customers_key_is_needed_each_time_when_it_was_given(s3: Any, data: bytes) -> None:
-    made = s3.put_object(Bucket=BUCKET, Key="mine", Body=data, **MINE)
+def test_a_customers_key_is_needed_each_time_when_it_was_given(https: Any, data: bytes) -> None:
+    made = https.put_object(Bucket=BUCKET, Key="mine", Body=data, **MINE)
     assert made["SSECustomerAlgorithm"] == "AES256"
     assert "ServerSideEncryption" not in made
-    assert body(s3, "mine", **MINE) == data
-    assert s3.head_object(Bucket=BUCKET, Key="mine", **MINE)["SSECustomerAlgorithm"] == "AES256"
-    assert refused(s3.get_object, Bucket=BUCKET, Key="mine") == ("InvalidRequest", 400)
+    assert body(https, "mine", **MINE) == data
+    assert https.head_object(Bucket=BUCKET, Key="mine", **MINE)["SSECustomerAlgorithm"] == "AES256"
+    assert refused(https.get_object, Bucket=BUCKET, Key="mine") == ("InvalidRequest", 400)
     wrong = {**MINE, "SSECustomerKey": bytes(32)}
-    assert refused(s3.get_object, Bucket=BUCKET, Key="mine", **wrong) == ("InvalidArgument", 400)
-    assert refused(s3.head_object, Bucket=BUCKET, Key="mine", **wrong)[1] == 400
-    assert refused(s3.get_object, Bucket=BUCKET, Key="small", **MINE) == ("InvalidRequest", 400)
+    assert refused(https.get_object, Bucket=BUCKET, Key="mine", **wrong) == ("AccessDenied", 403)
+    assert refused(https.head_object, Bucket=BUCKET, Key="mine", **wrong)[1] == 403
+    https.put_object(Bucket=BUCKET, Key="small", Body=SMALL)
+    assert refused(https.get_object, Bucket=BUCKET, Key="small", **MINE) == ("InvalidRequest", 400)
     lying = {**MINE, "SSECustomerKey": base64.b64encode(KEY).decode(), "SSECustomerKeyMD5": "AAAAAAAAAAAAAAAAAAAAAA=="}
-    assert refused(s3.put_object, Bucket=BUCKET, Key="x", Body=b"x", **lying) == ("InvalidArgument", 400)
+    assert refused(https.put_object, Bucket=BUCKET, Key="x", Body=b"x", **lying) == ("InvalidArgument", 400)
     source = {
         "CopySource": f"{BUCKET}/mine",
         "CopySourceSSECustomerAlgorithm": "AES256",
         "CopySourceSSECustomerKey": KEY,
     }
-    assert refused(s3.copy_object, Bucket=BUCKET, Key="x", CopySource=f"{BUCKET}/mine") == ("InvalidRequest", 400)
-    s3.copy_object(Bucket=BUCKET, Key="theirs", **source)
-    assert body(s3, "theirs") == data
+    assert refused(https.copy_object, Bucket=BUCKET, Key="x", CopySource=f"{BUCKET}/mine") == ("InvalidRequest", 400)
+    https.copy_object(Bucket=BUCKET, Key="theirs", **source)
+    assert body(https, "theirs") == data
 
 
-def test_an_upload_in_parts_keeps_a_customers_key_when_it_began_with_it(s3: Any) -> None:
-    upload = s3.create_multipart_upload(Bucket=BUCKET, Key="parts", **MINE)["UploadId"]
+def test_an_upload_in_parts_keeps_a_customers_key_when_it_began_with_it(https: Any) -> None:
+    upload = https.create_multipart_upload(Bucket=BUCKET, Key="parts", **MINE)["UploadId"]
     where = {"Bucket": BUCKET, "Key": "parts", "UploadId": upload}
-    assert refused(s3.upload_part, PartNumber=1, Body=b"x", **where) == ("InvalidRequest", 400)
-    sent = [s3.upload_part(PartNumber=number, Body=LARGE, **where, **MINE)["ETag"] for number in (1, 2)]
+    assert refused(https.upload_part, PartNumber=1, Body=b"x", **where) == ("InvalidRequest", 400)
+    sent = [https.upload_part(PartNumber=number, Body=LARGE, **where, **MINE)["ETag"] for number in (1, 2)]
     parts = [{"PartNumber": number, "ETag": etag} for number, etag in enumerate(sent, 1)]
-    s3.complete_multipart_upload(MultipartUpload={"Parts": parts}, **where)
-    assert body(s3, "parts", **MINE) == 2 * LARGE
+    https.complete_multipart_upload(MultipartUpload={"Parts": parts}, **where)
+    assert body(https, "parts", **MINE) == 2 * LARGE
     around = f"bytes={len(LARGE) - 5}-{len(LARGE) + 4}"
-    assert body(s3, "parts", Range=around, **MINE) == (2 * LARGE)[len(LARGE) - 5 : len(LARGE) + 5]
+    assert body(https, "parts", Range=around, **MINE) == (2 * LARGE)[len(LARGE) - 5 : len(LARGE) + 5]
+
+
+def test_a_customers_key_is_refused_over_plain_http_even_where_the_port_has_tls(s3: Any, over_tls: Cluster) -> None:
+    keys = over_tls.document["s3"]
+    for plain in (s3, client_at(keys, keys["endpoint"].replace("https:", "http:"), read_seconds=60)):
+        with pytest.raises(ClientError, match="secure connection"):
+            plain.put_object(Bucket=BUCKET, Key="overheard", Body=b"x", **MINE)
 
 
 def test_named_keys_are_kms_keys_when_clients_say_so(s3: Any, clients: Clients) -> None:
@@ -130,15 +161,18 @@ def test_named_keys_are_kms_keys_when_clients_say_so(s3: Any, clients: Clients) 
     assert refused(s3.put_object, Bucket=BUCKET, Key="x", Body=b"x", **unknown) == ("KMS.NotFoundException", 400)
 
 
-def test_nothing_lies_open_and_keys_are_nowhere_after_a_rotation(s3: Any, clients: Clients) -> None:
+def test_nothing_lies_open_and_keys_are_nowhere_after_a_rotation(
+    s3: Any, clients: Clients, https: Any, over_tls: Cluster
+) -> None:
     """After all the tests above: their bytes on no disk, their keys in no log."""
-    clients.cluster.dwctl("keyring", "rotate", "--yes").good()
+    for cluster in (clients.cluster, over_tls):
+        cluster.dwctl("keyring", "rotate", "--yes").good()
     assert body(s3, "large") == LARGE
-    assert body(s3, "mine", **MINE) in {SMALL, LARGE}
+    assert body(https, "mine", **MINE) in {SMALL, LARGE}
     secret = clients.s3["secret_key"].encode()
     needles = (MARK, KEY, KEY.hex().encode(), secret)
     found = []
-    for path in Path(clients.cluster.root).glob("n*/**/*"):
+    for path in (*clients.cluster.root.glob("n*/**/*"), *over_tls.root.glob("n*/**/*")):
         if path.is_file() and path.suffix != ".json":
             with suppress(FileNotFoundError):  # the daemons go on compacting
                 data = path.read_bytes()
