@@ -276,7 +276,7 @@ def _port_range() -> range:
 
 
 def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
-    """The node's dwd.toml; the same keys a real installation uses."""
+    """Writes the node's dwd.toml. Unless a flag asks for it, no key may allow what an installed node refuses."""
     door = _postgres_name(folder, plan, node)
     lines = [
         "# Written anew by every dwctl dev up; dev stop and dev start keep edits. deploy/dwd.toml explains every key.",
@@ -300,8 +300,6 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "",
         "[s3]",
         f"default_profile = {json.dumps(plan.profile)}",
-        "customer_keys_over_http = true",
-        "signature_v2 = true",
         "",
         *([f"[{door}]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
         *_tls_lines(folder, node, door),

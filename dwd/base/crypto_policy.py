@@ -113,7 +113,7 @@ ALGORITHMS = (
     ),
     Algorithm(
         name="SHA-1",
-        use="a checksum of S3; with HMAC, Signature Version 2 where it is switched on",
+        use="a checksum of S3; with HMAC, Signature Version 2 where it is accepted",
         libraries=_OPENSSL,
         approved=False,
         protects=False,

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from dwd.compliance.core.switches import Switches
+from dwd.doors.request import Request
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.view import ControlView
+from dwd.s3protocol.signing import version_2_refusal
 
 _last: list[tuple[Topology | None, Switches]] = [(None, Switches({}))]
 
@@ -19,3 +21,9 @@ def switches_of(view: ControlView) -> Switches:
 
 def is_under_a_framework(view: ControlView, bucket: str) -> bool:
     return bool(switches_of(view).guard(bucket))
+
+
+def refuse_signature_v2(view: ControlView, request: Request) -> None:
+    """Raises InvalidArgument for Signature Version 2 under any framework, also at the source of a copy."""
+    if request.signature_v2 and is_under_a_framework(view, request.bucket):
+        raise version_2_refusal()

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from enum import Enum
 from typing import Annotated
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field, TypeAdapter, ValidationError
 
 from dwd.base import limits
 from dwd.base.errors import InvalidArgument
@@ -24,6 +25,24 @@ def _is_profile(name: str) -> bool:
 
 
 _PROFILE = Rule(name="profile", allowed="the name of a profile, like rs-4-2, replica-3 or auto", holds=_is_profile)
+
+
+class SignatureV2(Enum):
+    """Where Signature Version 2 is accepted."""
+
+    AUTO = "auto"
+    ALWAYS = "true"
+    NEVER = "false"
+
+
+def _from_boolean(value: object) -> object:
+    """Takes everything that other boolean settings take, such as `true` in the file and "1" in the environment."""
+    if isinstance(value, SignatureV2) or value == SignatureV2.AUTO.value:
+        return value
+    try:
+        return SignatureV2.ALWAYS if TypeAdapter(bool).validate_python(value) else SignatureV2.NEVER
+    except ValidationError:
+        return value
 
 
 class S3(Section):
@@ -79,10 +98,11 @@ class S3(Section):
         default=False,
         description="Accept keys of customers (SSE-C) without TLS: where something in front of the gateway does it.",
     )
-    signature_v2: bool = Field(
-        default=False,
-        description="Accept presigned URLs and upload forms of the old Signature Version 2, which uses SHA-1 and sets "
-        "no limit to a URL's life. boto3 and aws-cli 1 make them for us-east-1 unless they are told to use s3v4.",
+    signature_v2: Annotated[SignatureV2, BeforeValidator(_from_boolean)] = Field(
+        default=SignatureV2.AUTO,
+        description="Accept presigned URLs and upload forms of Signature Version 2, which boto3 and aws-cli 1 make by "
+        "default. It uses SHA-1 and does not limit a URL's life. auto: accepted, except in FIPS mode and for buckets "
+        "under a compliance framework. true: accepted there too. false: never accepted.",
     )
     header_line_bytes_max: Size = Field(
         default=16 * KIB, ge=8 * KIB, le=64 * KIB, description="Longest header line of a request."

@@ -97,6 +97,8 @@ class Request:
     """The SHA-256 of an operator's public key, in hex."""
     presigned: bool = False
     """The signature came in a URL or a form, so the sender may be somebody else than the signer."""
+    signature_v2: bool = False
+    """The URL or the form is signed with Signature Version 2."""
     whole: Request | None = None
     """The request of which this is a part: one key of a batch, or the source of a copy."""
     message: object = field(default=None, repr=False)
@@ -157,5 +159,6 @@ class Request:
             role=self.role,
             certificate=self.certificate,
             presigned=self.presigned,
+            signature_v2=self.signature_v2,
             canary=self.canary,
         )

@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from dwd.access.facts import RequestFacts
 from dwd.base.clock import Clock
-from dwd.base.errors import InvalidArgument, Unauthenticated
+from dwd.base.errors import Unauthenticated
 from dwd.base.passing import passing
 from dwd.connections.http import Sender
 from dwd.doors.request import Request
@@ -24,7 +24,7 @@ from dwd.gateway.core.verification import ChunkSigning
 from dwd.gateway.options import GatewayOptions
 from dwd.objects.authentication import Credential, Credentials
 from dwd.objects.values import Caller
-from dwd.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, SigningKeys
+from dwd.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, SigningKeys, version_2_refusal
 
 
 @passing
@@ -90,7 +90,7 @@ class Authenticator:
         if claim is None:
             return nobody
         if not claim.date:
-            self._require_version_2()
+            self._allow_version_2(request)
         credential = await self._find(claim.access_key, request)
         verify_form(claim, fields["policy"], secret=credential.secret)
         _proven(request, credential.caller, presigned=True)
@@ -98,7 +98,7 @@ class Authenticator:
         return _caller(credential.caller, replace(nobody.facts, auth_type="POST", signature_version=version))
 
     async def _version_2(self, head: RequestHead, sender: Sender, now_ms: int, request: Request) -> Identity:
-        self._require_version_2()
+        self._allow_version_2(request)
         claim = read_query_claim(head, now_seconds=now_ms // 1_000)
         credential = await self._find(claim.access_key, request)
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
@@ -107,14 +107,11 @@ class Authenticator:
         facts = _facts(head, sender, now_ms, auth_type="REST-QUERY-STRING", version="AWS")
         return Identity(caller=_caller(credential.caller, facts), payload=claim.payload, signing=None)
 
-    def _require_version_2(self) -> None:
-        """The first two sentences are those of AWS. Some clients know them, and sign again with version 4."""
+    def _allow_version_2(self, request: Request) -> None:
+        """Marks the request, because a check may still refuse version 2 for its bucket."""
+        request.signature_v2 = True
         if not self._takes_version_2:
-            raise InvalidArgument(
-                "s3.invalid_request",
-                f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}. "
-                "For boto3 and aws-cli, set signature_version to s3v4.",
-            )
+            raise version_2_refusal()
 
     async def _find(self, access_key: str, request: Request) -> Credential:
         request.credential, request.who = access_key[:128], ""

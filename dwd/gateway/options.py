@@ -52,7 +52,7 @@ class GatewayOptions:
     """All header lines together; each of them is looked at several times."""
     customer_keys_over_http: bool = False
     """Whether clients may send keys of theirs (SSE-C) where anybody on the way can read them."""
-    signature_v2: bool = False
+    signature_v2: bool = True
     """Whether presigned URLs and upload forms may be signed with the old version 2."""
     bucket_log_seconds: float = 60.0
     """How long lines of a bucket's access log are gathered for one object."""

@@ -24,13 +24,14 @@ from dwd.compliance.checks.data import DataChecks
 from dwd.compliance.checks.table import class_checks, own_checks
 from dwd.compliance.checks.trail import TrailChecks
 from dwd.compliance.enforcer import Enforcer
-from dwd.compliance.guards import switches_of
+from dwd.compliance.guards import refuse_signature_v2, switches_of
 from dwd.compliance.parts import ComplianceParts
 from dwd.compliance.register import Register
 from dwd.compliance.rounds import Rounds
 from dwd.compliance.safeguards import Safeguards
 from dwd.compliance.sessions import Sessions
 from dwd.compliance.settings_watch import SettingsWatch
+from dwd.config.api_sections import SignatureV2
 from dwd.config.values import Address
 from dwd.monitor.worker import Monitor
 from dwd.node.attestation import reviewing, reviews_of
@@ -46,6 +47,8 @@ def enforcing(background: Background, monitor: Monitor) -> tuple[ComplianceParts
     watch = SettingsWatch(node=essentials.identity.node_id, meta=meta, clock=clock, ring=ring, names=CATALOGUE)
     metadata.audit.on_wrong.append(watch.found_wrong)
     canary = Canary(seam=seam, register=register, sessions=sessions, clock=clock)
+    if essentials.settings.s3.signature_v2 is SignatureV2.AUTO:
+        seam.checks.append(partial(refuse_signature_v2, meta.view))
     seam.checks.append(
         Enforcer(meta=meta, clock=clock, register=register, sessions=sessions, safeguards=safeguards).check
     )
@@ -77,7 +80,7 @@ def _crypto(background: Background) -> CryptoChecks:
         ages=ages,
         cluster=essentials.identity.cluster_id,
         clock=essentials.clock,
-        signature_v2=essentials.settings.s3.signature_v2,
+        signature_v2=essentials.settings.s3.signature_v2 is SignatureV2.ALWAYS,
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from math import ceil
 
 from dwd.base.units import KIB
+from dwd.config.api_sections import SignatureV2
 from dwd.config.settings import Settings
 from dwd.connections.gate import GateLimits
 from dwd.gateway.options import GatewayOptions
@@ -20,6 +21,7 @@ def gateway_options(
 ) -> GatewayOptions:
     """Returns the options of one of `among` processes, which share the node's connections and requests equally."""
     rate = Rate(per_second=settings.s3.requests_per_second, burst=settings.s3.burst)
+    version_2 = settings.s3.signature_v2
     return GatewayOptions(
         host=settings.listen.s3.host,
         port=settings.listen.s3.port,
@@ -32,7 +34,7 @@ def gateway_options(
         bucket_log_seconds=settings.s3.bucket_log_seconds,
         rate=rate if rate.per_second else None,
         customer_keys_over_http=settings.s3.customer_keys_over_http,
-        signature_v2=settings.s3.signature_v2,
+        signature_v2=version_2 is SignatureV2.ALWAYS or (version_2 is SignatureV2.AUTO and not settings.crypto.fips),
         header_line_bytes_max=settings.s3.header_line_bytes_max,
     )
 

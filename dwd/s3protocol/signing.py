@@ -11,6 +11,7 @@ import hmac
 from collections.abc import Iterable
 from functools import lru_cache
 
+from dwd.base.errors import InvalidArgument
 from dwd.s3protocol.encoding import encode
 
 ALGORITHM = "AWS4-HMAC-SHA256"
@@ -76,3 +77,12 @@ def _begun(key: bytes) -> tuple[hashlib._Hash, hashlib._Hash]:
     """
     block = (key if len(key) <= _BLOCK_BYTES else hashlib.sha256(key).digest()).ljust(_BLOCK_BYTES, b"\0")
     return hashlib.sha256(bytes(byte ^ 0x36 for byte in block)), hashlib.sha256(bytes(byte ^ 0x5C for byte in block))
+
+
+def version_2_refusal() -> InvalidArgument:
+    """The first two sentences are those of AWS. Some clients know them, and sign again with version 4."""
+    return InvalidArgument(
+        "s3.invalid_request",
+        f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}. "
+        "For boto3 and aws-cli, set signature_version to s3v4.",
+    )

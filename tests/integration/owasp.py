@@ -22,8 +22,8 @@ from tests.integration.sql_doors import Door, Postgres, Rest
 SECRET = b"what only the victim may read"
 PRIVATE = "/victim/private"
 """The path of the object that holds SECRET."""
-DEFAULTS = {"DWD_S3_SIGNATURE_V2": "false", "DWD_S3_CUSTOMER_KEYS_OVER_HTTP": "false"}
-"""Takes back what a development cluster allows and an installed node does not."""
+HARDENED = {"DWD_S3_SIGNATURE_V2": "false"}
+"""What docs/how-to/hardening.md changes in a node's defaults."""
 
 Key = tuple[str, str]
 
@@ -113,7 +113,7 @@ def send(
 @contextmanager
 def attacked(root: Path) -> Iterator[Target]:
     cluster = Cluster(root, 1)
-    cluster.env |= DEFAULTS
+    cluster.env |= HARDENED
     cluster.options = ("--sql",)
     running.append(cluster)
     try:

@@ -91,7 +91,5 @@ def test_card_numbers_are_refused_outside_their_class_and_the_checks_tell_the_tr
     own = ("data.class", "data.retention", "data.disposal", "pan.", "crypto.")
     found = [one for one in dwctl("compliance", "test").json["checks"] if one["check"].startswith(own)]
     assert len(found) == 7
-    assert [one["why"] for one in found if one["state"] != "enforced"] == [
-        "a node takes Signature Version 2, which rests on SHA-1"  # as the clusters of tests do
-    ]
+    assert [one["why"] for one in found if one["state"] != "enforced"] == []
     assert CARD not in cluster.log("n1")

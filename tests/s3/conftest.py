@@ -28,7 +28,7 @@ def clients(six: Cluster) -> Iterator[Clients]:
 
 @pytest.fixture(scope="module")
 def endpoint() -> Iterator[str]:
-    with gateway_in_thread(GatewayOptions(port=0, signature_v2=True)) as port:
+    with gateway_in_thread(GatewayOptions(port=0)) as port:
         yield f"http://127.0.0.1:{port}"
 
 
@@ -38,7 +38,7 @@ def tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]]:
     certificate, key = self_signed(tmp_path_factory.mktemp("tls"))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
-    with gateway_in_thread(GatewayOptions(port=0, tls=context, signature_v2=True)) as port:
+    with gateway_in_thread(GatewayOptions(port=0, tls=context)) as port:
         yield f"https://127.0.0.1:{port}", certificate
 
 

@@ -26,7 +26,7 @@ _WITH_CBC = "ECDHE-ECDSA-AES128-SHA256"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CryptoChecks:
-    """`signature_v2` is this node's setting. Those of other nodes are not seen."""
+    """`signature_v2` is true if this node accepts that version even under a framework. Other nodes are not seen."""
 
     ages: KeyAges
     cluster: ClusterId
@@ -37,7 +37,7 @@ class CryptoChecks:
         if not self.signature_v2:
             return None
         why = "a node takes Signature Version 2, which rests on SHA-1"
-        return Finding(state=State.VIOLATED, why=why, hint="set s3.signature_v2 = false on every node")
+        return Finding(state=State.VIOLATED, why=why, hint="remove s3.signature_v2 = true from every node")
 
     async def algorithms(self, _: Scope) -> str:
         return await asyncio.to_thread(self._try_algorithms)

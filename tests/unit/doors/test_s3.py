@@ -28,7 +28,7 @@ from tests.unit.gateway.test_post_object import post, signed
 async def s3(tmp_path: Path, watched: Watched) -> AsyncIterator[Gateway]:
     async with object_node(tmp_path) as node:
         await node.meta.control(CreateUser(name="alice"), deadline=soon())
-        async with gateway(GatewayOptions(port=0, signature_v2=True), node.service, seam=watched.seam) as running:
+        async with gateway(GatewayOptions(port=0), node.service, seam=watched.seam) as running:
             for bucket in ("bkt", "writes", "all", "strict"):
                 await running.call("PUT", f"/{bucket}")
                 await running.call("PUT", f"/{bucket}/k", b"content")

@@ -31,7 +31,7 @@ HEAD = (
 async def s3(tmp_path: Path) -> AsyncIterator[Gateway]:
     async with object_node(tmp_path) as node:
         await node.meta.control(CreateUser(name="alice"), deadline=soon())
-        async with gateway(GatewayOptions(port=0, signature_v2=True), objects=node.service) as running:
+        async with gateway(GatewayOptions(port=0), objects=node.service) as running:
             await running.call("PUT", "/bkt")
             yield running
 

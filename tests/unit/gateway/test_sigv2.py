@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import hmac
+from dataclasses import replace
 from typing import Any
 from urllib.parse import quote, urlsplit
 
@@ -12,9 +13,10 @@ import pytest
 from botocore.config import Config
 
 from dwd.base.errors import DwError
+from dwd.config.settings import Settings
 from dwd.gateway.core.head import RequestHead, bucket_of_host, parse_head
 from dwd.gateway.core.sigv2 import is_query_signed, query_string_to_sign, read_query_claim, verify_query
-from dwd.gateway.options import GatewayOptions
+from dwd.node.gateway_options import gateway_options
 from tests.twins.gateway import ACCESS_KEY, SECRET_KEY, gateway
 from tests.unit.gateway.test_post_object import post
 
@@ -110,13 +112,20 @@ def test_url_is_refused_when_changed_expired_or_signed_by_another() -> None:
         read_query_claim(head, now_seconds=int(claim.expires) + 1)
 
 
-@pytest.mark.parametrize("is_set", [False, True])
-async def test_url_and_form_are_refused_unless_version_2_is_set(*, is_set: bool) -> None:
+@pytest.mark.parametrize(
+    ("setting", "fips", "accepted"),
+    [(None, False, True), (None, True, False), (False, False, False), ("0", False, False), (True, True, True)],
+)
+async def test_url_and_form_are_accepted_unless_the_setting_or_fips_mode_forbids_it(
+    *, setting: bool | str | None, fips: bool, accepted: bool
+) -> None:
+    keys = {} if setting is None else {"signature_v2": setting}
+    settings = Settings.model_validate({"s3": keys, "crypto": {"fips": fips}})
     made = client(endpoint="http://s3")
     url = urlsplit(made.generate_presigned_url("list_objects_v2", Params={"Bucket": "bkt"}))
-    async with gateway(GatewayOptions(port=0, signature_v2=True) if is_set else None) as s3:
+    async with gateway(replace(gateway_options(settings, 100, None), port=0)) as s3:
         await s3.call("PUT", "/bkt")
         await s3.send(f"GET {url.path}?{url.query} HTTP/1.1\r\nHost: s3\r\n\r\n".encode())
         answers = [await s3.receive(), await post(s3, made.generate_presigned_post("bkt", "k")["fields"])]
-    assert [one.status for one in answers] == ([200, 204] if is_set else [400, 400])
-    assert all((b"set signature_version to s3v4" in one.body) != is_set for one in answers)
+    assert [one.status for one in answers] == ([200, 204] if accepted else [400, 400])
+    assert all((b"set signature_version to s3v4" in one.body) != accepted for one in answers)
