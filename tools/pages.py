@@ -1,8 +1,8 @@
 """Check the pages people read: every module, function, test, file, link and command exists, and their lines fit.
 
 Looked at are the pages directly below `docs/`, in `docs/design/` and in `docs/how-to/`. Decisions
-(`docs/adr`) and history (`docs/history`) tell what was, and are left alone; generated pages are checked where they are
-made. Of README.md only the commands are checked.
+(`docs/adr`) may name what is gone, and are left alone; generated pages are checked where they are made. Of README.md
+only the commands and the links are checked.
 """
 
 from __future__ import annotations
@@ -45,6 +45,8 @@ def found(root: Path) -> Iterator[str]:
     yield from unlisted(root, pages)
     for page in root.glob("README.md"):
         yield from (f"{page.name}:{number}: {breach}" for number, breach in command_lines.breaches(page.read_text()))
+        for number, line in enumerate(page.read_text().splitlines(), 1):
+            yield from (f"{page.name}:{number}: {breach}" for breach in dead_links(page, line))
 
 
 def unlisted(root: Path, pages: list[Path]) -> Iterator[str]:
@@ -70,9 +72,11 @@ def breaches_in(root: Path, page: Path, line: str, metrics: set[str]) -> Iterato
         if name.split(".")[1] not in _FILES and name not in metrics and not exists(root, name):
             yield f"no such module or name in one: {name}"
     yield from (f"no such test: {name}" for name in _TEST.findall(line) if name not in tests_in(root))
-    for match in _LINK.finditer(line):
-        if not (page.parent / match[1]).exists():
-            yield f"no such page: {match[1]}"
+    yield from dead_links(page, line)
+
+
+def dead_links(page: Path, line: str) -> Iterator[str]:
+    return (f"no such page: {link}" for link in _LINK.findall(line) if not (page.parent / link).exists())
 
 
 def expanded(path: str) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""A node installed by hand, as README says: its settings, `dwd init` or `dwd join`, `dwd run`."""
+"""A node installed by hand, as the installation page says: its settings, `dwd init` or `dwd join`, `dwd run`."""
 
 from __future__ import annotations
 

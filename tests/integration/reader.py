@@ -96,7 +96,7 @@ class Machines:
             stream.write("\n" + self._turned(machine, settings))
 
     def found(self, nodes: int) -> None:
-        """Installs a cluster as README.md says."""
+        """Installs a cluster as the installation page says."""
         self.configure("n1", SETTINGS.format(number=1))
         self.run(f"dwd init --config {CONFIG} --operator-dir {self.root}/operator", "n1")
         self.run("systemctl start dwd", "n1")

@@ -1,4 +1,4 @@
-"""An installation as README says: init, run, join token, join, run; tokens that do not work twice or too late."""
+"""An installation by hand: init, run, join token, join, run; tokens that do not work twice or too late."""
 
 from __future__ import annotations
 

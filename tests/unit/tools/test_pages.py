@@ -29,7 +29,6 @@ def tree(tmp_path: Path) -> Path:
         "dwd/gateway/server.py": SERVER,
         "docs/other.md": "",
         "docs/adr/0001.md": "`dwd.gone`\n",
-        "docs/history/then.md": "`dwd.gone`\n",
     }
     for name, text in files.items():
         path = tmp_path / name
@@ -116,3 +115,8 @@ def test_command_line_is_named_when_it_does_not_parse(tree: Path, text: str, fau
 def test_page_is_named_when_the_index_does_not_list_it(tree: Path) -> None:
     assert faults(tree, "[other](other.md)", "docs/README.md") == []
     assert faults(tree, "", "docs/how-to/new.md") == ["docs/README.md:1: it does not list docs/how-to/new.md"]
+
+
+def test_readme_is_held_to_its_links(tree: Path) -> None:
+    text = "[there](docs/other.md) ![gone](docs/gone.png)"
+    assert faults(tree, text, "README.md") == ["README.md:1: no such page: docs/gone.png"]
