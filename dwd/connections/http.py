@@ -11,7 +11,7 @@ import socket
 import struct
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 from aiohttp import web
@@ -19,7 +19,7 @@ from aiohttp import web
 from dwd.base.numbers import parse_number
 from dwd.base.units import KIB
 from dwd.connections.gate import Place
-from dwd.connections.protocol import GuardedProtocol
+from dwd.connections.protocol import GuardedProtocol, announced
 
 DRAIN_BYTES_MAX = 256 * KIB
 """A refused body up to this size is read and dropped to keep the connection; a larger one costs the connection."""
@@ -61,6 +61,7 @@ class HttpServer(web.Server):
         super().__init__(handler, handler_cancellation=cancels, loop=asyncio.get_running_loop())
         self._malformed = malformed
         self._limits = limits
+        self.request_factory = partial(announced, self.request_factory)
 
     def has_unsent_bytes(self) -> bool:
         """Returns whether the end of some answer still waits in this process for a slow client."""
@@ -143,9 +144,17 @@ def acknowledged_bytes(connection: socket.socket) -> int:
     """
     try:
         (count,) = _BYTES_ACKED.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.size))
-    except OSError:
+    except (OSError, struct.error):  # a kernel without the counter answers with a shorter structure
         return 0
     return int(count)
+
+
+def counts_acknowledged_bytes(connection: socket.socket) -> bool:
+    """Returns whether the kernel has the counter that `acknowledged_bytes` reads."""
+    try:
+        return len(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.size)) == _BYTES_ACKED.size
+    except OSError:
+        return False
 
 
 def joined_headers(request: web.BaseRequest) -> dict[str, str]:
