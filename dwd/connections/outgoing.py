@@ -48,6 +48,8 @@ _NEVER = (
     *_networks("100.100.100.200/32", "168.63.129.16/32", "192.0.0.192/32", "fd00:ec2::/32", "fd20:ce::254/128"),
 )
 _GLOBAL_UNICAST = IPv6Network("2000::/3")
+_RESERVED = _networks("192.0.0.0/24", "2001::/23", "3fff::/20")
+"""Python's releases disagree on whether these are global."""
 _NAT64 = IPv6Network("64:ff9b::/96")
 
 
@@ -64,6 +66,7 @@ class Reach:
         if any(target in network for network in _NEVER):
             return False
         is_public = target.is_global and (target.version == 4 or target in _GLOBAL_UNICAST)
+        is_public = is_public and not any(target in network for network in _RESERVED)
         return (self.public and is_public) or any(target in network for network in self.networks)
 
     def open_socket(self, place: aiohttp.AddrInfoType) -> socket.socket:

@@ -37,6 +37,11 @@ def test_metadata_services_and_link_local_addresses_cannot_be_allowed(address: s
     assert not EVERYTHING.permits(address)
 
 
+@pytest.mark.parametrize("address", ["192.0.0.100", "192.0.0.9", "2001:1::1", "3fff::1"])
+def test_reserved_address_is_not_public_on_any_python(address: str) -> None:
+    assert not Reach().permits(address)
+
+
 @pytest.mark.parametrize("host", ["localhost", "2130706433", "0x7f.1", "127.1", "::ffff:7f00:1", "::7f00:1"])
 async def test_no_spelling_of_loopback_passes(host: str) -> None:
     with pytest.raises((PermissionDenied, Unavailable)):
