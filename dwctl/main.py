@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from dwd.base.requirements import refuse_unsupported
+
+refuse_unsupported()  # before the imports that would fail less clearly
+
 import gc
 import os
 import re

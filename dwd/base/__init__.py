@@ -1,1 +1,1 @@
-"""What every package may use: errors, ids, units, limits, clocks. Pure values, no I/O."""
+"""What every package may use: errors, ids, units, limits, clocks. Only `requirements` does I/O."""

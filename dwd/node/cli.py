@@ -5,6 +5,10 @@ Heavy parts are imported by the command that needs them.
 
 from __future__ import annotations
 
+from dwd.base.requirements import refuse_unsupported
+
+refuse_unsupported()  # before the imports that would fail less clearly
+
 import asyncio
 import json
 import os

@@ -1,0 +1,94 @@
+"""Refuses an interpreter or a dependency that cannot work, before a command imports or touches anything else.
+
+The bounds are those of dwd's own metadata. Versions are read from the names of `.dist-info` directories, because
+`importlib.metadata` would take longer than many commands of dwctl do.
+
+Hazard: this module runs on interpreters that dwd does not support, so it imports nothing of dwd and uses no new syntax.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from importlib.util import find_spec
+from operator import ge, lt
+from pathlib import Path
+
+PYTHON_MIN = (3, 11)
+OPTIONAL_MODULES = {"_ctypes": "ctypes", "_hashlib": "OpenSSL", "_ssl": "ssl", "pyexpat": "expat", "zlib": "zlib"}
+"""A build of Python leaves these modules out when their library is missing. dwd has no substitute for them."""
+EXIT_USAGE = 2
+
+_REQUIREMENT = re.compile(r"^Requires-Dist: ([\w.-]+) ?([<>=][^;\n]*)?$", re.MULTILINE)
+_BOUND = re.compile(r"(>=|<)([\d.]+)")
+_COMPARISONS = {">=": ge, "<": lt}
+
+
+def refuse_unsupported() -> None:
+    """Ends the process if it cannot work, and names every reason in the form of `dwd.base.exits.report`."""
+    if faults := list(interpreter_faults()):
+        code, hint = "install.interpreter", "install dwd on a standard build of CPython 3.11 or later"
+    elif faults := list(dependency_faults(sys.path)):
+        code, hint = "install.dependency", f"install dwd again with `{sys.executable} -m pip`, which picks the versions"
+    else:
+        return
+    sys.stderr.write(f"error: {'; '.join(faults)} ({code})\n  next: {hint}\n")
+    sys.exit(EXIT_USAGE)
+
+
+def interpreter_faults() -> Iterator[str]:
+    if sys.implementation.name != "cpython":
+        yield f"dwd needs CPython, and this is {sys.implementation.name}"
+    if sys.version_info < PYTHON_MIN:
+        yield f"Python {sys.version_info[0]}.{sys.version_info[1]} is too old"
+    if "t" in getattr(sys, "abiflags", ""):
+        yield "this is a free-threaded build of Python, and dwd relies on the global interpreter lock"
+    for module, name in OPTIONAL_MODULES.items():
+        if find_spec(module) is None:
+            yield f"this Python was built without {name} (the module {module})"
+
+
+def dependency_faults(directories: Sequence[str]) -> Iterator[str]:
+    """Judges the packages in `directories`. A source tree that was never installed has no bounds to judge by."""
+    found = _distributions(directories)
+    text = ""
+    with suppress(KeyError, OSError):
+        text = Path(found["dwd"], "METADATA").read_text(encoding="utf-8").partition("\n\n")[0]
+    for name, bounds in _REQUIREMENT.findall(text):
+        place = found.get(_normal(name))
+        version = Path(place).stem.partition("-")[2] if place else _version_in_other_form(name, directories)
+        if not version:
+            yield f"{name} is not installed"
+        elif not all(_COMPARISONS[how](_numbers(version), _numbers(bound)) for how, bound in _BOUND.findall(bounds)):
+            yield f"{name} {version} is installed, and dwd needs {name}{bounds}"
+
+
+def _distributions(directories: Sequence[str]) -> dict[str, str]:
+    """Returns the `.dist-info` directory of each package. As in an import, the first one counts."""
+    found: dict[str, str] = {}
+    for directory in directories:
+        with suppress(OSError):
+            for entry in os.listdir(directory or "."):  # noqa: PTH208 - a Path for each entry would triple the time
+                if entry.endswith(".dist-info"):
+                    found.setdefault(_normal(entry.partition("-")[0]), f"{directory or '.'}/{entry}")
+    return found
+
+
+def _version_in_other_form(name: str, directories: Sequence[str]) -> str:
+    """Finds what a Linux distribution installed as `.egg-info`. The result is empty for a missing package."""
+    from importlib.metadata import distributions  # noqa: PLC0415 - it is slow, and seldom needed
+
+    return next((one.version for one in distributions(name=name, path=list(directories))), "")
+
+
+def _normal(name: str) -> str:
+    return name.lower().replace("-", "_").replace(".", "_")
+
+
+def _numbers(version: str) -> tuple[int, ...]:
+    """Returns the release's numbers, padded so that 2.0 equals 2.0.0. A pre-release counts as its release."""
+    release = re.split(r"[^\d.]", version)[0]
+    return (*(int(part) for part in release.split(".") if part), 0, 0, 0, 0)[:4]
