@@ -20,6 +20,7 @@ from dwd.advisories.online.nvd import Nvd
 from dwd.base.advisories import OSV_DUMP_URL
 from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
 from dwd.base.units import MIB
+from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 from dwd.security.signing_keys import read_signing_key, write_signing_key
 
@@ -78,7 +79,7 @@ def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
 
 
 def _files(dump: Path) -> Iterator[tuple[str, bytes]]:
-    if dump.is_dir():
+    if portable.is_dir(dump):
         for path in sorted(dump.rglob("*")):
             if path.suffix in _SUFFIXES and not any(part.startswith(".") for part in path.relative_to(dump).parts):
                 with path.open("rb") as file:

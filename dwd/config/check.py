@@ -18,6 +18,7 @@ from dwd.config.faults import Fault
 from dwd.config.settings import Settings
 from dwd.config.values import Address
 from dwd.connections.tls import server_context
+from dwd.runtime import portable
 from dwd.security import identity
 from dwd.security.fips import OpenSsl, require_fips
 from dwd.security.peers import check_validity, load_certificate
@@ -54,7 +55,7 @@ def _fips(settings: Settings) -> Iterator[Fault]:
 
 
 def _hook(program: Path | None) -> Iterator[Fault]:
-    if program is not None and not (os.access(program, os.X_OK) and program.is_file()):
+    if program is not None and not (os.access(program, os.X_OK) and portable.is_file(program)):
         yield Fault(path="upgrade.hook", message=f"{program} is no program that this user may run")
 
 
@@ -63,7 +64,7 @@ def _directories(settings: Settings) -> Iterator[Fault]:
     yield from _creatable("node.identity_dir", settings.node.identity_dir)
     for index, device in enumerate(settings.device):
         place = f"device[{index}].path"
-        if not device.path.is_dir():
+        if not portable.is_dir(device.path):
             yield Fault(
                 path=place,
                 message=f"{device.path} is not there",
@@ -77,12 +78,12 @@ def _creatable(place: str, path: Path) -> Iterator[Fault]:
     """The directory, or where it would be made, must be writable."""
     existing = path
     try:
-        while not existing.exists() and existing != existing.parent:
+        while not portable.exists(existing) and existing != existing.parent:
             existing = existing.parent
     except OSError as error:
         yield Fault(path=place, message=f"{path} cannot be reached: {error.strerror}")
         return
-    if not existing.is_dir():
+    if not portable.is_dir(existing):
         yield Fault(path=place, message=f"{existing} is not a directory")
     elif not os.access(existing, os.R_OK | os.W_OK | os.X_OK):
         what = f"{path} is not writable" if existing == path else f"{path} cannot be made in {existing}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -11,6 +12,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError
 from dwd.diagnosis import measuring, system
 from dwd.diagnosis.core.machine import Disk, Listener, Machine
+from dwd.diagnosis.file_system import disk_fallbacks
 from dwd.diagnosis.probes import Probes
 from dwd.runtime.system_errors import Meaning, meaning
 from dwd.security.peers import load_certificate
@@ -31,12 +33,15 @@ class Installation:
     loopback: bool
     descriptors_needed: int
     gateway_workers: int
+    fallbacks: Callable[[], tuple[str, ...]] = tuple
+    """Returns the fallbacks of this process. It may block."""
     probes: Probes = field(default_factory=Probes)
 
     async def examine(self, clock: Clock) -> Machine:
         """Looks at everything at once, for LOOK_SECONDS at most. A disk that fails is told as such. Raises DwError."""
-        process, listeners, disks = await asyncio.gather(
+        process, fallbacks, listeners, disks = await asyncio.gather(
             self.probes.run("process", system.process, seconds=LOOK_SECONDS),
+            self._fallbacks(),
             asyncio.gather(*map(self._listener, self.listeners)),
             asyncio.gather(*(self._disk(path, clock) for path in (self.data, *self.devices))),
         )
@@ -48,7 +53,14 @@ class Installation:
             loopback=self.loopback,
             disks=(replace(disks[0], holds_log=True), *disks[1:]),
             listeners=tuple(listeners),
+            fallbacks=fallbacks,
         )
+
+    async def _fallbacks(self) -> tuple[str, ...]:
+        try:
+            return await self.probes.run("fallbacks", self.fallbacks, seconds=LOOK_SECONDS)
+        except DwError:  # a process that is short of descriptors must still be able to say so
+            return ()
 
     async def _disk(self, path: Path, clock: Clock) -> Disk:
         try:
@@ -74,7 +86,8 @@ class Installation:
 def _looked_at(path: Path, clock: Clock) -> Disk:
     found = system.disk(path)
     try:
-        return replace(found, sync_seconds=measuring.sync(path, clock, samples=SYNC_SAMPLES).value)
+        seconds = measuring.sync(path, clock, samples=SYNC_SAMPLES).value
+        return replace(found, sync_seconds=seconds, fallbacks=disk_fallbacks(path))
     except OSError as error:
         if meaning(error.errno) is not Meaning.FULL:
             raise

@@ -20,6 +20,7 @@ from dwd.blocks.codec import encode, rebuild
 from dwd.diagnosis.core import normal
 from dwd.diagnosis.core.normal import Figure, Measure
 from dwd.placement.core.profiles import parse_profile
+from dwd.runtime import portable
 
 TRIAL_SECONDS = 0.5
 """No further sample is begun after this."""
@@ -57,7 +58,7 @@ def disk(directory: Path, clock: Clock) -> list[Figure]:
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         descriptor = file.fileno()
         writes = _timed(lambda n: _write(descriptor, piece, n * PIECE_BYTES), clock, FILE_BYTES_MAX // PIECE_BYTES)
-        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+        portable.drop_cache(descriptor, 0, 0)
         reads = _timed(lambda n: os.pread(descriptor, PIECE_BYTES, n * PIECE_BYTES), clock, len(writes))
     target = str(directory)
     return [

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from dwd.base.units import KIB
 from dwd.diagnosis.core.machine import Disk, Process
+from dwd.runtime import portable
 from dwd.runtime.system_errors import count_open
 
 ROOT = Path("/")
@@ -36,7 +37,7 @@ def process(root: Path = ROOT) -> Process:
         memory_limit=min([physical, *_memory_limits(root)]),
         resident=_kibibytes(status, "VmRSS") * KIB,
         swapped=_kibibytes(status, "VmSwap") * KIB,
-        cores=min([float(len(os.sched_getaffinity(0))), *_quotas(root)]),
+        cores=min([float(portable.usable_cores()), *_quotas(root)]),
         boot=_text(root / "proc/sys/kernel/random/boot_id"),
         system=f"{platform.system()} {platform.release()} {platform.machine()}, Python {platform.python_version()}",
     )

@@ -12,6 +12,7 @@ from dwd.config.check import check
 from dwd.config.faults import Fault
 from dwd.config.settings import Settings
 from dwd.node.paths import Paths, check_owner, paths_of
+from dwd.runtime import portable
 from dwd.runtime.files import Files
 from dwd.runtime.processes import listening_ports, lock_holder
 from dwd.security import identity
@@ -41,7 +42,7 @@ def _data(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]:
     told already.
     """
     try:
-        if not identity.exists(paths.identity) or not paths.data.is_dir():
+        if not identity.exists(paths.identity) or not portable.is_dir(paths.data):
             return
         who = identity.load(paths.identity, clock=clock)
     except (DwError, OSError):

@@ -29,6 +29,7 @@ from dwd.devices.marker import MARKER, Marker, format_device, read_marker
 from dwd.node.announce import LocalDevice, weight_of
 from dwd.node.paths import Paths
 from dwd.node.starts import Starts
+from dwd.runtime import portable
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import write_private
 
@@ -253,7 +254,7 @@ def _refuse_unmounted(setup: DeviceSetup, path: Path, before: Known) -> None:
             "now",
             hint="mount the disk and restart",
         )
-    if not path.exists():
+    if not portable.exists(path):
         if setup.data_is_fresh and path.is_relative_to(setup.paths.data):
             return  # it went with the whole data directory
         raise StorageFailed(
@@ -293,5 +294,5 @@ def _load_known(paths: Paths) -> dict[str, Known]:
 def _save_known(paths: Paths, known: dict[str, Known]) -> None:
     document = {path: {"device": hex_id(k.device), "mount": str(k.mount)} for path, k in sorted(known.items())}
     content = json.dumps(document, indent=2).encode() + b"\n"
-    if not paths.known_devices.exists() or paths.known_devices.read_bytes() != content:
+    if not portable.exists(paths.known_devices) or paths.known_devices.read_bytes() != content:
         write_private(paths.known_devices, content)

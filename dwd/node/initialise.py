@@ -21,6 +21,7 @@ from dwd.config.settings import Settings
 from dwd.meta.core.control.operators import FOUNDER
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.node.paths import Paths, paths_of
+from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 from dwd.security import identity as identities
 from dwd.security.access_keys import AccessKey, new_access_key, seal_secret
@@ -127,7 +128,7 @@ def initialise(
 
 def load_bootstrap(paths: Paths, identity: Identity) -> Bootstrap | None:
     """Read what is still to be proposed; None once it has been. Raises Corrupt."""
-    if not paths.bootstrap.exists():
+    if not portable.exists(paths.bootstrap):
         return None
     try:
         document = json.loads(open_sealed(identity.sealing, paths.bootstrap.read_bytes(), context=BOOTSTRAP_CONTEXT))

@@ -10,6 +10,7 @@ from dwd.config.values import Address
 from dwd.diagnosis.core.machine import Listener
 from dwd.diagnosis.installation import Installation
 from dwd.node.essentials import Essentials
+from dwd.node.fallbacks import process_fallbacks
 
 
 def installation_of(essentials: Essentials) -> Installation:
@@ -28,6 +29,7 @@ def installation_of(essentials: Essentials) -> Installation:
         loopback=settings.advertise.is_loopback,
         descriptors_needed=essentials.descriptors.needed,
         gateway_workers=settings.gateway.workers,
+        fallbacks=process_fallbacks,
     )
 
 

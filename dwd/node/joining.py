@@ -19,6 +19,7 @@ from dwd.meta.core.control.rows import Domain, NodeAddresses
 from dwd.meta.core.versions import NEWEST
 from dwd.node.paths import Paths, paths_of, save_peers
 from dwd.node.removal import require_not_removed
+from dwd.runtime import portable
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
 from dwd.security import identity as identities
@@ -101,7 +102,7 @@ def _joined_before(paths: Paths, token_text: str, clock: Clock) -> Identity:
 
 def _pending(paths: Paths, rng: Rng) -> _Pending:
     """Return the join under way here, or begin one."""
-    if paths.joining.exists():
+    if portable.exists(paths.joining):
         try:
             document = json.loads(paths.joining.read_text())
             return _Pending(

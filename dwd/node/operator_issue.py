@@ -18,6 +18,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import hex_id
 from dwd.config.settings import Settings
 from dwd.node.paths import paths_of
+from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 from dwd.security import identity as identities
 from dwd.security.credentials import request_certificate, request_for
@@ -39,7 +40,7 @@ async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: C
     """
     identity = identities.load(paths_of(settings).identity, clock=clock)
     key_file = out / "operator.key"
-    if key_file.exists():
+    if portable.exists(key_file):
         key = key_file.read_bytes()
         request = request_for(key)
     else:

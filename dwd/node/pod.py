@@ -22,6 +22,7 @@ from dwd.kubernetes.lobby import Lobby, secret_patch
 from dwd.kubernetes.ports import ApiServer
 from dwd.node.initialise import initialise
 from dwd.node.joining import join
+from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE
 from dwd.runtime.system_errors import translated
 from dwd.security import identity as identities
@@ -109,7 +110,7 @@ async def in_zone_of(settings: Settings, api: ApiServer, *, machine: str, label:
 
 def _first_key(file: Path) -> dict[str, str]:
     """Returns the variables of AWS clients. Only the founder has the file, and an operator may have removed it."""
-    if not file.exists():
+    if not portable.exists(file):
         return {}
     key = json.loads(file.read_bytes())
     return {
@@ -124,7 +125,7 @@ def _make_private(*folders: Path) -> None:
     try:
         for folder in folders:
             for file in folder.glob("*"):
-                if file.is_file() and file.stat().st_mode & 0o077:
+                if portable.is_file(file) and file.stat().st_mode & 0o077:
                     file.chmod(PRIVATE)
     except OSError as error:
         raise translated(error, "making the keys private") from error

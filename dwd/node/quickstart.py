@@ -23,6 +23,7 @@ from dwd.config.faults import refuse
 from dwd.config.load import load
 from dwd.config.settings import Settings
 from dwd.node.initialise import initialise
+from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 from dwd.runtime.system_errors import translated
 from dwd.security import identity
@@ -44,7 +45,7 @@ def prepare(
     """
     config = folder / CONFIG
     try:
-        if not config.exists():
+        if not portable.exists(config):
             _write_config(folder, listen, environment, clock)
     except OSError as error:
         raise translated(error, f"making a store in {folder}") from error
@@ -54,7 +55,7 @@ def prepare(
             hint = f"leave out --{key}, or change listen.{key} in {config}"
             raise Conflict("quickstart.other_address", f"the store in {folder} has another address", hint=hint)
     if not identity.exists(settings.node.identity_dir):
-        if (folder / ENV).exists():  # a new store would overwrite the keys of the one that was here
+        if portable.exists(folder / ENV):  # a new store would overwrite the keys of the one that was here
             hint = "put the identity back, or make another store with --dir"
             raise Conflict("quickstart.moved", f"{folder} held a store, and its identity is gone", hint=hint)
         initialise(settings, cluster_name="quickstart", operator_dir=folder / OPERATOR, clock=clock, rng=rng)
@@ -64,7 +65,7 @@ def prepare(
 
 def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[str, str], clock: Clock) -> None:
     """Writes the settings only once a daemon could start with them."""
-    if folder.is_dir() and any(path.name != f".{CONFIG}.new" for path in folder.iterdir()):
+    if portable.is_dir(folder) and any(path.name != f".{CONFIG}.new" for path in folder.iterdir()):
         hint = "name a new or an empty directory with --dir"
         raise InvalidArgument("quickstart.not_empty", f"{folder} holds other files", hint=hint)
     text = _config_text(folder, listen)

@@ -14,6 +14,7 @@ import asyncio
 import ctypes
 
 from dwd.base.units import MIB
+from dwd.runtime.libc import LIBRARY
 from dwd.runtime.worker import Progress
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
@@ -54,6 +55,11 @@ def give_memory_back() -> bool:
     mallopt.argtypes, mallopt.restype = (ctypes.c_int, ctypes.c_int), ctypes.c_int
     wanted = {_M_MMAP_THRESHOLD: MAPPED_FROM_BYTES, _M_TRIM_THRESHOLD: TRIMMED_FROM_BYTES, _M_ARENA_MAX: ARENAS_MAX}
     return all(mallopt(option, value) == 1 for option, value in wanted.items())
+
+
+def can_trim() -> bool:
+    """Returns whether the C library can measure and return the holes in its heaps."""
+    return hasattr(LIBRARY, "malloc_trim") and hasattr(LIBRARY, "mallinfo2")
 
 
 class TrimWorker:

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from dwd.base.errors import StorageFailed
+from dwd.runtime import libc, portable
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.files import Buffer, File, Files
 from dwd.runtime.system_errors import translated, translated_sync
@@ -35,13 +36,14 @@ class OsFile:
     def __init__(self, descriptor: int, path: Path) -> None:
         self._descriptor = descriptor
         self._path = path
+        self._reads_nowait = True
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> int:
         total = sum(map(len, buffers))
         written = 0
         try:
             if len(buffers) <= BUFFERS_PER_CALL_MAX:
-                written = os.pwritev(self._descriptor, buffers, offset)
+                written = portable.write_gathered(self._descriptor, buffers, offset)
             if written != total:
                 _write_rest(self._descriptor, offset, buffers, written)
         except OSError as error:
@@ -61,10 +63,13 @@ class OsFile:
             return b"".join(pieces)
 
     def read_cached(self, offset: int, length: int) -> Buffer | None:
+        if not self._reads_nowait:
+            return None
         content = bytearray(length)
         try:
-            return content if os.preadv(self._descriptor, (content,), offset, os.RWF_NOWAIT) == length else None
-        except (OSError, NotImplementedError):  # not cached, or the system cannot tell
+            return content if portable.read_nowait(self._descriptor, content, offset) == length else None
+        except OSError as error:  # the caller's ordinary read reports a real failure
+            self._reads_nowait = error.errno not in libc.UNSUPPORTED
             return None
 
     def sync(self) -> None:
@@ -80,7 +85,7 @@ class OsFile:
         with _translating("allocating", self._path):
             present = os.fstat(self._descriptor).st_size
             if length > present:
-                os.posix_fallocate(self._descriptor, present, length - present)
+                portable.reserve(self._descriptor, present, length - present)
 
     def truncate(self, length: int) -> None:
         with _translating("truncating", self._path):
@@ -91,8 +96,7 @@ class OsFile:
             return os.fstat(self._descriptor).st_size
 
     def drop_cache(self, offset: int, length: int) -> None:
-        with contextlib.suppress(OSError):
-            os.posix_fadvise(self._descriptor, offset, length, os.POSIX_FADV_DONTNEED)
+        portable.drop_cache(self._descriptor, offset, length)
 
     def close(self) -> None:
         """Closing twice is harmless: the number may long belong to another file."""
@@ -126,10 +130,10 @@ class OsFiles:
 
     def exists(self, path: Path) -> bool:
         with _translating("looking for", path):
-            return path.exists()
+            return portable.exists(path)
 
     def make_directory(self, path: Path) -> None:
-        missing = [part for part in (path, *path.parents) if not part.exists()]
+        missing = [part for part in (path, *path.parents) if not portable.exists(part)]
         with _translating("making directory", path):
             for part in reversed(missing):
                 part.mkdir(exist_ok=True)
@@ -190,7 +194,7 @@ def _write_rest(descriptor: int, offset: int, buffers: Sequence[Buffer], written
         rest.append(memoryview(buffer)[skip:] if skip else buffer)
         skip = 0
     while rest:
-        count = os.pwritev(descriptor, rest[:BUFFERS_PER_CALL_MAX], position)
+        count = portable.write_gathered(descriptor, rest[:BUFFERS_PER_CALL_MAX], position)
         position += count
         while rest and count >= len(rest[0]):
             count -= len(rest.pop(0))

@@ -31,6 +31,7 @@ from dwd.base.errors import (
     VersionRefused,
 )
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
+from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
 from dwd.security.credentials import Credential, check_pair
 from dwd.security.peers import check_cluster_id, check_validity, load_certificate, parse_identity
@@ -70,7 +71,7 @@ class Identity:
 
 def exists(directory: Path) -> bool:
     """Whether a complete identity was once written there."""
-    return (directory / IDENTITY_FILE).exists()
+    return portable.exists(directory / IDENTITY_FILE)
 
 
 def create(directory: Path, identity: Identity) -> None:

@@ -9,6 +9,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.errors import AlreadyExists, InvalidArgument
+from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 
 KEY_BYTES_MAX = 4_096
@@ -16,7 +17,7 @@ KEY_BYTES_MAX = 4_096
 
 def write_signing_key(path: Path) -> str:
     """Writes a new key, and returns its public key in hex. Raises AlreadyExists, StorageFailed."""
-    if path.is_symlink() or path.exists():
+    if path.is_symlink() or portable.exists(path):
         raise AlreadyExists("security.key_exists", f"{path} exists", hint="name another file")
     key, form = Ed25519PrivateKey.generate(), serialization.PrivateFormat.PKCS8
     write_private(path, key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption()))

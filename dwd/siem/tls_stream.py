@@ -17,6 +17,7 @@ from contextlib import suppress
 
 from dwd.connections.http import acknowledged_bytes
 from dwd.connections.tls import new_client_context
+from dwd.runtime import portable
 
 READ_BYTES = 16_384
 
@@ -25,7 +26,7 @@ def client_context(authority: bytes, identity: str) -> ssl.SSLContext:
     """`identity` is empty, or a certificate and its key in PEM. It blocks. Raises ssl.SSLError."""
     context = new_client_context(authority)
     if identity:
-        with open(os.memfd_create("dwd-siem"), "w") as memory:  # noqa: PTH123 - OpenSSL wants a path, but no disk
+        with os.fdopen(portable.memory_file("dwd-siem"), "w") as memory:  # OpenSSL wants a path, but no disk
             memory.write(identity)
             memory.flush()
             context.load_cert_chain(f"/proc/self/fd/{memory.fileno()}", password=lambda: "")

@@ -23,6 +23,7 @@ from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.json_form import to_json
 from dwd.base.releases import Release
 from dwd.base.units import MIB
+from dwd.runtime import portable
 from dwd.runtime.system_errors import translated
 from dwd.slots.core.manifest import WHEELS_MAX, Manifest, Wheel, signed_message, verified
 
@@ -34,7 +35,7 @@ ANEW = "fetch the artefact anew"
 
 def pack(sources: Sequence[Path], out: Path, sign: Callable[[bytes], bytes]) -> Manifest:
     """Writes an artefact of wheels, and of the wheels in directories. Raises InvalidArgument, StorageFailed."""
-    found = (path for source in sources for path in (source.glob("*.whl") if source.is_dir() else (source,)))
+    found = (path for source in sources for path in (source.glob("*.whl") if portable.is_dir(source) else (source,)))
     paths = sorted(found, key=lambda path: path.name)
     release = _release_among(paths)
     scratch = out.with_name(f".{out.name}.new")
@@ -60,7 +61,7 @@ def pack(sources: Sequence[Path], out: Path, sign: Callable[[bytes], bytes]) -> 
 
 def _release_among(paths: Sequence[Path]) -> Release:
     hint = "give one wheel of dwd, and one of each dependency"
-    if missing := [path for path in paths if not path.is_file()]:
+    if missing := [path for path in paths if not portable.is_file(path)]:
         raise InvalidArgument("slot.bad_wheels", f"there is no {missing[0]}", hint=hint)
     try:
         versions = dict(parse_wheel_filename(path.name)[:2] for path in paths)
@@ -94,7 +95,7 @@ class Artefact:
     @contextmanager
     def open(cls, path: Path, trusted: Mapping[str, bytes]) -> Iterator[Artefact]:
         """Raises NotFound, Corrupt, and whatever `verified` raises."""
-        if not path.is_file():
+        if not portable.is_file(path):
             raise NotFound("slot.no_artefact", f"there is no file {path}", hint="name a file that `dwd slot pack` made")
         with _reading():
             archive = zipfile.ZipFile(path)

@@ -22,6 +22,7 @@ from packaging.utils import canonicalize_name, parse_wheel_filename
 
 from dwd.base.errors import Corrupt, InvalidArgument, SafetyRefused, VersionRefused
 from dwd.base.releases import Release
+from dwd.runtime import portable
 
 COMPILE_SECONDS = 1_800.0
 ASK_SECONDS = 120.0
@@ -44,7 +45,7 @@ def require_fit(wheel_names: Iterable[str]) -> None:
 
 def require_own(environment: Path) -> None:
     """Raises SafetyRefused for an environment of another user: root is about to run its code."""
-    if environment.exists() and (owner := environment.stat().st_uid) not in {0, os.geteuid()}:
+    if portable.exists(environment) and (owner := environment.stat().st_uid) not in {0, os.geteuid()}:
         raise SafetyRefused(
             "slot.foreign",
             f"{environment} belongs to user {owner}, who could change what runs from it",
@@ -56,7 +57,7 @@ def libraries_of(environment: Path) -> Path:
     """Returns where another environment keeps its packages. Raises InvalidArgument, SafetyRefused."""
     require_own(environment)
     found = environment.resolve() / _PACKAGES
-    if not found.is_dir():
+    if not portable.is_dir(found):
         hint = "name a virtual environment of the same Python"
         raise InvalidArgument("slot.no_libraries", f"there is no {found}", hint=hint)
     return found

@@ -6,7 +6,6 @@ that it had unpacked. One that fails leaves nothing, so that a full disk gets it
 
 from __future__ import annotations
 
-import ctypes
 import os
 import shutil
 from dataclasses import dataclass
@@ -15,6 +14,7 @@ from pathlib import Path
 from dwd.base.errors import AlreadyExists, DwError
 from dwd.base.json_form import to_json
 from dwd.base.releases import Release
+from dwd.runtime import portable
 from dwd.runtime.os_files import OsFiles
 from dwd.slots import environment
 from dwd.slots.artefact import Artefact
@@ -82,9 +82,9 @@ def adopt(shelf: Shelf, root: Path) -> Shelved:
 def _begin(root: Path, origin: Origin) -> None:
     """Keeps earlier work only if it was for the same wheels, and since the last boot: it was never synced."""
     begun, described = root / PROGRESS / BOOT_ID.read_text().strip(), to_json(origin)
-    if begun.exists() and (root / ORIGIN).read_bytes() == described:
+    if portable.exists(begun) and (root / ORIGIN).read_bytes() == described:
         return
-    if root.exists():
+    if portable.exists(root):
         shutil.rmtree(root)
     begun.parent.mkdir(parents=True)
     (root / ORIGIN).write_bytes(described)
@@ -95,7 +95,7 @@ def _unpack(artefact: Artefact, root: Path, libraries: Path | None) -> None:
     environment.create(root, libraries)
     for wheel in artefact.manifest.wheels:
         copy, done = root / PROGRESS / wheel.name, root / PROGRESS / f"{wheel.name}.done"
-        if not done.exists():
+        if not portable.exists(done):
             artefact.copy(wheel, copy)
             environment.unpack(copy, root)
             copy.unlink()
@@ -106,8 +106,7 @@ def _sync_file_system(path: Path) -> None:
     """One syncfs(2) takes the place of an fsync for each of some 20,000 files."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor) != 0:
-            raise OSError(ctypes.get_errno(), "syncfs failed")
+        portable.sync_file_system(descriptor)
     finally:
         os.close(descriptor)
 

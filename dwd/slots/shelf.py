@@ -24,6 +24,7 @@ from pathlib import Path
 from dwd.base.errors import AlreadyExists, Busy, Corrupt, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
 from dwd.base.json_form import from_json
 from dwd.base.releases import Release, releases_among
+from dwd.runtime import portable
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
 from dwd.runtime.system_errors import translated
@@ -104,7 +105,7 @@ class Shelf:
         """Returns whether the key is new here. Raises InvalidArgument, AlreadyExists."""
         key, target = _public_key(key_file), self.root / "trusted" / f"{key_file.stem}.pub"
         with self.changing():
-            if target.exists():
+            if portable.exists(target):
                 if _public_key(target) == key:
                     return False
                 raise AlreadyExists("slot.key_exists", f"{target} is another key", hint="give the file another name")

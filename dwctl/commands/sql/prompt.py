@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import readline
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 
 from dwctl.context import state_home
 from dwctl.output import Output
@@ -16,20 +15,32 @@ _QUIT = frozenset({"\\q", "quit", "exit"})
 
 def converse(run: Callable[[str], None], sink: Output) -> None:
     """Returns at Ctrl-D. A query that fails or is cancelled ends only itself."""
-    history = state_home() / "sql_history"
-    readline.set_history_length(HISTORY_MAX)
-    with suppress(OSError):  # the prompt works without its history
-        history.parent.mkdir(parents=True, exist_ok=True)
-        history.touch(mode=0o600)  # queries may hold secrets
-        readline.read_history_file(history)
     sink.note("End a query with a semicolon. SHOW TABLES; lists the tables. Ctrl-D leaves.")
-    try:
+    with _line_editing():
         while (text := _next_query(sink)) is not None:
             try:
                 with suppress(KeyboardInterrupt):
                     run(text)
             except DwError as error:
                 sink.error(error)
+
+
+@contextmanager
+def _line_editing() -> Iterator[None]:
+    """Loads the history and saves it afterwards. A Python that was built without readline has neither."""
+    try:
+        import readline
+    except ImportError:
+        yield
+        return
+    history = state_home() / "sql_history"
+    readline.set_history_length(HISTORY_MAX)
+    with suppress(OSError):  # the prompt works without its history
+        history.parent.mkdir(parents=True, exist_ok=True)
+        history.touch(mode=0o600)  # queries may hold secrets
+        readline.read_history_file(history)
+    try:
+        yield
     finally:
         with suppress(OSError):
             readline.write_history_file(history)

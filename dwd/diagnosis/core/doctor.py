@@ -8,11 +8,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.diagnosis.core.check import Check, Finding
-from dwd.diagnosis.core.checks import alerts, data, disks, nodes, quorums, resources, security
+from dwd.diagnosis.core.checks import alerts, data, disks, fast_paths, nodes, quorums, resources, security
 from dwd.diagnosis.core.facts import Facts
 
 CHECKS: tuple[Check, ...] = tuple(
-    one for part in (nodes, quorums, resources, disks, data, security, alerts) for one in part.CHECKS
+    one for part in (nodes, quorums, resources, disks, fast_paths, data, security, alerts) for one in part.CHECKS
 )
 FINDINGS_MAX = 100
 """The most that are kept of one check."""

@@ -7,6 +7,24 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
+
+
+class Fallback(StrEnum):
+    """Names a fast path that is off. Fields hold it as text, because a later release may know more of them."""
+
+    CACHED_READS = "RWF_NOWAIT"
+    FALLOCATE = "fallocate"
+    REFLINKS = "reflink"
+    DROP_CACHE = "posix_fadvise"
+    GATHERED_WRITES = "pwritev"
+    ERASURE_CODING = "ISA-L"
+    CRC32C = "native CRC32C"
+    CRC64 = "native CRC64"
+    PROTOBUF = "native protobuf"
+    MALLOC_TRIM = "malloc_trim"
+    TCP_INFO = "TCP_INFO"
+    LANDLOCK = "Landlock"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,6 +45,7 @@ class Disk:
     """The median of a few small writes until they were durable."""
     error: str = ""
     """Why the disk could not be examined."""
+    fallbacks: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,3 +96,4 @@ class Machine:
     """The settings of its file that checks look at, by `section.key`."""
     unreached: Mapping[str, str] = field(default_factory=dict)
     """The nodes that it called in vain, with the errors."""
+    fallbacks: tuple[str, ...] = ()

@@ -22,6 +22,7 @@ from typing import Any
 from dwd.base.errors import DwError, SafetyRefused
 from dwd.base.units import MIB, format_bytes
 from dwd.dr.scratch import guardian
+from dwd.runtime import portable
 from dwd.runtime.processes import ended
 
 CLEAR_SECONDS = 30.0
@@ -101,7 +102,7 @@ def left_over(scratch: Path) -> list[Path]:
 
 def require_room(scratch: Path, needed_bytes: int) -> None:
     """Raises SafetyRefused where so many bytes would fill the disk of this node."""
-    usage = shutil.disk_usage(scratch if scratch.exists() else scratch.parent)
+    usage = shutil.disk_usage(scratch if portable.exists(scratch) else scratch.parent)
     spare = usage.free - int(usage.total * KEPT_FREE_SHARE)
     if spare < needed_bytes:
         message = f"{scratch} lacks {format_bytes(needed_bytes - spare)} for the scratch cluster"

@@ -34,6 +34,7 @@ from dwd.meta.core.tx import Row, StatementFailed, Value
 from dwd.meta.core.versions import Versions
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.types import EMPTY_CONFIGURATION, SnapshotMeta
+from dwd.runtime import portable
 from dwd.runtime.sqlite_errors import short_of
 from dwd.runtime.system_errors import shortage
 
@@ -179,7 +180,7 @@ def connect_reader(path: Path, *, vfs: str, guest: bool = False) -> apsw.Connect
     connection.set_busy_timeout(BUSY_MS)
     for pragma in ("query_only = ON", f"cache_size = -{READER_CACHE_KIB}", "trusted_schema = OFF"):
         connection.execute(f"PRAGMA {pragma}").fetchall()
-    if guest and read_version(connection) and not path.exists():  # a sweep removes the database before its log
+    if guest and read_version(connection) and not portable.exists(path):  # a sweep removes the database before its log
         connection.close()
         raise Unavailable("meta.replaced", "the database was replaced while it was being opened", hint="try again")
     return connection

@@ -14,6 +14,7 @@ from dwd.dr.restore.sources import Sources
 from dwd.jobs.kinds import JobKind
 from dwd.node.essentials import Essentials
 from dwd.node.initialise import RESTORE_CONTEXT
+from dwd.runtime import portable
 from dwd.runtime.worker import Worker
 from dwd.security.sealing import open_sealed
 
@@ -28,7 +29,7 @@ def restore_kinds(parts: DrParts) -> tuple[JobKind, ...]:
 def restore_workers(essentials: Essentials, parts: DrParts) -> tuple[Worker, ...]:
     """Returns a worker only where `dwd init --from-backup` has left an order. Raises Corrupt."""
     path = essentials.paths.restore_order
-    if not path.exists():
+    if not portable.exists(path):
         return ()
     order = from_json(Order, open_sealed(essentials.identity.sealing, path.read_bytes(), context=RESTORE_CONTEXT))
     return (Founder(parts, order, partial(path.unlink, missing_ok=True)),)

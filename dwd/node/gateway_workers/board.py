@@ -13,6 +13,7 @@ import os
 import threading
 
 from dwd.meta.core.control.state import Part
+from dwd.runtime import portable
 
 _PLACES = {part: place for place, part in enumerate(Part, 1)}
 _BYTES = 8 * (1 + len(_PLACES))
@@ -22,7 +23,7 @@ class Board:
     """The daemon's side. Workers inherit `descriptor`."""
 
     def __init__(self) -> None:
-        self.descriptor = os.memfd_create("dwd-board")
+        self.descriptor = portable.memory_file("dwd-board")
         os.ftruncate(self.descriptor, _BYTES)
         self._numbers = memoryview(mmap.mmap(self.descriptor, _BYTES)).cast("Q")
         self._lock = threading.Lock()

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from dwd.base.errors import Corrupt, DwError, NoSpace
 from dwd.raft.snapshots.pages import RANGE_BYTES, Extent, file_digest, hash_extent
+from dwd.runtime import portable
 from dwd.runtime.files import File
 from dwd.runtime.os_files import OsFiles
 
@@ -92,4 +93,4 @@ class IncomingFile:
         return self._files.open(self.path, create=True)
 
     def _size(self) -> int:
-        return self.path.stat().st_size if self.path.exists() else 0
+        return self.path.stat().st_size if portable.exists(self.path) else 0

@@ -17,6 +17,7 @@ from pathlib import Path
 from dwd.base.errors import InvariantViolation, StorageFailed
 from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
 from dwd.base.units import KIB, MIB
+from dwd.runtime import portable
 from dwd.runtime.system_errors import translated
 
 PAGE_BYTES = 4 * KIB
@@ -58,7 +59,7 @@ def hash_pages(content: bytes | memoryview) -> bytes:
 
 def hash_extent(path: Path, extent: Extent) -> bytes:
     """The hashes of what `path` has of `extent`; none if it is not there. Blocking. Raises StorageFailed."""
-    if extent.length <= 0 or not path.exists():
+    if extent.length <= 0 or not portable.exists(path):
         return b""
     return b"".join(hash_pages(piece) for piece in read_slices(path, extent))
 

@@ -11,7 +11,7 @@ import os
 import struct
 from contextlib import suppress
 
-from dwd.sql.worker.libc import call
+from dwd.runtime.libc import call
 
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
 _PATH_BENEATH = 1
@@ -22,6 +22,11 @@ _SPILLING = (
 ) | _TRUNCATE
 _READ_BY_DUCKDB = ("/proc/self/cgroup", "/sys/fs/cgroup")
 """It looks there for its share of the machine, and fails if they exist and cannot be read."""
+
+
+def is_offered() -> bool:
+    """Returns whether the kernel has Landlock and lets this process use it. Nothing is given up."""
+    return bool(_known_rights(0))
 
 
 def confine_to_working_directory() -> None:

@@ -17,11 +17,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from dwd.base.units import GIB
+from dwd.runtime.libc import call
 from dwd.runtime.processes import die_with_parent
 from dwd.sql.core.frames import Protection
 from dwd.sql.core.statements import Limits
 from dwd.sql.worker import landlock
-from dwd.sql.worker.libc import call
 
 NICE = 10
 OPEN_FILES_MAX = 256

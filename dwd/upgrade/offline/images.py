@@ -20,6 +20,7 @@ import apsw
 
 from dwd.base.errors import Busy, DwError, NoSpace
 from dwd.base.units import GIB, format_bytes
+from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE_DIRECTORY
 from dwd.runtime.system_errors import translated
 
@@ -27,7 +28,6 @@ COPY_BYTES_MAX = GIB
 FREE_SHARE = 0.25
 """Copies take no more than this share of the space that is free."""
 TOO_LARGE = "image.too_large"
-_FICLONE = 0x40049409
 _BUSY_MS = 500
 _TAKEN = "taken"
 
@@ -65,9 +65,7 @@ class Images:
         image = self.directory / name
         image.parent.mkdir(parents=True, exist_ok=True)
         with image.open("xb") as target:
-            try:
-                fcntl.ioctl(target, _FICLONE, source.fileno())
-            except OSError:
+            if not portable.reflink(source.fileno(), target.fileno()):
                 self._copy(source, target)
         return image
 
@@ -77,8 +75,7 @@ class Images:
             message = f"{source.name} has {format_bytes(size)}, too much to copy where blocks cannot be shared"
             raise NoSpace(TOO_LARGE, message)
         self._left -= size
-        while size and (sent := os.sendfile(target.fileno(), source.fileno(), None, size)):
-            size -= sent
+        portable.copy(source.fileno(), target.fileno(), size)
 
 
 @contextmanager
@@ -107,7 +104,7 @@ def imaging(directory: Path, *, patient: bool = False) -> Iterator[Images]:
 def sweep(directory: Path) -> None:
     """Gives back the space that a killed trial still takes. It leaves a running one alone, and raises nothing."""
     with suppress(DwError, OSError):
-        if (directory / _TAKEN).exists():
+        if portable.exists(directory / _TAKEN):
             with imaging(directory):
                 return
 

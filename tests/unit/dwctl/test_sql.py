@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import io
 import json
 import sys
@@ -184,6 +185,14 @@ def test_prompt_goes_on_after_an_error_and_after_ctrl_c(tmp_path: Path, monkeypa
     prompt.converse(run, Output())
     assert asked == ["select\n 1;", "bad;", "slow;"]
     assert (tmp_path / "dwctl" / "sql_history").stat().st_mode & 0o777 == 0o600
+
+
+def test_prompt_works_when_python_lacks_readline(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "readline", None)
+    monkeypatch.setattr(sys, "stdin", io.StringIO("select 1;\n"))
+    asked: list[str] = []
+    importlib.reload(prompt).converse(asked.append, Output())
+    assert asked == ["select 1;"]
 
 
 @pytest.mark.parametrize(

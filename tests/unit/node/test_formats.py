@@ -164,7 +164,7 @@ def test_trial_says_what_it_left_out_when_the_data_is_too_large(
     golden: Golden, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("dwd.upgrade.offline.images.COPY_BYTES_MAX", 0)
-    monkeypatch.setattr("dwd.upgrade.offline.images._FICLONE", 0)
+    monkeypatch.setattr("dwd.runtime.portable._FICLONE", 0)
     assert sum("was not tried in full" in note for note in golden.dwd("trial")["notes"]) == 5
     monkeypatch.setattr("dwd.meta.store.database.SCHEMA_VERSION", 0)
     assert len(golden.dwd("trial", code=2)["faults"]) == 3

@@ -20,6 +20,7 @@ from dwd.dr.repository.identities import Identity
 from dwd.dr.repository.reader import Reader
 from dwd.dr.restore.core.wish import parse_at, time_of
 from dwd.dr.scratch.cluster import ScratchCluster
+from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 
 POINT_IN_TIME = "point-in-time"
@@ -95,7 +96,7 @@ async def restore_into(
         (f"--at={time_of(source.stamp)}", f"--policy={manifest.policy}") if replays else (f"--backup={manifest.id}",)
     )
     location, variables = await _way_to(parts, repo.value.location, scratch.root.parent)
-    with os.fdopen(os.memfd_create("identity"), "wb", buffering=0) as memory:  # the identity touches no disk
+    with os.fdopen(portable.memory_file("identity"), "wb", buffering=0) as memory:  # the identity touches no disk
         memory.write((identity or Identity(secret=repos(parts).secret(repo))).text().encode())
         key = f"--identity=/proc/{os.getpid()}/fd/{memory.fileno()}"
         await scratch.up(f"--nodes={nodes}", f"--from-backup={location}", key, *which, variables=variables)

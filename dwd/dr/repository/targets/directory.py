@@ -21,6 +21,7 @@ from typing import TypeVar
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.dr.repository.core.damage import missing
 from dwd.dr.repository.targets.port import FILE_BYTES_MAX, StoredFile
+from dwd.runtime import portable
 from dwd.runtime.system_errors import translated
 
 CALL_SECONDS = 120.0
@@ -54,7 +55,7 @@ class DirectoryTarget:
         return stored
 
     async def exists(self, path: str) -> bool:
-        return await self._call("finding", path, Path.is_file)
+        return await self._call("finding", path, portable.is_file)
 
     async def files(self, folder: str = "", *, after: str = "") -> AsyncIterator[StoredFile]:
         done = ""
@@ -134,7 +135,7 @@ class DirectoryTarget:
             self._require_mounted()
 
     def _require_mounted(self) -> None:
-        if self._opened and not (self.root / "config").is_dir():
+        if self._opened and not portable.is_dir(self.root / "config"):
             raise Unavailable("repository.unmounted", f"the repository has left {self.root}", hint="mount it again")
 
 
@@ -148,7 +149,7 @@ def _create(file: Path, pieces: Sequence[bytes], partial: Path) -> bool:
             stream.flush()
             os.fsync(stream.fileno())
         with suppress(FileExistsError):
-            file.hardlink_to(draft)
+            portable.publish(draft, file)
             created = True
     finally:
         draft.unlink(missing_ok=True)
@@ -157,7 +158,7 @@ def _create(file: Path, pieces: Sequence[bytes], partial: Path) -> bool:
 
 
 def _make(directory: Path) -> None:
-    if not directory.is_dir():
+    if not portable.is_dir(directory):
         _make(directory.parent)
         directory.mkdir(exist_ok=True)
         _sync(directory.parent)

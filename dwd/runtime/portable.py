@@ -1,0 +1,174 @@
+"""The system calls that a Python build, a kernel or a file system may lack, each with its fallback.
+
+What Python offers is probed once, at import. The kernel and the file system answer when they are called. Every
+function raises OSError for a real failure. docs/platforms.md lists the fallbacks.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import fcntl
+import os
+import stat
+import tempfile
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from dwd.base.units import MIB
+from dwd.runtime import libc
+from dwd.runtime.files import Buffer
+
+PIECE_BYTES = MIB
+"""A fallback copies or writes this much at a time."""
+SHARED_MEMORY = "/dev/shm"  # noqa: S108 - the file has no name there
+
+_RWF_NOWAIT, _MFD_CLOEXEC, _RENAME_NOREPLACE, _AT_FDCWD, _FICLONE = 8, 1, 1, -100, 0x40049409
+_ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
+_IoVector = ctypes.c_size_t * 2
+
+
+def _offered(name: str) -> Callable[..., int]:
+    """Returns the function of `os`, or one that fails as a kernel without the call does."""
+
+    def missing(*_arguments: object) -> int:
+        raise OSError(errno.ENOSYS, f"this Python has no os.{name}")
+
+    return getattr(os, name, missing)
+
+
+_preadv, _pwritev, _sendfile, _memfd_create = map(_offered, ("preadv", "pwritev", "sendfile", "memfd_create"))
+_fallocate, _fadvise = map(_offered, ("posix_fallocate", "posix_fadvise"))
+_affinity = getattr(os, "sched_getaffinity", None)
+_DONT_NEED = getattr(os, "POSIX_FADV_DONTNEED", 0)
+_PYTHON_HAS_NOWAIT = hasattr(os, "preadv") and hasattr(os, "RWF_NOWAIT")
+
+
+def read_nowait(descriptor: int, into: bytearray, offset: int) -> int:
+    """Reads what the page cache holds, and returns its size. The errno is EAGAIN if it holds nothing, and one of
+    `libc.UNSUPPORTED` where such reads do not exist. Source: preadv2(2).
+    """
+    if _PYTHON_HAS_NOWAIT:
+        return _preadv(descriptor, (into,), offset, _RWF_NOWAIT)
+    vector = _IoVector(ctypes.addressof(ctypes.c_char.from_buffer(into)) if into else 0, len(into))
+    return libc.call("preadv2", descriptor, vector, 1, offset, _RWF_NOWAIT)
+
+
+def write_gathered(descriptor: int, buffers: Sequence[Buffer], offset: int) -> int:
+    """Writes the buffers in one call, and returns how much was written, which may be less."""
+    try:
+        return _pwritev(descriptor, buffers, offset)
+    except OSError as error:
+        _raise_unless_unsupported(error)
+    return os.pwrite(descriptor, b"".join(buffers), offset)
+
+
+def reserve(descriptor: int, offset: int, length: int) -> None:
+    """Extends a file that ends at `offset` by `length` zeros that take up space."""
+    try:
+        _fallocate(descriptor, offset, length)
+    except OSError as error:
+        _raise_unless_unsupported(error)
+        end, zeros = offset + length, bytes(min(length, PIECE_BYTES))
+        while offset < end:
+            offset += os.pwrite(descriptor, zeros[: end - offset], offset)
+
+
+def drop_cache(descriptor: int, offset: int, length: int) -> bool:
+    """Asks the kernel to forget cached pages, and returns whether it took the request. A length of 0 means all."""
+    try:
+        _fadvise(descriptor, offset, length, _DONT_NEED)
+    except OSError:
+        return False
+    return True
+
+
+def reflink(source: int, target: int) -> bool:
+    """Makes `target` share the blocks of `source`, and returns whether the file system could."""
+    try:
+        fcntl.ioctl(target, _FICLONE, source)
+    except OSError:
+        return False
+    return True
+
+
+def copy(source: int, target: int, size: int) -> None:
+    """Copies at most `size` bytes, from and to the positions of the two files."""
+    try:
+        while size and (sent := _sendfile(target, source, None, size)):
+            size -= sent
+    except OSError as error:
+        _raise_unless_unsupported(error)
+        while size and (piece := os.read(source, min(size, PIECE_BYTES))):
+            size -= len(piece)
+            while piece:
+                piece = piece[os.write(target, piece) :]
+
+
+def publish(draft: Path, target: Path) -> None:
+    """Gives a file the name `target` atomically. `draft` may remain. Raises FileExistsError if the name is taken."""
+    try:
+        os.link(draft, target)
+    except OSError as error:
+        _raise_unless_unsupported(error)
+        libc.call("renameat2", _AT_FDCWD, bytes(draft), _AT_FDCWD, bytes(target), _RENAME_NOREPLACE)
+
+
+def sync_file_system(descriptor: int) -> None:
+    """Makes everything durable on the file system of an open file."""
+    try:
+        libc.call("syncfs", descriptor)
+    except OSError as error:
+        _raise_unless_unsupported(error)
+        os.sync()
+
+
+def memory_file(name: str) -> int:
+    """Returns the descriptor of an empty file that has no name and lies on no disk. Children do not inherit it."""
+    for create in (lambda: _memfd_create(name), lambda: libc.call("memfd_create", name.encode(), _MFD_CLOEXEC)):
+        try:
+            return create()
+        except OSError as error:
+            _raise_unless_unsupported(error)
+    with tempfile.TemporaryFile(dir=SHARED_MEMORY) as file:
+        return os.dup(file.fileno())
+
+
+def usable_cores() -> int:
+    """Returns the number of cores that this process may run on, or of all cores where the system does not say."""
+    if _affinity is not None:
+        with suppress(OSError):
+            return len(_affinity(0))
+    return os.cpu_count() or 1
+
+
+def exists(path: Path) -> bool:
+    """Like `Path.exists`, which from Python 3.14 on takes a failed disk or a lack of rights for a missing file."""
+    return _mode(path) is not None
+
+
+def is_file(path: Path) -> bool:
+    """Like `Path.is_file`, but raises as `exists` does."""
+    return stat.S_ISREG(_mode(path) or 0)
+
+
+def is_dir(path: Path) -> bool:
+    """Like `Path.is_dir`, but raises as `exists` does."""
+    return stat.S_ISDIR(_mode(path) or 0)
+
+
+def _mode(path: Path) -> int | None:
+    try:
+        return path.stat().st_mode
+    except ValueError:  # no file has a null character in its name
+        return None
+    except OSError as error:
+        if error.errno not in _ABSENT:
+            raise
+        return None
+
+
+def _raise_unless_unsupported(error: OSError) -> None:
+    if error.errno not in libc.UNSUPPORTED:
+        raise error
