@@ -37,23 +37,24 @@ from rich.table import Table
 
 BUCKET = "demo"
 BIG_BYTES = 256 * 1024 * 1024
-BIG_KEY = "big/256MiB.bin"
+BIG_KEY = "big/random.bin"
 WORKERS = 8
 RETRY_SECONDS = 60.0
 HEAL_SECONDS = 120.0
+DWCTL_SECONDS = 600.0
 KILL_AT = 0.35
 """Share of the files written before the two nodes are killed."""
-DWCTL = [sys.executable, "-m", "dwctl.main"]
 
 
-def dwctl(*arguments: str, cluster: Path, check: bool = True) -> dict[str, Any]:
+def dwctl(*arguments: str, cluster: Path, check: bool = True, python: str = sys.executable) -> dict[str, Any]:
     """Run dwctl with --json; its answer."""
     environment = {
         **os.environ,
         "DWCTL_CLUSTER": str(cluster / "cluster.json"),
         "XDG_CONFIG_HOME": str(cluster / "home"),
     }
-    done = subprocess.run([*DWCTL, *arguments, "--json"], capture_output=True, text=True, check=False, env=environment)
+    command = [python, "-m", "dwctl.main", *arguments, "--json"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, env=environment, timeout=DWCTL_SECONDS)
     if check and done.returncode != 0:
         sys.exit(f"dwctl {' '.join(arguments)} failed ({done.returncode}):\n{done.stderr}{done.stdout}")
     return json.loads(done.stdout) if done.stdout.strip() else {"exit": done.returncode, "stderr": done.stderr}
@@ -66,13 +67,14 @@ class Endpoints:
     threads that all make one at that moment would be most of the measured time to fail over.
     """
 
-    def __init__(self, s3: dict[str, Any]) -> None:
+    def __init__(self, s3: dict[str, Any], clients: int) -> None:
         self.urls: list[str] = s3["endpoints"]
         session = boto3.session.Session()
-        self._clients = {url: _client(session, s3, url) for url in self.urls}
+        self.clients = {url: _client(session, s3, url, clients) for url in self.urls}
         self._lock = threading.Lock()
         self._preferred = 1 % len(self.urls)
         self.retries = 0
+        self.internal_errors = 0
         self.longest_gap = 0.0
         self.last_success = time.monotonic()
         self.watching = False
@@ -88,12 +90,13 @@ class Endpoints:
         while True:
             url = self.serving
             try:
-                answer = work(self._clients[url])
+                answer = work(self.clients[url])
             except (botocore.exceptions.BotoCoreError, botocore.exceptions.ClientError, OSError) as error:
                 if time.monotonic() > deadline or not retryable(error):
                     raise
                 with self._lock:
                     self.retries += 1
+                    self.internal_errors += status_of(error) == 500
                     if url == self.serving:
                         self._preferred = (self._preferred + 1) % len(self.urls)
                 time.sleep(0.02)
@@ -109,7 +112,7 @@ class Endpoints:
             self.last_success = now
 
 
-def _client(session: boto3.session.Session, s3: dict[str, Any], url: str) -> Any:
+def _client(session: boto3.session.Session, s3: dict[str, Any], url: str, clients: int) -> Any:
     return session.client(
         "s3",
         endpoint_url=url,
@@ -120,7 +123,7 @@ def _client(session: boto3.session.Session, s3: dict[str, Any], url: str) -> Any
             retries={"total_max_attempts": 1},
             connect_timeout=2,
             read_timeout=10,
-            max_pool_connections=2 * WORKERS,
+            max_pool_connections=2 * clients,
             s3={"addressing_style": "path"},
         ),
     )
@@ -128,9 +131,14 @@ def _client(session: boto3.session.Session, s3: dict[str, Any], url: str) -> Any
 
 def retryable(error: Exception) -> bool:
     """Whether another endpoint, or the same a moment later, may do better."""
+    return not isinstance(error, botocore.exceptions.ClientError) or status_of(error) >= 500
+
+
+def status_of(error: Exception) -> int:
+    """The HTTP status of an error, or 0 if no answer came."""
     if isinstance(error, botocore.exceptions.ClientError):
-        return int(error.response["ResponseMetadata"].get("HTTPStatusCode", 0)) >= 500
-    return True
+        return int(error.response["ResponseMetadata"].get("HTTPStatusCode", 0))
+    return 0
 
 
 @dataclass
@@ -148,6 +156,11 @@ class Phase:
 class Demo:
     folder: Path
     console: Console
+    python: str = sys.executable
+    """The interpreter whose dwd and dwctl run."""
+    clients: int = WORKERS
+    big_bytes: int = BIG_BYTES
+    files: list[tuple[str, Path]] = field(default_factory=lambda: list(real_files()))
     phases: list[Phase] = field(default_factory=list)
     checks: list[tuple[str, bool, str]] = field(default_factory=list)
 
@@ -156,25 +169,27 @@ class Demo:
         mark = "[green]ok[/]" if good else "[red]FAILED[/]"
         self.console.print(f"  {mark} {what}{': ' + detail if detail else ''}", highlight=False)
 
+    def dwctl(self, *arguments: str, check: bool = True) -> dict[str, Any]:
+        return dwctl(*arguments, cluster=self.folder, check=check, python=self.python)
+
     def run(self) -> bool:
-        files = list(real_files())
         started = time.monotonic()
-        document = dwctl(
-            "dev", "up", "--nodes", "6", "--profile", "rs-4-2", "--dir", str(self.folder), cluster=self.folder
-        )
+        document = self.dwctl("dev", "up", "--nodes", "6", "--profile", "rs-4-2", "--dir", str(self.folder))
         self.console.print(f"six nodes serve after {time.monotonic() - started:.1f} s", highlight=False)
-        endpoints = Endpoints(document["s3"])
+        endpoints = Endpoints(document["s3"], self.clients)
         endpoints.call(lambda s3: s3.create_bucket(Bucket=BUCKET))
-        killed, digests = self.write(endpoints, files)
+        killed, digests = self.write(endpoints, self.files)
         self.check("writes went on while two nodes died", True, f"longest gap {endpoints.longest_gap:.2f} s")
         self.read(endpoints, digests, "read, two nodes dead")
         restarted = time.monotonic()
         for name in killed:
-            dwctl("dev", "start", name, cluster=self.folder)
+            self.dwctl("dev", "start", name)
         healed = self.wait_healed(restarted)
         self.check("every fragment is on its device again", healed is not None, f"after {healed or 0:.1f} s")
         self.read(endpoints, sample(digests), "read a sample, all nodes up")
         self.delete(endpoints, digests)
+        failed = endpoints.internal_errors
+        self.check("no request met an internal error", not failed, f"{failed} did" if failed else "")
         self.table(endpoints, healed)
         return all(good for _, good, _ in self.checks)
 
@@ -189,7 +204,7 @@ class Demo:
         turn = threading.Lock()
         before, started = endpoints.retries, time.monotonic()
         chance = random.Random(7)
-        big = b"".join(chance.randbytes(1024 * 1024) for _ in range(BIG_BYTES // (1024 * 1024)))
+        big = b"".join(chance.randbytes(1024 * 1024) for _ in range(self.big_bytes // (1024 * 1024)))
         with self.progress("write", len(files) + 1) as step:
 
             def put(item: tuple[str, Path]) -> None:
@@ -208,7 +223,7 @@ class Demo:
                 digests[BIG_KEY] = (hashlib.sha256(big).hexdigest(), len(big))
                 step()
 
-            with ThreadPoolExecutor(WORKERS + 1) as pool:
+            with ThreadPoolExecutor(self.clients + 1) as pool:
                 large = pool.submit(put_big)
                 first = [pool.submit(put, item) for item in files[:kill_at]]
                 for future in first:
@@ -226,7 +241,7 @@ class Demo:
 
     def kill_two(self, endpoints: Endpoints) -> list[str]:
         """The leader of the shard, and the node whose S3 endpoint the client uses."""
-        status = dwctl("cluster", "status", cluster=self.folder)
+        status = self.dwctl("cluster", "status")
         shard = next(g for g in status["groups"] if g["kind"] == "shard")
         nodes = {n["id"]: n for n in status["nodes"]}
         leader = nodes[shard["leader"]]["name"]
@@ -235,7 +250,7 @@ class Demo:
             serving = next(n["name"] for n in nodes.values() if n["name"] != leader)
         endpoints.watching = True
         for name in (leader, serving):
-            dwctl("dev", "kill", name, cluster=self.folder)
+            self.dwctl("dev", "kill", name)
         self.console.print(f"  killed {leader} (leads the shard) and {serving} (serves the client)", highlight=False)
         return [leader, serving]
 
@@ -251,7 +266,7 @@ class Demo:
                     wrong.append(key)
                 step()
 
-            with ThreadPoolExecutor(WORKERS) as pool:
+            with ThreadPoolExecutor(self.clients) as pool:
                 list(pool.map(get, digests.items()))
         seconds = time.monotonic() - started
         total = sum(size for _, size in digests.values())
@@ -263,7 +278,7 @@ class Demo:
         deadline = time.monotonic() + HEAL_SECONDS
         with self.progress("heal", None):
             while time.monotonic() < deadline:
-                found = dwctl("cluster", "verify", cluster=self.folder, check=False)
+                found = self.dwctl("cluster", "verify", check=False)
                 whole = found.get("finished") and found["fragments_found"] == found["fragments_expected"] > 0
                 if whole and not (found["blocks_degraded"] or found["blocks_unreadable"] or found["blocks_unknown"]):
                     return time.monotonic() - since

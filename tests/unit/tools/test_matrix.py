@@ -1,0 +1,68 @@
+"""The matrix chooses its rows, and never counts a row as passed that failed or could not run."""
+
+from __future__ import annotations
+
+import io
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from rich.console import Console
+
+from tools.matrix import __main__ as matrix
+from tools.matrix.outcomes import Failed
+from tools.matrix.scenario import Scenario
+
+THIS_PYTHON = SimpleNamespace(python=lambda *_: Path(sys.executable))
+
+
+def test_rows_are_chosen_by_name_or_by_a_half_of_it() -> None:
+    assert len(matrix.chosen([])) == 11
+    assert [row.name for row in matrix.chosen(["xfs", "3.14"])] == ["3.14-newest", "3.14-lowest", "xfs"]
+    with pytest.raises(ValueError, match=r"there is no row 3\.1;"):
+        matrix.chosen(["3.1"])
+
+
+def test_missing_micromamba_is_named_before_anything_runs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr("tools.matrix.environments.KEPT", tmp_path)
+    with pytest.raises(SystemExit, match="2"):
+        matrix.main([])
+    assert "micromamba is needed" in capsys.readouterr().err
+
+
+def test_row_is_not_run_when_its_file_system_cannot_be_made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    result = matrix.run_row(*matrix.chosen(["xfs"]), THIS_PYTHON, tmp_path / "logs")
+    assert (result.state, result.steps) == (matrix.NOT_RUN, [])
+    assert "root" in result.reason or "xfsprogs" in result.reason
+
+
+def test_row_fails_when_the_code_is_not_the_installed_wheel(tmp_path: Path) -> None:
+    result = matrix.run_row(*matrix.chosen(["3.11-newest"]), THIS_PYTHON, tmp_path / "logs")
+    assert (result.state, result.steps) == (matrix.FAILED, [])
+    assert "is not the installed wheel" in result.reason
+
+
+def test_exception_in_a_log_is_found(tmp_path: Path) -> None:
+    (log := tmp_path / "cluster/n2/dwd.log").parent.mkdir(parents=True)
+    log.write_text('{"event":"serving"}\n{"level":"error","exception":[{"exc_type":"AttributeError"}]}\n')
+    with pytest.raises(Failed, match=r"n2/dwd\.log .*AttributeError"):
+        Scenario(Path(sys.executable), tmp_path, Console()).logs()
+
+
+@pytest.mark.parametrize(
+    ("states", "code", "summary"),
+    [
+        ([matrix.PASSED, matrix.NOT_RUN], 0, "1 passed, 0 failed, 1 not run"),
+        ([matrix.PASSED, matrix.FAILED], 1, "1 passed, 1 failed, 0 not run"),
+        ([matrix.NOT_RUN], 1, "0 passed, 0 failed, 1 not run"),
+    ],
+)
+def test_exit_code_follows_the_rows(states: list[str], code: int, summary: str) -> None:
+    results = [matrix.Result(row=row, state=state) for row, state in zip(matrix.ROWS, states, strict=False)]
+    assert matrix.report(results, Console(file=(out := io.StringIO()))) == code
+    assert out.getvalue().splitlines()[-1] == summary
