@@ -114,9 +114,6 @@ class Machine:
     def version(self) -> int:
         return 1
 
-    def expects_costly_entries(self) -> bool:
-        return False
-
     def rest(self) -> None: ...
 
     def close(self) -> None: ...

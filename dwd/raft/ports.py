@@ -6,7 +6,7 @@ from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, runtime_checkable
 
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
 from dwd.raft.core.types import Entry, HardState, SnapshotMeta
@@ -37,6 +37,8 @@ class StateMachine(Protocol):
 
     All methods block; the host calls them from one worker thread a group, never two at once, except `position` and
     `copy_snapshot` (any thread). `apply` must be deterministic: entry, database and active version decide everything.
+
+    Hazard: programs of users implement this, so it never gains a method or a parameter (docs/compatibility.md).
     """
 
     def position(self) -> SnapshotMeta:
@@ -89,10 +91,6 @@ class StateMachine(Protocol):
         """The active version of the group's commands, 0 without a state. Any thread."""
         ...
 
-    def expects_costly_entries(self) -> bool:
-        """Whether the next entries may take long to apply, so that none should wait for a batch. Any thread."""
-        ...
-
     def quarantined(self) -> str | None:
         """Why, if it is. Any thread."""
         ...
@@ -102,6 +100,15 @@ class StateMachine(Protocol):
         ...
 
     def close(self) -> None: ...
+
+
+@runtime_checkable
+class CostlyEntries(Protocol):
+    """An optional addition to `StateMachine`. The host gathers entries into batches for a machine without it."""
+
+    def expects_costly_entries(self) -> bool:
+        """Whether the next entries may take long to apply, so that none should wait for a batch. Any thread."""
+        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

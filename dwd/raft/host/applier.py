@@ -24,7 +24,7 @@ from dwd.base.errors import Busy, InvariantViolation, NoSpace
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex
 from dwd.raft.core.types import Entry, SnapshotMeta
 from dwd.raft.host.open_machines import OpenMachines
-from dwd.raft.ports import StateMachine
+from dwd.raft.ports import CostlyEntries, StateMachine
 from dwd.raft.telemetry import APPLY_BATCH, APPLY_SECONDS, COMMITS
 from dwd.runtime.serial import Lane
 
@@ -65,6 +65,7 @@ class Applier:
         """When the refusal began, in monotonic seconds."""
         self._halted = machine.quarantined() is not None
         """Nothing is applied to a state that is not to be trusted; what waits for a snapshot that replaces it."""
+        self._is_costly = machine.expects_costly_entries if isinstance(machine, CostlyEntries) else None
         self._group = group
         self._lane = lane
         self._open_machines = open_machines
@@ -142,7 +143,7 @@ class Applier:
 
     def _consider(self) -> None:
         """Begin a batch now, or when enough has gathered."""
-        if self._soon or len(self._queue) >= GATHER_ENTRIES or self.machine.expects_costly_entries():
+        if self._soon or len(self._queue) >= GATHER_ENTRIES or (self._is_costly and self._is_costly()):
             self._launch()
         elif self._queue and self._gathering is None:
             wait = self._batch_began + self._gather_seconds - self._clock.monotonic()

@@ -391,8 +391,8 @@ class TestApplier:
 
     async def test_nothing_gathers_when_the_machine_expects_costly_entries(self) -> None:
         clock, applied = ManualClock(), list[int]()
-        async with _applying(clock, applied) as applier:
-            with patch.object(DictMachine, "expects_costly_entries", return_value=True):
+        with patch.object(DictMachine, "expects_costly_entries", return_value=True):
+            async with _applying(clock, applied) as applier:
                 applier.add([entry(1, 1, b"a=1")], soon=False)
                 await until(lambda: applied == [1], "the first")
                 applier.add([entry(2, 1, b"a=1")], soon=False)
