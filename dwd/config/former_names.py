@@ -1,7 +1,6 @@
 """Sections, keys and variables under the names that they had in earlier releases.
 
-The names of the previous series still work, so that one file serves both binaries of an upgrade. Older names are
-refused, and the fault says what replaced them. `dwd migrate` rewrites a file.
+A former name works in every later release, with a warning. `dwd migrate` rewrites a file to the present names.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from dwd.base.releases import PREVIOUS_SERIES, series_at
+from dwd.base.releases import series_at
 from dwd.config.faults import Fault
 from dwd.upgrade.offline.catalogue import OFFLINE
 from dwd.upgrade.offline.settings_text import holder_of
@@ -28,17 +27,13 @@ class FormerName:
     """The new name is there as well."""
 
     @property
-    def works(self) -> bool:
-        return self.version > PREVIOUS_SERIES.version and not self.doubled
-
-    @property
     def fault(self) -> Fault:
-        """What people are told. It is only a warning while the name `works`."""
+        """What people are told. It is only a warning unless the name is `doubled`."""
         message = f"has been called {self.now} since dwd {series_at(self.version).name}"
         hint = "rename the variable" if self.found.isupper() else "run `dwd migrate`"
         if self.doubled:
             message, hint = f"{message}, and both are set", "keep one of them"
-        elif self.works:
+        else:
             hint += " once the upgrade is finalised"
         return Fault(path=self.found, message=message, hint=hint, rule="key", allowed=f"{self.now} alone")
 

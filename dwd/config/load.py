@@ -44,24 +44,20 @@ def load(path: Path | None, env: Mapping[str, str]) -> Settings:
     return load_with_former_names(path, env)[0]
 
 
-def load_with_former_names(
-    path: Path | None, env: Mapping[str, str], *, however_old: bool = False
-) -> tuple[Settings, list[FormerName]]:
-    """Does what `load` does, and also returns what was set under a former name. Migrating takes them `however_old`."""
-    settings, former, faults = load_with_faults(path, env, however_old=however_old)
+def load_with_former_names(path: Path | None, env: Mapping[str, str]) -> tuple[Settings, list[FormerName]]:
+    """Does what `load` does, and also returns what was set under a former name."""
+    settings, former, faults = load_with_faults(path, env)
     if faults:
         raise refuse(path, faults)
     return settings, former
 
 
-def load_with_faults(
-    path: Path | None, env: Mapping[str, str], *, however_old: bool = False
-) -> tuple[Settings, list[FormerName], list[Fault]]:
+def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Settings, list[FormerName], list[Fault]]:
     """Returns the faults instead of raising them. The settings are of no use where there is one."""
     tree, faults = ({}, []) if path is None else _parse(path)
     variables = dict(env)
     former = [*modernize_file(tree), *modernize_variables(variables, ENV_PREFIX)]
-    faults += [one.fault for one in former if one.doubled or not (one.works or however_old)]
+    faults += [one.fault for one in former if one.doubled]
     origins: dict[str, str] = {}
     faults += _override(tree, variables, origins)
     faults += _unknown(tree, Settings, ())

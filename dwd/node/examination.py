@@ -26,7 +26,7 @@ def clashes(config: Path | None) -> list[Fault]:
     All other faults are for the daemon to judge, because the file may be written for another release.
     """
     try:
-        settings, _, _ = load_with_faults(config, os.environ, however_old=True)
+        settings, _, _ = load_with_faults(config, os.environ)
     except DwError:
         return []
     return list(supervisor_clashes(settings))

@@ -1,13 +1,15 @@
-"""Names of earlier releases: those of the previous series work, and older ones are named with what replaced them."""
+"""Settings work under the names that they had in any earlier release."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.releases import Series
+from dwd.base.releases import SERIES
 from dwd.config.load import load, load_with_former_names, sections_of
 from dwd.config.settings import Settings
 from dwd.upgrade.offline.catalogue import OFFLINE
@@ -21,7 +23,7 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "dwd.toml"
 
 
-def test_former_names_work_when_they_are_of_the_previous_series(path: Path) -> None:
+def test_former_names_work_in_the_file_and_in_the_environment(path: Path) -> None:
     settings, former = load_with_former_names(path, {"DWD_SQL_IDLE_MINUTES": "7", "DWD_TLS_SQL_KEY": "/other"})
     assert (settings.postgres.enabled, settings.postgres.idle_minutes) == (True, 7)
     assert (settings.tls.postgres_certificate, settings.tls.postgres_key) == (Path("/c"), Path("/other"))
@@ -34,15 +36,14 @@ def test_former_names_work_when_they_are_of_the_previous_series(path: Path) -> N
     }
 
 
-def test_fault_names_the_new_name_when_a_binary_no_longer_knows_the_former(
+def test_former_name_works_when_it_was_replaced_in_the_first_series(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("dwd.config.former_names.PREVIOUS_SERIES", Series(name="1.1", follows="1.0", version=18))
-    with pytest.raises(InvalidArgument) as caught:
-        load(path, {"DWD_SQL_ENABLED": "true"})
-    assert "  sql: has been called postgres since dwd 1.1 (run `dwd migrate`)\n" in caught.value.message
-    assert "DWD_SQL_ENABLED: has been called DWD_POSTGRES_ENABLED since dwd 1.1 (rename" in caught.value.message
-    assert load_with_former_names(path, {}, however_old=True)[0].postgres.enabled
+    oldest = [replace(renaming, version=SERIES[0].version) for renaming in OFFLINE.renamings]
+    monkeypatch.setattr("dwd.config.former_names.OFFLINE", SimpleNamespace(renamings=oldest))
+    settings, former = load_with_former_names(path, {"DWD_SQL_IDLE_MINUTES": "7"})
+    assert (settings.postgres.enabled, settings.postgres.idle_minutes) == (True, 7)
+    assert former[0].fault.message == "has been called postgres since dwd 1.0"
 
 
 def test_settings_are_refused_when_they_have_both_names(path: Path) -> None:
