@@ -1,4 +1,4 @@
-"""Writes the page of versions from the code: window, wire range, formats, gates and migrations."""
+"""Writes the page of versions from the code: series, wire range, formats, gates and migrations."""
 
 from __future__ import annotations
 
@@ -24,19 +24,23 @@ HEAD = f"""\
 | wire range | what nodes say to each other; two nodes need a version in common | {WIRE} |
 | format | how one kind of file or value is laid out | [below](#formats) |
 
-## The window
+## Series
 
-A *series* is a release without its patch number. A binary runs clusters of its own series and of the one before it.
-So dwd {THIS} runs clusters of **{PREVIOUS_SERIES.name} and {THIS_SERIES.name}**. No series can be skipped.
-Releases of one series can replace each other at any time.
+A *series* is a release without its patch number. Releases of one series can replace each other at any time.
+A binary opens the data of its own series and of [every earlier one](compatibility.md).
+
+Daemons that run side by side must be of one series, or of two neighbouring ones. So a rolling upgrade to dwd {THIS}
+begins at **{PREVIOUS_SERIES.name} or {THIS_SERIES.name}**.
+A cluster that is [stopped for the upgrade](how-to/upgrade-by-hand.md#skip-a-series) may skip any number of series.
+dwd 0.1 counts as the series 1.0.
 """
 OUTSIDE = """\
-A binary outside its window says why, and changes nothing:
+In these cases a binary says why it cannot go on, and changes nothing:
 
 | case | code |
 | --- | --- |
 | it starts on data that is finalised at a later series | `release.finalized`; dwd 1.0 says `identity.format` |
-| it starts on data that is two series behind, or joins such a cluster | `release.skipped` |
+| it joins daemons that are two series away, or is asked to roll back over two series | `release.skipped` |
 | it joins a cluster that is finalised at a later series | `join.version_older` |
 | its cluster was finalised at a later series while it was away | `meta.version_newer` |
 | it lacks a migration that the node has applied | `migration.unknown` |
@@ -55,7 +59,7 @@ def reference() -> str:
         OUTSIDE,
         *_migrations(),
         "## Formats\n",
-        "A binary reads these versions. Until an upgrade is finalised, it writes what the series before can read.\n",
+        "A binary reads these versions. Until an upgrade is finalised, it writes what the earlier series can read.\n",
         _table(("format", "where", "newest version"), ((one.name, one.place, one.version) for one in FORMATS)),
         *_gates(),
     )
@@ -82,7 +86,7 @@ def _migrations() -> Iterator[str]:
     for one in MIGRATIONS:
         if one.irreversible:
             yield fill(f"There is no way back from {one}. {one.irreversible}", COLUMNS) + "\n"
-    yield "These names of `dwd.toml` have changed. A former name works, with a warning, for one series.\n"
+    yield "These names of `dwd.toml` have changed. A former name works, with a warning, in every later release.\n"
     yield _table(
         ("former name", "name", "since"),
         (

@@ -14,7 +14,7 @@ from dwd.admin.context import AdminContext
 from dwd.admin.newcomer import Newcomer
 from dwd.base.errors import InvalidArgument, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, hex_id
-from dwd.base.releases import THIS_SERIES, series_at
+from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES, series_at
 from dwd.meta.core.control.commands import AddNode, CreateJoinToken, UseJoinToken
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeAddresses
@@ -94,7 +94,7 @@ async def join(context: AdminContext, token_id: str, newcomer: Newcomer) -> Welc
 
 
 def _require_version(context: AdminContext, newcomer: Newcomer) -> None:
-    """Raises VersionRefused unless the cluster lies in the newcomer's window."""
+    """Raises VersionRefused unless the newcomer knows the active version, and can run beside the other daemons."""
     active = max(context.meta.version(group) for group in (CONTROL_GROUP, *context.meta.shards()))
     if newcomer.version_newest < active:
         raise VersionRefused(
@@ -108,7 +108,13 @@ def _require_version(context: AdminContext, newcomer: Newcomer) -> None:
             "release.skipped",
             f"the cluster is finalised at dwd {series_at(active).name}, and the dwd that wants to join is later than"
             f" {THIS_SERIES.name}",
-            hint=f"no series can be skipped: join with dwd {THIS_SERIES.name}, or run `dwctl upgrade finalize` first",
+            hint=f"join with dwd {THIS_SERIES.name}, or run `dwctl upgrade finalize` first",
+        )
+    if (joining := series_at(newcomer.version_newest)).version < PREVIOUS_SERIES.version:
+        raise VersionRefused(
+            "release.skipped",
+            f"dwd {joining.name} cannot run beside dwd {THIS_SERIES.name}, which this cluster runs",
+            hint=f"join with dwd {THIS_SERIES.name}",
         )
 
 

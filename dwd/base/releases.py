@@ -1,6 +1,7 @@
 """The releases of dwd, and which of them may run in one cluster.
 
-A series is a release without its patch number. A binary runs clusters of its own series and of the one before it.
+A series is a release without its patch number. A binary opens the data of its own series and of every earlier one.
+Daemons that run side by side, as in a rolling upgrade, are of one series or of two neighbouring ones.
 Patches change no format and no version, so they need no finalising. docs/versions.md is written from this table.
 """
 
@@ -51,7 +52,7 @@ class Series:
 
     name: str
     follows: str
-    """The series whose clusters it also runs. The first follows none."""
+    """The series whose daemons it runs beside during a rolling upgrade. The first follows none."""
     version: int
     """The active version of a cluster that is finalised at this series (`dwd.meta.core.versions`)."""
 
@@ -65,7 +66,7 @@ SERIES = (
 THIS = Release.parse(VERSION)
 THIS_SERIES = next(series for series in SERIES if series.name == THIS.series)
 PREVIOUS_SERIES = next(series for series in SERIES if series.name == THIS_SERIES.follows)
-"""This binary's window is that series and its own."""
+"""A rolling upgrade to this binary begins at that series or at its own."""
 
 
 def series_at(version: int) -> Series:
@@ -73,24 +74,22 @@ def series_at(version: int) -> Series:
     return next((series for series in reversed(SERIES) if series.version <= version), SERIES[0])
 
 
-def require_in_window(version: int, what: str, *, series: str = "") -> None:
-    """Raises VersionRefused unless this binary runs clusters of that active version.
+def skips_a_series(source: Release, target: Release) -> bool:
+    """Returns whether a series that this binary knows lies between those of the two releases."""
+    between = (Release.parse(f"{one.name}.0") for one in SERIES if one.name != target.series)
+    return any(source < one < target for one in between)
 
-    `what` has the version, like "the cluster". `series` is its name, which a later binary may have left.
+
+def require_not_later(version: int, what: str, *, series: str = "") -> None:
+    """Raises VersionRefused if that active version is of a later series than this binary.
+
+    `what` has the version, like "the data". `series` is its name, which a later binary may have left.
     """
-    window = f"dwd {THIS} runs only clusters of {PREVIOUS_SERIES.name} and {THIS_SERIES.name}"
     if version > THIS_SERIES.version:
         later = f"dwd {series}" if series else "a later dwd"
         raise VersionRefused(
             "release.finalized",
-            f"{what} is finalised at {later} (active version {version}), and {window}",
+            f"{what} is finalised at {later} (active version {version}), and dwd {THIS} runs only clusters up to"
+            f" {THIS_SERIES.name}",
             hint=f"run {later}; `dwctl upgrade rollback` says whether there is a way back",
-        )
-    found = series_at(version)
-    if found not in {PREVIOUS_SERIES, THIS_SERIES}:
-        step = next(one.name for one in SERIES if one.follows == found.name)
-        raise VersionRefused(
-            "release.skipped",
-            f"{what} is finalised at dwd {found.name} (active version {version}), and {window}",
-            hint=f"no series can be skipped: upgrade to {step}, and run `dwctl upgrade finalize` first",
         )

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 def about(as_json: JsonFlag = False) -> None:
     """Say which release this is, which clusters it runs, and which formats and migrations it has."""
     with importing():
-        from dwd.base.releases import PREVIOUS_SERIES, THIS, THIS_SERIES
+        from dwd.base.releases import SERIES, THIS, THIS_SERIES
         from dwd.node.formats import FORMATS, MIGRATIONS
         from dwd.rpc.wire_versions import WIRE
 
@@ -36,10 +36,11 @@ def about(as_json: JsonFlag = False) -> None:
         "formats": [asdict(one) for one in FORMATS],
         "migrations": [asdict(one) for one in MIGRATIONS],
     }
-    window = " and ".join(f"{one.name} (active version {one.version})" for one in (PREVIOUS_SERIES, THIS_SERIES))
+    window = ", ".join(f"{one.name} (active version {one.version})" for one in SERIES)
     lines = [
         f"dwd {THIS}",
         f"  runs clusters of  {window}",
+        f"  rolls from        {THIS_SERIES.follows} and {THIS_SERIES.name}",
         f"  wire versions     {WIRE}",
         "migrations",
         *(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import ClusterId, NodeId, parse_hex_id
-from dwd.base.releases import require_in_window
+from dwd.base.releases import require_not_later
 from dwd.config.load import load_with_former_names
 from dwd.config.settings import Settings
 from dwd.node.data_marker import DataMarker, read_marker
@@ -34,13 +34,13 @@ class Migrated:
 
 def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) -> Migrated:
     """Raises what loading the settings raises, NotFound (no data yet), VersionRefused, PermissionDenied."""
-    settings, former = load_with_former_names(config, env, however_old=True)
+    settings, former = load_with_former_names(config, env)
     files, paths = OsFiles(), paths_of(settings)
     if not files.exists(paths.owner):
         message = f"{paths.data} holds no data, so the cluster's active version is not known here"
         raise NotFound("migration.no_data", message, hint="`dwd check-config` names what to change in the settings")
     marker = read_marker(files, paths.owner)
-    require_in_window(marker.version, f"the data in {paths.data}", series=marker.series)
+    require_not_later(marker.version, f"the data in {paths.data}", series=marker.series)
     migrator = migrator_of(settings, files, SystemClock(), by=caller(env))
     migrator.ledger.require_known(migrator.catalogue)
     notes = [

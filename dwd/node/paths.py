@@ -41,7 +41,7 @@ from pathlib import Path
 
 from dwd.base.errors import Conflict, DwError, StorageFailed, VersionRefused
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
-from dwd.base.releases import PREVIOUS_SERIES, require_in_window
+from dwd.base.releases import SERIES, require_not_later
 from dwd.config.settings import Settings
 from dwd.node.data_marker import read_marker, write_marker
 from dwd.runtime.files import Files
@@ -181,7 +181,7 @@ class DataClaim:
 def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) -> DataClaim:
     """Lock the data directory and check whose it is, marking an empty one as this node's.
 
-    Raises Conflict (a second daemon), VersionRefused (another's data, or data outside this binary's window),
+    Raises Conflict (a second daemon), VersionRefused (another's data, or data of a later series),
     StorageFailed (not there, not writable, or not empty and not ours).
     """
     files.make_directory(paths.data)
@@ -201,7 +201,7 @@ def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) 
     try:
         fresh = not check_owner(files, paths, cluster=cluster, node=node)
         if fresh:
-            write_marker(files, paths.owner, cluster=cluster, node=hex_id(node), version=PREVIOUS_SERIES.version)
+            write_marker(files, paths.owner, cluster=cluster, node=hex_id(node), version=SERIES[0].version)
     except BaseException:
         os.close(descriptor)
         raise
@@ -211,7 +211,7 @@ def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) 
 def check_owner(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) -> bool:
     """Whether the data directory is marked as this node's; False when nobody's data are there. Changes nothing.
 
-    Raises VersionRefused (another's data, or outside the window), StorageFailed (strange files), Corrupt.
+    Raises VersionRefused (another's data, or that of a later series), StorageFailed (strange files), Corrupt.
     """
     if not files.exists(paths.owner):
         strangers = sorted(set(files.list(paths.data)) - {paths.lock.name, "devices"})
@@ -230,7 +230,7 @@ def check_owner(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId)
             f"the identity here is node {hex_id(node)} of cluster {cluster}",
             hint="point node.data_dir and node.identity_dir at the same node",
         )
-    require_in_window(found.version, f"the data in {paths.data}", series=found.series)
+    require_not_later(found.version, f"the data in {paths.data}", series=found.series)
     return True
 
 

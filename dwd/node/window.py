@@ -1,4 +1,4 @@
-"""Keeps a node inside its binary's window while it runs, and marks its data for the binary that starts next."""
+"""Ends a node whose cluster has gone beyond its binary, and marks its data for the binary that starts next."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import structlog
 
 from dwd.base.errors import DwError, NotFound, VersionRefused
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.releases import PREVIOUS_SERIES, SERIES, require_in_window, series_at
+from dwd.base.releases import SERIES, series_at
 from dwd.meta.client import MetaClient
 from dwd.meta.local import Consensus
 from dwd.node.data_marker import read_marker, write_marker
@@ -63,7 +63,7 @@ class WindowWorker:
         """Writes down the highest active version of the groups here. Raises StorageFailed, Corrupt."""
         version = max(map(self._meta.version, filter(self._host.serves, self._host.groups())), default=0)
         # A new replica climbs through all earlier versions, which says nothing about its cluster.
-        if version != self._marked and version >= PREVIOUS_SERIES.version:
+        if version != self._marked and version >= SERIES[0].version:
             await asyncio.to_thread(self._write, version)
 
     def _write(self, version: int) -> None:
@@ -81,9 +81,6 @@ class WindowWorker:
                 failed = self._host.status(CONTROL_GROUP).failed
                 if isinstance(failed, VersionRefused) and failed.code == _OUTRUN:
                     raise failed
-        # A founder is alone while its groups climb.
-        elif self._meta.freshness.is_fresh() and len(self._meta.view.topology().nodes) > 1:
-            require_in_window(self._meta.version(CONTROL_GROUP), "the cluster")
 
 
 @asynccontextmanager

@@ -64,16 +64,19 @@ class FinalizeKind:
         offline = [one for one in self._engine.offline if active < one.version <= target]
         migrations = [*(one.description for one in pending), *offline]
         rows = sum(one.rows_left for one in pending)
+        final = [f"{one}: {one.irreversible}" for one in migrations if one.irreversible]
+        if series_at(active).name not in {series_at(target).name, series_at(target).follows}:
+            final.append(f"the upgrade from {series_at(active).name} skips a series")
         return JobPlan(
             steps=(RAISE, WALK) if force or not rows else (REHEARSE, RAISE, WALK),
             lines=(
                 f"raise the active version to {target}, that of release {series_at(target).name}",
                 *map(_line, migrations),
                 "earlier daemons can then neither start nor join",
-                *(() if any(one.irreversible for one in migrations) else ("a rollback can still take this back",)),
+                *(() if final else ("a rollback can still take this back",)),
             ),
             warnings=(
-                *(f"no rollback after this: {one}: {one.irreversible}" for one in migrations if one.irreversible),
+                *(f"no rollback after this: {reason}" for reason in final),
                 *(("forced: the migrations are not rehearsed first",) if force and rows else ()),
             ),
             estimates=(f"{rows:,} rows, about {format_duration(estimate(rows, pace))}",) if rows else (),

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.ids import JobId, job_name
 from dwd.base.json_form import from_json, to_json
-from dwd.base.releases import SERIES, Release
+from dwd.base.releases import SERIES, Release, skips_a_series
 from dwd.base.units import first_few
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.job_commands import AskJob
@@ -55,6 +55,7 @@ class RollbackKind:
             raise bad_arguments("a rollback takes no arguments", "it goes back on the newest upgrade")
         upgrade = await self._book.require_newest()
         _require_not_back(upgrade)
+        _require_neighbours(upgrade)
         await self._require_no_finalizing(upgrade)
         lowers = _is_raised(upgrade)
         lowering = await self._lowering(upgrade) if lowers else ()
@@ -187,6 +188,14 @@ def _require_not_back(upgrade: Upgrade) -> None:
         message = f"the upgrade to {upgrade.order.target} was rolled back already"
         hint = "see `dwctl upgrade history`; nodes that were switched by hand since also go back by hand"
         raise Conflict("upgrade.back_already", message, hint=hint)
+
+
+def _require_neighbours(upgrade: Upgrade) -> None:
+    """Nodes go back one by one, so both releases would run side by side."""
+    if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
+        message = f"the upgrade skipped a series, and {upgrade.source} cannot run beside {upgrade.order.target}"
+        hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
+        raise SafetyRefused("release.skipped", message, hint=hint)
 
 
 def _is_raised(upgrade: Upgrade) -> bool:

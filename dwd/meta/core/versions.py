@@ -41,7 +41,7 @@ from dwd.meta.core.trail import commands as trail
 from dwd.meta.core.tx import Tx
 
 OLDEST = 1
-"""What new groups begin at. It rises only in a release that no longer opens older groups."""
+"""What new groups begin at. It never rises, because every release opens the groups of all earlier ones."""
 AUTOMATIC = migration_commands.VERSION - 1
 """Release 1.0 has the versions up to this one, and groups reach them by themselves. Later ones take finalising."""
 NEWEST = THIS_SERIES.version

@@ -44,14 +44,15 @@ def versions(target: Release, daemons: Sequence[Daemon], finalized: Series, site
 
 
 def _step(source: Release, target: Release, finalized: Series, follows: str) -> Finding:
-    if finalized.name in {target.series, follows}:
+    if source.series == target.series or finalized.name in {target.series, follows}:
         return passed(Check.VERSIONS, f"{source} to {target}, in a cluster that is finalised at {finalized.name}")
     if follows == source.series:
-        fault = f"{target} runs clusters of {follows}, and this one is finalised at {finalized.name}"
+        fault = f"a rolling upgrade to {target} begins at {follows}, and this cluster is finalised at {finalized.name}"
         return failed(Check.VERSIONS, [fault], "finish the last upgrade: `dwctl upgrade finalize`")
     between = follows or f"the release after {source.series}"
     fault = f"{source} to {target} skips a version"
-    return failed(Check.VERSIONS, [fault], f"upgrade to {between} first, and finalise it (docs/versions.md)")
+    hint = f"upgrade to {between} first and finalise it, or stop the whole cluster (docs/how-to/upgrade-by-hand.md)"
+    return failed(Check.VERSIONS, [fault], hint)
 
 
 def _follows(target: Release, source: Release, sites: Sequence[Site]) -> str:

@@ -11,7 +11,7 @@ from enum import StrEnum
 
 from dwd.base.ids import JobId, job_name
 from dwd.base.migrations import Description
-from dwd.base.releases import SERIES, Release, Series
+from dwd.base.releases import SERIES, Release, Series, skips_a_series
 from dwd.base.units import counted, first_few, format_time
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Upgrade
@@ -74,6 +74,8 @@ def way_back(upgrade: Upgrade, active: int, migrations: Sequence[Description]) -
     """Says what a rollback of the newest upgrade would do, while the cluster has that active version."""
     if upgrade.going_back or upgrade.phase is Phase.ROLLED_BACK:
         return ""
+    if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
+        return f"closed: the upgrade skipped a series; only a backup from before brings {upgrade.source} back"
     source = Release.parse(upgrade.source).series
     earlier = next((one.version for one in SERIES if one.name == source), active)
     applied = [one for one in migrations if earlier < one.version <= active]

@@ -115,8 +115,9 @@ class MigrationEngine:
             if isinstance(one, DwError):
                 hint = "start the node, or remove it from the cluster"
                 raise Unavailable("migration.node_silent", f"{row.name} does not say what it runs", hint=hint) from one
-            if one.checksums[self.newest] != self._known.checksum(self.newest):
-                raise checksum_changed(f"a migration of version {self.newest}", f"that of {row.name}")
+            for version, checksum in one.checksums.items():  # an upgrade that skips a series passes several
+                if version <= self.newest and checksum != self._known.checksum(version):
+                    raise checksum_changed(f"a migration of version {version}", f"that of {row.name}")
 
     async def way_back(self, version: int) -> tuple[str, ...]:
         """Returns what going back to the version would do. Raises SafetyRefused where a migration bars that."""

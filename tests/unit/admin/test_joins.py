@@ -16,7 +16,7 @@ from dwd.admin.newcomer import Newcomer
 from dwd.admin.rpc.joining import ask_to_join
 from dwd.base.errors import AlreadyExists, InvalidArgument, PermissionDenied, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, NodeId
-from dwd.base.releases import THIS_SERIES
+from dwd.base.releases import SERIES, THIS_SERIES
 from dwd.meta.core.control.commands import AddNode, SetNodeLiveness
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses
 from dwd.meta.core.versions import NEWEST, OLDEST
@@ -135,6 +135,14 @@ async def test_daemon_that_knows_no_version_of_a_group_is_refused_before_its_tok
 async def test_daemon_of_a_later_series_is_refused_when_the_cluster_is_not_finalised(cluster: Cluster) -> None:
     with pytest.raises(VersionRefused, match=r"release\.skipped"):
         await ask_to_join(await cluster.token(), Machine(7, "seven", version=THIS_SERIES.version + 1).newcomer)
+
+
+async def test_daemon_is_refused_when_it_is_two_series_behind_the_daemons_that_run(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.admin.joins.PREVIOUS_SERIES", THIS_SERIES)
+    with pytest.raises(VersionRefused, match=r"dwd 1\.0 cannot run beside .*release\.skipped"):
+        await ask_to_join(await cluster.token(), Machine(7, "seven", version=SERIES[0].version).newcomer)
 
 
 async def test_same_node_is_let_in_again_with_its_token_and_no_other_is(cluster: Cluster) -> None:

@@ -1,4 +1,4 @@
-"""This tree on the data of every release: `dwd about`, `dwd trial` and `dwd migrate`, and the window of a binary."""
+"""This tree on the data of every release: `dwd about`, `dwd trial` and `dwd migrate`, and data of other series."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import pytest
 from typer.testing import CliRunner
 
 from dwd.base import releases
-from dwd.base.errors import DwError, VersionRefused
+from dwd.base.errors import VersionRefused
 from dwd.base.ids import ClusterId, NodeId, parse_hex_id
 from dwd.base.migrations import Scope
 from dwd.base.releases import SERIES, THIS, THIS_SERIES, Series
@@ -217,16 +217,14 @@ def test_data_is_refused_when_it_is_finalised_at_a_later_series(golden: Golden) 
         assert "run dwd 9.0" in fault["hint"]
 
 
-def test_data_is_refused_when_a_series_would_be_skipped(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_data_opens_when_it_is_two_series_behind(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
     following = Series(name="9.0", follows=THIS_SERIES.name, version=NOW + 1)
     monkeypatch.setattr(releases, "SERIES", (*SERIES, following))
     monkeypatch.setattr(releases, "THIS_SERIES", following)
     monkeypatch.setattr(releases, "PREVIOUS_SERIES", THIS_SERIES)
-    with pytest.raises(DwError, match=r"is finalised at dwd 1\.0 .*release\.skipped") as caught:
-        golden.claim()
-    assert "upgrade to 1.1, and run `dwctl upgrade finalize`" in caught.value.hint
-    golden.reach(NOW)
+    golden.reach(FIRST.version)
     golden.claim().release()
+    assert golden.dwd("migrate")["version"] == FIRST.version
 
 
 def test_gate_says_how_it_opens_when_a_feature_is_used_too_early() -> None:

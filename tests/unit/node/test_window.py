@@ -1,12 +1,10 @@
-"""The marker follows the groups of a node, and a node outside its window ends."""
+"""The marker follows the groups of a node, and a node ends when its cluster has gone beyond its binary."""
 
 from __future__ import annotations
 
 import json
 from types import SimpleNamespace
 from typing import Any
-
-import pytest
 
 from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, NodeId
@@ -30,18 +28,13 @@ class Bench:
             write_private(self.described, b'{"format": 1}')
         self.versions = {CONTROL_GROUP: BEFORE, SHARD: BEFORE}
         self.failed: dict[GroupId, DwError] = {}
-        self.nodes, self.fresh = 3, True
         self.ended: list[VersionRefused] = []
         host: Any = SimpleNamespace(
             groups=self.versions.keys,
             serves=lambda group: group not in self.failed,
             status=lambda group: SimpleNamespace(failed=self.failed.get(group)),
         )
-        meta: Any = SimpleNamespace(
-            version=self.versions.get,
-            freshness=SimpleNamespace(is_fresh=lambda: self.fresh),
-            view=SimpleNamespace(topology=lambda: SimpleNamespace(nodes=range(self.nodes))),
-        )
+        meta: Any = SimpleNamespace(version=self.versions.get)
         self.worker = WindowWorker(host=host, meta=meta, files=OsFiles(), paths=paths, on_outside=self.ended.append)
 
     async def marked(self, control: int, shard: int) -> int:
@@ -79,14 +72,3 @@ async def test_node_ends_only_when_control_has_outrun_its_binary(paths: Paths) -
     bench.failed[CONTROL_GROUP] = refusal = VersionRefused("meta.version_newer", "too new")
     await bench.worker.work()
     assert bench.ended == [refusal]
-
-
-@pytest.mark.parametrize(("nodes", "fresh", "ends"), [(3, True, True), (3, False, False), (1, True, False)])
-async def test_node_ends_when_it_has_joined_a_cluster_that_is_two_series_behind(
-    paths: Paths, monkeypatch: pytest.MonkeyPatch, nodes: int, fresh: bool, ends: bool
-) -> None:
-    bench = Bench(paths)
-    bench.nodes, bench.fresh = nodes, fresh
-    monkeypatch.setattr("dwd.base.releases.PREVIOUS_SERIES", THIS_SERIES)
-    await bench.worker.work()
-    assert [refusal.code for refusal in bench.ended] == ["release.skipped"] * ends

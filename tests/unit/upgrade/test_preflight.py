@@ -51,6 +51,7 @@ def outcome(finding: Finding) -> str:
         ("1.1.0", FIRST, "1.1.1", "passed", "finalised at 1.0"),
         ("1.1.0", SECOND, "1.1.1", "passed", "finalised at 1.1"),
         ("1.1.0", SECOND, "2.0.0", "passed", "1.1.0 to 2.0.0"),
+        ("2.0.0", FIRST, "2.0.1", "passed", "finalised at 1.0"),
         ("1.1.0", FIRST, "2.0.0", "blocks", "upgrade finalize"),
         ("1.1.0", SECOND, "1.3.0", "blocks", "skips a version"),
         ("1.1.0", SECOND, "1.0.0", "blocks", "upgrade rollback"),
@@ -59,7 +60,7 @@ def outcome(finding: Finding) -> str:
         ("1.0.0 1.1.0", FIRST, "1.1.1", "blocks", "the nodes run 1.0.0, 1.1.0"),
     ],
 )
-def test_only_the_next_release_or_a_patch_is_within_the_window(
+def test_rolling_upgrade_goes_only_to_the_next_release_or_a_patch(
     running: str, finalized: Series, target: str, wanted: str, says: str
 ) -> None:
     daemons = [Daemon(name="n", up=True, release=one) for one in running.split()]

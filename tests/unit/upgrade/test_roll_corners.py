@@ -64,6 +64,14 @@ async def test_version_is_not_lowered_under_nodes_that_were_since_switched_by_ha
 
 
 @virtually
+async def test_rollback_is_refused_when_the_upgrade_skipped_a_series() -> None:
+    site = Site()
+    await finalized(site)
+    await site.book.change(1, lambda old: replace(old, source=FIRST), fence=None)
+    assert "backup" in (await refused("release.skipped", site.start(ROLLBACK))).hint
+
+
+@virtually
 async def test_version_is_not_lowered_when_no_supervisor_could_take_a_node_back() -> None:
     site = Site()
     await finalized(site)

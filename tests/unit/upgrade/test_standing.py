@@ -73,6 +73,12 @@ def test_the_way_back_closes_only_once_an_irreversible_migration_is_active() -> 
     assert not way_back(at(Phase.ROLLED_BACK), 17, [])
 
 
+def test_the_way_back_is_closed_when_the_upgrade_skipped_a_series() -> None:
+    skipping = at(Phase.FINALIZED, order=Order(target="2.0.0"))
+    assert way_back(skipping, 18, []).startswith("closed: the upgrade skipped a series")
+    assert way_back(replace(skipping, source="1.1.3"), 18, []).startswith("open")
+
+
 def test_the_newest_job_of_an_upgrade_counts() -> None:
     others: Any = [SimpleNamespace(job=9, kind="scrub"), SimpleNamespace(job=8, kind="upgrade.rollback")]
     assert job_of([RUNNING, *others]) is others[1]

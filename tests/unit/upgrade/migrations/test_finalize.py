@@ -47,6 +47,10 @@ async def ended(world: World, kind: str = FINALIZE, *, force: bool = False, **ar
     return await world.cluster.over(await begun(world, kind, force=force, **arguments))
 
 
+def changed_earlier(world: World) -> NodeVersions:
+    return NodeVersions(checksums={NEWEST: "0", NEXT: world.known.checksum(NEXT)}, groups=())
+
+
 def started(*migrations: Any, **options: Any) -> World:
     world = World(binary(*migrations), **options)
     world.start()
@@ -140,9 +144,10 @@ async def test_batches_stay_small_when_a_node_is_overloaded(monkeypatch: pytest.
         (lambda world: world.answers.update({2: VersionRefused("rpc.unknown", "no")}), "migration.nodes_behind"),
         (lambda world: world.answers.update({2: DOWN}), "migration.node_silent"),
         (lambda world: world.answers.update({2: NodeVersions(checksums={NEXT: "0"}, groups=())}), CHECKSUM_CHANGED),
+        (lambda world: world.answers.update({2: changed_earlier(world)}), CHECKSUM_CHANGED),
         (lambda world: world.send(0, SetSetting(name="version_max", value=str(NEWEST))), "migration.held_back"),
     ],
-    ids=["old row", "old daemon", "down", "other checksum", "version_max"],
+    ids=["old row", "old daemon", "down", "other checksum", "other earlier checksum", "version_max"],
 )
 @virtually
 async def test_nothing_is_raised_unless_every_node_runs_these_migrations(hurt: Any, code: str) -> None:
