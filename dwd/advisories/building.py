@@ -38,7 +38,7 @@ class Built:
 
 def write_key(path: Path) -> str:
     """Writes a key that `build` can sign with, and returns its public key. Raises AlreadyExists, StorageFailed."""
-    return write_signing_key(path)
+    return write_signing_key(path, code="advisories.key_exists")
 
 
 async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_unix_ms: int) -> Built:

@@ -198,7 +198,7 @@ def recover(
     from dwd.runtime.os_files import OsFiles
 
     settings = load(config, os.environ)
-    become_owner(settings.node.identity_dir)
+    become_owner(settings.node.identity_dir, code="recover.not_owner")
     done = recover_identity(settings, clock=SystemClock(), files=OsFiles(), clock_is_right=clock_is_right)
     until = datetime.fromtimestamp(done.recovery.until_unix_ms / 1000, UTC)
     facts = {

@@ -20,11 +20,11 @@ def caller(env: Mapping[str, str]) -> str:
         return str(_STARTED_AS)
 
 
-def become_owner(directory: Path) -> None:
+def become_owner(directory: Path, *, code: str = "node.not_owner") -> None:
     """Goes on as the user whom the identity belongs to, when started as root. The daemon must be able to read what is
     written, and root must not follow the links that the daemon's user may have laid.
 
-    Raises PermissionDenied for anybody else, and where a link would let one user choose to be another.
+    Raises PermissionDenied with `code` for anybody else, and also where a link would let one user choose to be another.
     """
     try:
         owner, linked = _reached(directory)
@@ -41,7 +41,7 @@ def become_owner(directory: Path) -> None:
         return
     if os.geteuid() != 0:
         raise PermissionDenied(
-            "node.not_owner",
+            code,
             f"{directory} belongs to user {owner.st_uid}, this is user {os.geteuid()}",
             hint="run it as root, or as the daemon's user: sudo -u dwd dwd …",
         )

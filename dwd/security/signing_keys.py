@@ -15,10 +15,10 @@ from dwd.runtime.private_files import write_private
 KEY_BYTES_MAX = 4_096
 
 
-def write_signing_key(path: Path) -> str:
-    """Writes a new key, and returns its public key in hex. Raises AlreadyExists, StorageFailed."""
+def write_signing_key(path: Path, *, code: str = "security.key_exists") -> str:
+    """Writes a new key, and returns its public key in hex. Raises AlreadyExists with `code`, and StorageFailed."""
     if path.is_symlink() or portable.exists(path):
-        raise AlreadyExists("security.key_exists", f"{path} exists", hint="name another file")
+        raise AlreadyExists(code, f"{path} exists", hint="name another file")
     key, form = Ed25519PrivateKey.generate(), serialization.PrivateFormat.PKCS8
     write_private(path, key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption()))
     return key.public_key().public_bytes_raw().hex()

@@ -14,7 +14,7 @@ from dwd.advisories.building import build, write_key
 from dwd.advisories.core import database
 from dwd.advisories.core.values import Component, Knowledge
 from dwd.advisories.scanning import Offline, knowledge_of
-from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.errors import AlreadyExists, Corrupt, InvalidArgument
 from tests.twins.advisory_sources import HIGH, KEY, PUBLIC_KEY, advisories, osv
 from tests.twins.manual_clock import EPOCH_MS
 
@@ -66,6 +66,12 @@ async def test_database_that_cannot_be_used_is_a_doubt(tmp_path: Path, name: str
     found = await knowledge_of(Offline(path=tmp_path / name, public_key=key, days_max=14), [KIT], EPOCH_MS)
     assert not found.advisories
     assert "was not used" in found.doubts[0]
+
+
+def test_key_is_not_overwritten(tmp_path: Path) -> None:
+    write_key(tmp_path / "key")
+    with pytest.raises(AlreadyExists, match=r"advisories\.key_exists"):
+        write_key(tmp_path / "key")
 
 
 async def test_database_is_as_old_as_its_dump_and_reads_versions_of_yaml_as_text(tmp_path: Path) -> None:
