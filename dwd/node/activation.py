@@ -11,11 +11,13 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.installation import Fitness
-from dwd.base.releases import Release
+from dwd.base.releases import Release, Series
 from dwd.config.settings import Settings
+from dwd.node.data_marker import read_marker
 from dwd.node.examination import examiner_of
-from dwd.node.paths import paths_of
+from dwd.node.paths import Paths, paths_of
 from dwd.rpc.channels import Channels
+from dwd.runtime.os_files import OsFiles
 from dwd.security import identity as identities
 from dwd.slots.core.stint import ordered
 from dwd.slots.link import ActiveLink
@@ -46,7 +48,7 @@ async def activate(
 ) -> bool:
     """Makes a release the active one. Returns whether it serves; with no supervisor running only the link changes.
 
-    Raises NotFound, SafetyRefused (it finds faults and `force` is not set), Unavailable (the node gave it up).
+    Raises NotFound, Unavailable (the node gave it up), and without `force` SafetyRefused (faults, a skipped series).
     """
     paths = paths_of(settings)
     link = ActiveLink(paths.slot, shelf)
@@ -60,8 +62,10 @@ async def activate(
     identity = identities.load(paths.identity, clock=clock)
     channels = Channels(identity.credential, _NoDirectory())
     client = SupervisorClient(channels, identity.node_id, str(settings.listen.grpc))
-    if not force and (await client.look()).active != release:
-        await _require_fit(client.examine, release, report)
+    if not force and (active := (await client.look()).active) != release:
+        fitness = await _require_fit(client.examine, release, report)
+        if active.series != release.series:
+            _require_neighbours(fitness.series, paths)
     await client.switch(release)
     report(f"waiting until {release} serves")
     await _wait_ready(client, release, clock)
@@ -70,11 +74,24 @@ async def activate(
 
 async def _require_fit(
     examine: Callable[[Release], Awaitable[Fitness]], release: Release, report: Callable[[str], None]
-) -> None:
+) -> Fitness:
     report(f"asking {release} whether it can run here")
-    if faults := (await examine(release)).faults:
-        listed = "".join(f"\n  {fault}" for fault in faults)
+    if (fitness := await examine(release)).faults:
+        listed = "".join(f"\n  {fault}" for fault in fitness.faults)
         raise SafetyRefused("slot.unfit", f"{release} cannot run here:{listed}", hint="mend that, or give --force")
+    return fitness
+
+
+def _require_neighbours(series: Series, paths: Paths) -> None:
+    """A node that is switched while it runs goes on beside the others, which may run the finalised series."""
+    files = OsFiles()
+    finalized = read_marker(files, paths.owner).series if files.exists(paths.owner) else series.name
+    if finalized not in {series.name, series.follows}:
+        raise SafetyRefused(
+            "release.skipped",
+            f"the cluster is finalised at dwd {finalized}, so {series.follows} would be skipped while it runs",
+            hint=f"upgrade to {series.follows} first and finalise it, or stop every node before you activate this",
+        )
 
 
 async def _wait_ready(client: SupervisorClient, release: Release, clock: Clock) -> None:

@@ -117,7 +117,7 @@ def test_next_release_migrates_online_and_has_no_way_back_once_finalized(tmp_pat
     require_no_failure(traffic)
 
 
-def test_version_cannot_be_skipped(tmp_path: Path) -> None:
+def test_series_cannot_be_skipped_while_the_cluster_runs(tmp_path: Path) -> None:
     with serving(tmp_path, TAGGED, THIS, NEXT) as (lab, _):
         refused = lab.activate("n1", NEXT, check=False)
         assert refused.returncode

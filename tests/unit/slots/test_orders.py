@@ -25,6 +25,7 @@ from dwd.config.settings import Settings
 from dwd.meta.core.control.rows import ZERO_STAMP, Domain, Liveness, NodeAddresses, NodeRow
 from dwd.node import supervision
 from dwd.node.activation import activate
+from dwd.node.data_marker import write_marker
 from dwd.node.paths import paths_of, save_peers
 from dwd.rpc.channels import Channels
 from dwd.runtime.clock import SystemClock
@@ -196,6 +197,19 @@ async def test_activation_by_hand_examines_first_and_tells_when_the_node_went_ba
         node.machine.behave(NEW, "well")
         assert await node.activate(NEW, force=True)
         assert node.machine.steps()[-1] == "1.1.0 went"
+
+
+async def test_series_is_skipped_only_while_the_node_is_stopped(node: Node, tmp_path: Path) -> None:
+    node.machine.add(NEXT)
+    node.settings = node.settings.model_copy(
+        update={"node": node.settings.node.model_copy(update={"data_dir": tmp_path})}
+    )
+    write_marker(OsFiles(), paths_of(node.settings).owner, cluster=CLUSTER, node="1", version=SERIES[0].version)
+    async with node.running():
+        with pytest.raises(SafetyRefused, match=r"1\.1 would be skipped .*release\.skipped"):
+            await node.activate(NEXT)
+    assert not await node.activate(NEXT)
+    assert (node.machine.identity / "slot" / "active").readlink().name == str(NEXT)
 
 
 async def test_activation_examines_first_when_no_supervisor_runs(node: Node) -> None:
