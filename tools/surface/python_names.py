@@ -1,0 +1,74 @@
+"""The Python names that examples and pages use, with their parameters, and the protocols that they implement."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from tools.surface.places import PACKAGES, imported
+
+IMPLEMENTED = {
+    "StateMachine": "dwd.raft.ports",
+    "Transport": "dwd.raft.transport",
+    "Topology": "dwd.placement.topology",
+}
+"""The protocols that examples implement without importing them. These paths are public, so they outlast a move."""
+_IMPORT = re.compile(rf"^\s*from ((?:{'|'.join(PACKAGES)})[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
+_BLOCK = re.compile(r"^```python\n(.*?)^```", re.MULTILINE | re.DOTALL)
+
+
+def lines(tree: Path) -> Iterator[str]:
+    """Of a class, only the members count whose names the programs use."""
+    examples = [path.read_text() for path in (*tree.glob("examples/*.py"), *tree.glob("tests/compat/kept/*/*.py.txt"))]
+    pages = (path.read_text() for path in (tree / "README.md", *tree.glob("docs/**/*.md")))
+    blocks = (block for page in pages for block in _BLOCK.findall(page) if _IMPORT.search(block))
+    text = "\n".join([*examples, *blocks])
+    used = set(re.findall(r"\.([A-Za-z]\w*)", _IMPORT.sub("", text)))
+    for module, names in _IMPORT.findall(text):
+        for alias in ast.parse(f"from _ import {names}").body[0].names:
+            found = getattr(imported(module), alias.name, None) or imported(f"{module}.{alias.name}")
+            if found is not None:
+                yield from _name(f"python {module}.{alias.name}", found, used)
+    for name, module in IMPLEMENTED.items():
+        if f"Implements `{name}`" in text and (protocol := getattr(imported(module), name, None)):
+            yield from _protocol(f"python protocol {module}.{name}", protocol)
+
+
+def _name(subject: str, found: Any, used: set[str]) -> Iterator[str]:
+    yield subject
+    if inspect.isfunction(found):
+        yield f"{subject} is {'async' if inspect.iscoroutinefunction(found) else 'not async'}"
+        yield from _parameters(subject, found)
+    elif inspect.isclass(found) or inspect.ismodule(found):
+        if inspect.isclass(found) and getattr(found.__init__, "__module__", "").startswith(PACKAGES):
+            yield from _parameters(subject, found.__init__)
+        for member in used & {*dir(found), *getattr(found, "__annotations__", ())}:
+            inner = getattr(found, member, None)
+            if not inspect.ismodule(inner):
+                yield from _name(f"{subject}.{member}", getattr(inner, "__func__", inner), used)
+
+
+def _parameters(subject: str, function: Any) -> Iterator[str]:
+    parameters = [one for one in inspect.signature(function).parameters.values() if one.name not in {"self", "cls"}]
+    for position, one in enumerate(parameters, start=1):
+        if one.kind in {one.VAR_POSITIONAL, one.VAR_KEYWORD}:
+            yield f"{subject} takes {one.kind.description} arguments"
+            continue
+        yield f"{subject} takes {one.name}"
+        if one.kind is not one.KEYWORD_ONLY:
+            yield f"{subject} takes {one.name} as #{position}"
+        if one.default is one.empty:
+            yield f"{subject} requires {one.name}"
+
+
+def _protocol(subject: str, protocol: type) -> Iterator[str]:
+    """Whoever implements a protocol has to offer every member, with every parameter."""
+    yield subject
+    for name, member in inspect.getmembers(protocol):
+        if not name.startswith("_"):
+            parameters = ", ".join(inspect.signature(member).parameters) if callable(member) else "property"
+            yield f"{subject} requires {'async ' * inspect.iscoroutinefunction(member)}{name}({parameters})"
