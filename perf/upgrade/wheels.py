@@ -46,7 +46,7 @@ def wheel(release: str) -> Path:
     digest = hashlib.sha256()
     for path in [*(ROOT / name for name in names), *([patch_of(release)] if release != THIS else [])]:
         digest.update(f"{path.relative_to(ROOT)}\0{path.stat().st_size}\0".encode() + path.read_bytes())
-    return _cached(release, digest.hexdigest(), partial(_export_tree, names, release))
+    return _cached(release, digest.hexdigest(), partial(export_tree, release))
 
 
 def patch_of(release: str) -> Path:
@@ -86,8 +86,9 @@ def _files_of_tree() -> list[str]:
     return sorted({name for name in listed.split("\0") if (ROOT / name).is_file()})
 
 
-def _export_tree(names: list[str], release: str, target: Path) -> None:
-    for name in names:
+def export_tree(release: str, target: Path) -> None:
+    """Writes the source of this tree into a directory, patched unless `release` is this tree's own."""
+    for name in _files_of_tree():
         (target / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, target / name)
     if release == THIS:

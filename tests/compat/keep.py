@@ -1,0 +1,93 @@
+"""Keeps the surface, the examples and the data of a release in tests/compat/kept.
+
+    python -m tests.compat.keep COMMIT
+
+It writes only the files that are missing. It needs git, GNU tar and faketime.
+The data is made under a clock that is far behind. So whatever expires or is collected with time has done so before the
+data is first tested, and cannot surprise a test years later.
+"""
+
+from __future__ import annotations
+
+import compileall
+import lzma
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from importlib.metadata import distributions
+from pathlib import Path
+
+from tests.compat.releases import DATA, EXAMPLE_SUFFIX, KEPT, SURFACE, kept_examples
+
+ROOT = Path(__file__).resolve().parents[2]
+DAYS_BEHIND = 700
+SLEEP = "import select, time\ntime.sleep = lambda seconds: select.select((), (), (), seconds) and None\n"
+"""Under libfaketime 0.9.10, the `time.sleep` of Python 3.11 fails with EINVAL."""
+
+
+def keep(commit: str, source: Path) -> None:
+    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=True).stdout
+    subprocess.run(["tar", "-x"], cwd=source, input=archive, check=True)
+    _install_locked(source)
+    for package in ("dwd", "dwctl"):
+        compileall.compile_dir(source / package, quiet=1)
+    kept = KEPT / _python("-m", "dwd.node.cli", "--version", cwd=source).split()[-1]
+    kept.mkdir(exist_ok=True)
+    if not (kept / SURFACE).exists():
+        (kept / SURFACE).write_bytes(lzma.compress(_python("-m", "tools.surface", str(source), cwd=ROOT).encode()))
+    known = {path.read_bytes() for path in kept_examples()}
+    for example in source.glob("examples/[a-z]*.py"):
+        if example.read_bytes() not in known:
+            shutil.copyfile(example, kept / f"{example.stem}{EXAMPLE_SUFFIX}")
+    if not (kept / DATA).exists():
+        _keep_data(source, kept / DATA)
+
+
+def _install_locked(source: Path) -> None:
+    """Puts the libraries beside the source that it has locked, and that this environment lacks or has otherwise."""
+    here = {f"{re.sub('[_.]', '-', one.name.lower())}=={one.version}" for one in distributions()}
+    locked = re.findall(
+        r"^([\w-]+)(?:\[.*\])?(==[^\s;]+) \\$", (source / "requirements.lock").read_text(), re.MULTILINE
+    )
+    if missing := sorted({name + pin for name, pin in locked} - here):
+        _python(
+            "-m", "pip", "install", "--disable-pip-version-check", "--no-deps", "--target", ".", *missing, cwd=source
+        )
+
+
+def _keep_data(source: Path, archive: Path) -> None:
+    """The data names its directory, so that has a name which says nothing about this machine."""
+    with tempfile.TemporaryDirectory(prefix="dwd-", dir="/tmp") as data, tempfile.TemporaryDirectory() as site:
+        for folder in (source, Path(site)):
+            (folder / "sitecustomize.py").write_text(SLEEP)
+        env = {"PYTHONPATH": site, "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
+        behind = ("faketime", "-m", "-f", f"-{DAYS_BEHIND}d")
+        making = (sys.executable, "-m", "tests.compat.make_data", str(source), data)
+        subprocess.run([*behind, *making], cwd=ROOT, env=os.environ | env, check=True)
+        _pack(Path(data), archive)
+
+
+def _pack(data: Path, archive: Path) -> None:
+    """Space that was only allocated becomes a hole, so that unpacking does not write it."""
+    for path in data.rglob("*"):
+        if path.is_file():
+            content = path.read_bytes()
+            os.truncate(path, len(content.rstrip(b"\0")))
+            os.truncate(path, len(content))
+    options = ("--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner")
+    packed = subprocess.run(["tar", "-c", *options, "."], cwd=data, stdout=subprocess.PIPE, check=True).stdout
+    archive.write_bytes(lzma.compress(packed, preset=9 | lzma.PRESET_EXTREME))
+
+
+def _python(*arguments: str, cwd: Path) -> str:
+    return subprocess.run([sys.executable, *arguments], cwd=cwd, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    with tempfile.TemporaryDirectory(prefix="dwd-source-") as directory:
+        keep(sys.argv[1], Path(directory))

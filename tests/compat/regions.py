@@ -1,0 +1,85 @@
+"""The clusters of the kept data. Each has one node with three devices, and from 1.0.0 on is a region."""
+
+from __future__ import annotations
+
+import json
+import os
+import tarfile
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any
+
+from dwctl.dev.layout import free_ports
+from tests.compat.releases import DATA, KEPT
+from tests.integration.clients import client_at
+from tests.integration.forked import run_forked
+from tests.integration.harness import COMMAND_SECONDS, Ran, run
+from tests.integration.install import Node
+
+FACTS, REPOSITORY, REPOSITORY_KEY = "facts.json", "backups", "backups.key"
+DEVICES = 3
+
+
+class Region(Node):
+    """A cluster of one node in `root`, which listens on ports that are free now."""
+
+    def __init__(self, root: Path, *, source: Path | None = None) -> None:
+        self.regions = f"127.0.0.1:{free_ports(1)[0]}"
+        super().__init__(root, root.name, source=source)
+
+    def configure(self, extra: str = "") -> None:
+        """Leaves a settings file that is there as it is."""
+        if not self.config.exists():
+            devices = "".join(f'[[device]]\npath = "{self.data}/devices/d{number}"\n' for number in range(DEVICES))
+            super().configure(
+                f"[s3]\ncustomer_keys_over_http = true\n[blocks]\nlayout_settle_seconds = 0.5\n{devices}{extra}"
+            )
+
+    def edit(self, old: str, new: str) -> None:
+        self.config.write_text(self.config.read_text().replace(old, new))
+
+    def places(self) -> dict[str, str]:
+        """Returns what the settings file says about this machine."""
+        return {"root": str(self.root), "grpc": self.grpc, "s3": self.s3, "admin": self.admin, "regions": self.regions}
+
+    def dwctl(self, *arguments: str) -> Ran:
+        """Runs the dwctl that belongs to the daemon."""
+        if self.source is not None:
+            return run("dwctl.main", *arguments, "--json", env=self.env, source=self.source)
+        code, out, err = run_forked((*arguments, "--json"), os.environ | self.env, seconds=COMMAND_SECONDS)
+        return Ran(code=code, out=out, err=err)
+
+    def client(self, key: dict[str, str]) -> Any:
+        return client_at(key, f"http://{self.s3}", read_seconds=60)
+
+    def metrics(self) -> str:
+        with closing(HTTPConnection(self.admin, timeout=60)) as connection:
+            connection.request("GET", "/metrics")
+            return connection.getresponse().read().decode()
+
+    def errors(self) -> list[str]:
+        return [line for line in (self.root / "dwd.log").read_text().splitlines() if '"level":"error"' in line]
+
+
+def unpack(release: str, root: Path) -> dict[str, Any]:
+    """Writes the kept files of a release below `root`. Returns what that release said about their contents."""
+    with tarfile.open(KEPT / release / DATA) as archive:
+        archive.extractall(root, filter="tar")
+    facts: dict[str, Any] = json.loads((root / FACTS).read_text())
+    return facts
+
+
+def relocated(root: Path, facts: dict[str, Any], *, source: Path | None = None) -> list[Region]:
+    """Returns the unpacked regions. Their settings files are those of the release, with new paths and ports."""
+    regions = [Region(root / name, source=source) for name in facts["places"]]
+    for region in regions:
+        text = region.config.read_text()
+        for name, place in facts["places"][region.name].items():  # in two passes, as a new port may be an old one
+            text = text.replace(place, f"<{name}>")
+        for name, place in region.places().items():
+            text = text.replace(f"<{name}>", place)
+        if others := [f"{other.name}={other.regions}" for other in regions if other is not region]:
+            text += f"[cluster]\nregion_proxies = {json.dumps(others)}\n"
+        region.config.write_text(text)
+    return regions

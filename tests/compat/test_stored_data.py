@@ -1,0 +1,185 @@
+"""This tree opens, reads, writes and restores the data that each release left (docs/compatibility.md)."""
+
+from __future__ import annotations
+
+import compileall
+import hashlib
+import json
+import lzma
+import re
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwd.base.releases import THIS_SERIES
+from perf.upgrade import wheels
+from tests.compat import contents
+from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
+from tests.compat.releases import KEPT, RELEASES, SURFACE
+from tests.integration.harness import until
+
+pytestmark = pytest.mark.integration
+WITH_BACKUPS = RELEASES[1:]
+SHORT_CERTIFICATE = "certificate is not renewed"
+"""A daemon logs this when it starts with a recovered certificate, which lasts one day."""
+
+
+@pytest.fixture(scope="module")
+def next_series(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The source of a release that was never made, one series after this tree."""
+    source = tmp_path_factory.mktemp("next")
+    wheels.export_tree(wheels.NEXT, source)
+    compileall.compile_dir(source / "dwd", quiet=1)
+    return source
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_data_of_a_release_is_read_written_and_finalised(release: str, tmp_path: Path) -> None:
+    facts = unpack(release, tmp_path)
+    regions = relocated(tmp_path, facts)
+    with running(regions, expired=True):
+        require_usable(regions, facts, THIS_SERIES.version)
+        require_standard_metrics(regions[0], release)
+
+
+@pytest.mark.parametrize("release", WITH_BACKUPS)
+def test_backup_of_a_release_is_restored_into_a_new_cluster(release: str, tmp_path: Path) -> None:
+    require_restorable(release, tmp_path, None)
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize("release", RELEASES)
+def test_stopped_cluster_goes_to_the_next_series_from_every_release(
+    release: str, next_series: Path, tmp_path: Path
+) -> None:
+    facts = unpack(release, tmp_path)
+    regions = relocated(tmp_path, facts, source=next_series)
+    with running(regions, expired=True):
+        require_usable(regions, facts, THIS_SERIES.version + 1)
+        if not release.startswith(THIS_SERIES.name):
+            assert regions[0].dwctl("upgrade", "rollback", "--yes").json["error"]["code"] == "release.skipped"
+    with running(regions):  # this start migrates the indexes of the devices
+        require_objects(regions[0], facts, facts["objects"])
+    regions[0].source = None
+    before = hashes_of_files(regions[0].root)
+    refused = regions[0].dwd("run")
+    assert (refused.code != 0, "finalised at dwd 2.0" in refused.err) == (True, True), refused
+    assert hashes_of_files(regions[0].root) == before
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize("release", WITH_BACKUPS)
+def test_next_series_restores_the_backup_of_every_release(release: str, next_series: Path, tmp_path: Path) -> None:
+    require_restorable(release, tmp_path, next_series)
+
+
+@contextmanager
+def running(regions: list[Region], *, expired: bool = False) -> Iterator[None]:
+    """Runs the daemons, which must log no error. `expired` certificates are replaced as the manual says."""
+    with ExitStack() as stack:
+        for region in regions if expired else ():
+            recovered = region.dwd("recover-identity", "--clock-is-right")
+            assert recovered.code == 0 or "recover.still_valid" in recovered.err  # those of 0.1.0 last until 2028
+        daemons = [stack.enter_context(region.daemon()) for region in regions]
+        for region, daemon in zip(regions, daemons, strict=True):
+            region.wait_ready(daemon)
+            if expired:
+                region.dwd("operator-issue", "heir", "--role", "admin", "--out", str(region.operator)).good()
+        yield
+        assert [daemon.end() for daemon in daemons] == [0] * len(daemons)
+    assert [line for region in regions for line in region.errors() if SHORT_CERTIFICATE not in line] == []
+
+
+def require_usable(regions: list[Region], facts: dict[str, Any], version: int) -> None:
+    first = regions[0]
+    s3, ann = first.client(facts["key"]), first.client(facts["key_of_ann"])
+    require_objects(first, facts, facts["objects"])
+    assert ann.get_object(Bucket="coded", Key="small")["Body"].read() == contents.body("codedsmall", 12_000)
+    assert contents.is_refused(ann.get_object, Bucket="copies", Key="small")
+    for region in regions:
+        finalize(region, version)
+
+    until("the abandoned upload is collected", lambda: "Uploads" not in s3.list_multipart_uploads(Bucket="coded"))
+    written = {}
+    for bucket in facts["buckets"]:
+        written[f"{bucket}/new"] = contents.body(bucket, contents.LARGE_BYTES)
+        regions[-1].client(facts["key"]).put_object(Bucket=bucket, Key="new", Body=written[f"{bucket}/new"])
+    s3.delete_object(Bucket="encrypted", Key="large")  # its copy has the same blocks
+    del facts["objects"]["encrypted/large"]
+    for region in regions if len(regions) > 1 else ():
+        region.dwctl("geo", "sync", "--wait", "--timeout", "2m").good()
+
+    for region in regions:
+        added = require_objects(region, facts, facts["objects"])
+        hashes = {name.partition("?")[0]: one["sha256"] for name, one in added.items()}
+        assert hashes == {name: hashlib.sha256(body).hexdigest() for name, body in written.items()}
+        assert region.dwctl("cluster", "verify", "--pages").good().json["fragments_found"] > 0
+    if "audit" in facts:
+        require_locks(s3)
+        require_audit_log(first, facts)
+
+
+def require_restorable(release: str, root: Path, source: Path | None) -> None:
+    facts, region = unpack(release, root), Region(root / "restored", source=source)
+    repository = (str(root / REPOSITORY), "--identity", str(root / REPOSITORY_KEY))
+    region.dwctl("backup", "open", *repository, "--verify").good()
+    region.dwd("init", "--from-backup", *repository).good()
+    with running([region]):
+        (job,) = until("the restore has begun", lambda: restore_jobs(region))
+        assert region.dwctl("job", "watch", job).good().json["state"] == "done"
+        assert require_objects(region, facts, facts["saved"]) == {}
+        require_locks(region.client(facts["key"]))
+
+
+def restore_jobs(region: Region) -> list[str]:
+    return [one["job"] for one in region.dwctl("job", "list", "--all").good().json["jobs"] if "restore" in one["kind"]]
+
+
+def require_objects(region: Region, facts: dict[str, Any], expected: dict[str, Any]) -> dict[str, Any]:
+    """Each version has the content and the headers that its release served. Returns the versions that are new."""
+    s3 = region.client(facts["key"])
+    found = until("all objects are read", lambda: contents.describe(s3, facts["buckets"]))
+    assert {name: {key: found.get(name, {}).get(key) for key in one} for name, one in expected.items()} == expected
+    return {name: one for name, one in found.items() if name not in expected}
+
+
+def require_locks(s3: Any) -> None:
+    versions = s3.list_object_versions(Bucket=contents.VERSIONED)["Versions"]
+    locked = {one["Key"]: one["VersionId"] for one in versions if one["Key"] in contents.LOCKS}
+    assert locked.keys() == contents.LOCKS.keys()
+    for key, version in locked.items():
+        assert contents.is_refused(s3.delete_object, Bucket=contents.VERSIONED, Key=key, VersionId=version)
+
+
+def require_audit_log(region: Region, facts: dict[str, Any]) -> None:
+    """The records of the release are there, new ones follow them, and the key of that time vouches for all."""
+    old = facts["audit"]
+
+    def records() -> list[dict[str, Any]]:
+        found = region.dwctl("audit", "query", "--limit", "1000").good().json["records"]
+        assert any(one["target"] == "large" and one["action"] == "s3:DeleteObject" for one in found[len(old) :])
+        return list(found)
+
+    found = until("the deletion is recorded", records)
+    assert [{key: now[key] for key in then} for then, now in zip(old, found, strict=False)] == old
+    region.dwctl("audit", "verify", "--key", facts["audit_key"]).good()
+
+
+def require_standard_metrics(region: Region, release: str) -> None:
+    """These are not declared like the others, so only a daemon shows that they are served."""
+    surface = lzma.decompress((KEPT / release / SURFACE).read_bytes()).decode()
+    promised = set(re.findall(r"^metric ((?:process|python)_\w+) is a", surface, re.MULTILINE))
+    assert promised <= set(re.findall(r"^\w+", region.metrics(), re.MULTILINE))
+
+
+def finalize(region: Region, version: int) -> None:
+    if json.loads((region.data / "node.json").read_text()).get("version") != version:
+        until("it is finalised", lambda: region.dwctl("upgrade", "finalize", "--yes").good())
+    assert {group["version"] for group in region.dwctl("raft", "status").good().json["groups"]} == {version}
+
+
+def hashes_of_files(root: Path) -> dict[Path, str]:
+    return {path: hashlib.sha256(path.read_bytes()).hexdigest() for path in root.rglob("*") if path.is_file()}
