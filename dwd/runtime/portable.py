@@ -14,6 +14,7 @@ import stat
 import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from dwd.base.units import MIB
@@ -126,7 +127,7 @@ def sync_file_system(descriptor: int) -> None:
 
 def memory_file(name: str) -> int:
     """Returns the descriptor of an empty file that has no name and lies on no disk. Children do not inherit it."""
-    for create in (lambda: _memfd_create(name), lambda: libc.call("memfd_create", name.encode(), _MFD_CLOEXEC)):
+    for create in (partial(_memfd_create, name), partial(libc.call, "memfd_create", name.encode(), _MFD_CLOEXEC)):
         try:
             return create()
         except OSError as error:
