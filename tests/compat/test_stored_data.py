@@ -19,7 +19,9 @@ from perf.upgrade import wheels
 from tests.compat import contents
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
 from tests.compat.releases import KEPT, RELEASES, SURFACE
-from tests.integration.harness import until
+from tests.integration.clients import SIZES, client_at, content, verify
+from tests.integration.harness import Cluster, until
+from tests.integration.upgrading import require_tag
 
 pytestmark = pytest.mark.integration
 WITH_BACKUPS = RELEASES[1:]
@@ -32,7 +34,7 @@ def next_series(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The source of a release that was never made, one series after this tree."""
     source = tmp_path_factory.mktemp("next")
     wheels.export_tree(wheels.NEXT, source)
-    compileall.compile_dir(source / "dwd", quiet=1)
+    compileall.compile_dir(source, quiet=1)
     return source
 
 
@@ -74,6 +76,33 @@ def test_stopped_cluster_goes_to_the_next_series_from_every_release(
 @pytest.mark.parametrize("release", WITH_BACKUPS)
 def test_next_series_restores_the_backup_of_every_release(release: str, next_series: Path, tmp_path: Path) -> None:
     require_restorable(release, tmp_path, next_series)
+
+
+@pytest.mark.campaign
+def test_three_stopped_nodes_skip_a_series(next_series: Path, tmp_path: Path) -> None:
+    """The kept clusters have one node, so this one is made now, by the tagged release."""
+    cluster = Cluster(tmp_path / "cluster", 3, profile="rs-2-1")
+    cluster.source = tmp_path / "tagged"
+    cluster.source.mkdir()
+    wheels.export_commit(require_tag(), cluster.source)
+    compileall.compile_dir(cluster.source, quiet=1)
+    try:
+        s3 = client_at(cluster.up().document["s3"], cluster.document["s3"]["endpoint"], read_seconds=60)
+        s3.create_bucket(Bucket="skipping")
+        written = {str(size): size for size in SIZES}
+        for key, size in written.items():
+            s3.put_object(Bucket="skipping", Key=key, Body=content(key, size))
+        cluster.down()
+        cluster.source = next_series
+        cluster.start_all(cluster.names)
+        cluster.wait_healthy()
+        until("it is finalised", lambda: cluster.dwctl("upgrade", "finalize", "--yes").good())
+        groups = cluster.dwctl("raft", "status").good().json["groups"]
+        assert {group["version"] for group in groups} == {THIS_SERIES.version + 1}
+        verify(cluster, "skipping", written)
+        cluster.wait_whole(pages=True)
+    finally:
+        cluster.down()
 
 
 @contextmanager
