@@ -27,8 +27,12 @@ class FormerName:
     """The new name is there as well."""
 
     @property
+    def works(self) -> bool:
+        return not self.doubled
+
+    @property
     def fault(self) -> Fault:
-        """What people are told. It is only a warning unless the name is `doubled`."""
+        """What people are told. It is only a warning while the name `works`."""
         message = f"has been called {self.now} since dwd {series_at(self.version).name}"
         hint = "rename the variable" if self.found.isupper() else "run `dwd migrate`"
         if self.doubled:

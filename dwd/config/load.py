@@ -57,7 +57,7 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
     tree, faults = ({}, []) if path is None else _parse(path)
     variables = dict(env)
     former = [*modernize_file(tree), *modernize_variables(variables, ENV_PREFIX)]
-    faults += [one.fault for one in former if one.doubled]
+    faults += [one.fault for one in former if not one.works]
     origins: dict[str, str] = {}
     faults += _override(tree, variables, origins)
     faults += _unknown(tree, Settings, ())
