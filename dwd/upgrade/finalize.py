@@ -23,10 +23,11 @@ from dwd.base.units import format_duration
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.core.migrations import commands
+from dwd.meta.core.versions import AUTOMATIC
 from dwd.upgrade.core.arguments import bad_arguments
 from dwd.upgrade.core.values import FINALIZE, ROLL, Order, Phase, Upgrade
 from dwd.upgrade.endings import REASON_CHARACTERS_MAX, require_held_by
-from dwd.upgrade.migrations.engine import MigrationEngine, estimate
+from dwd.upgrade.migrations.engine import LOOK_SECONDS, MigrationEngine, estimate
 from dwd.upgrade.migrations.standing import Standing, State
 from dwd.upgrade.migrations.walker import ROWS_PER_SECOND
 from dwd.upgrade.parts import UpgradeParts
@@ -94,7 +95,7 @@ class FinalizeKind:
                 hint = "the rehearsal has changed nothing; `dwctl upgrade migrations --dry-run` lists all faults"
                 raise SafetyRefused("migration.rehearsal_failed", faults[0], hint=hint)
             return
-        active, own = await self._require_ready(), await self._parts.live_job(job.id)
+        active, own = await self._await_automatic_versions(job), await self._parts.live_job(job.id)
         by = own.asked_by if own else ""
         await self._claim(job, details.number)
         if not details.number and active < details.version:
@@ -132,6 +133,13 @@ class FinalizeKind:
         active = (await self._engine.ledger(CONTROL_GROUP)).version
         if active < self._engine.newest:
             await self._engine.require_ready()
+        return active
+
+    async def _await_automatic_versions(self, job: RunningJob) -> int:
+        """Returns control's version. On the data of 0.1 it is still rising by itself, and cannot record an upgrade."""
+        while (active := await self._require_ready()) < AUTOMATIC:
+            await job.report(blocker=f"the active version is {active}, and first rises to {AUTOMATIC} by itself")
+            await job.wait(LOOK_SECONDS)
         return active
 
     async def _unfinished(self) -> list[Standing]:

@@ -18,7 +18,7 @@ from dwd.meta.core.control.job_rows import JobPlan, JobRow, JobState, JobWish
 from dwd.meta.core.control.resharding_commands import BeginResharding, EndResharding
 from dwd.meta.core.migrations.commands import FAILED, IRREVERSIBLE, MigrateRows, SetVersion
 from dwd.meta.core.shard.commands import DeleteObject
-from dwd.meta.core.versions import NEWEST
+from dwd.meta.core.versions import AUTOMATIC, NEWEST
 from dwd.upgrade.core.values import FINALIZE, ROLL, Phase
 from dwd.upgrade.migrations.ports import HeldGroup, NodeVersions
 from dwd.upgrade.migrations.standing import State
@@ -86,6 +86,16 @@ async def test_upgrade_is_recorded_and_finalised_when_it_was_made_by_hand(last: 
     made = world.upgrade()
     assert (made.number, made.phase, made.by) == (number, Phase.FINALIZED, "test")
     assert (made.source, made.order.target) == (f"{series_at(NEWEST).name}.0", str(THIS))
+
+
+@virtually
+async def test_job_waits_when_the_groups_still_rise_by_themselves() -> None:
+    world = started(phase=None, objects=0, version=AUTOMATIC - 2)
+    job = await begun(world)
+    await asyncio.sleep(5)
+    assert world.versions() == {AUTOMATIC - 2}
+    world.send(CONTROL_GROUP, SetVersion(version=AUTOMATIC - 1), SetVersion(version=AUTOMATIC))
+    assert ((await world.cluster.over(job)).state, world.versions()) == (JobState.DONE, {NEXT})
 
 
 @virtually

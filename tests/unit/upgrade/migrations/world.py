@@ -42,6 +42,8 @@ class World:
 
     known: Versions
     objects: int = 5
+    version: int = NEWEST
+    """The active version that the groups begin with."""
     phase: Phase | None = Phase.UPGRADED
     offline: Sequence[Description] = ()
     answers: dict[int, DwError | NodeVersions] = field(default_factory=dict)
@@ -62,7 +64,7 @@ class World:
         self.cluster, self.cut = cluster, {}
         for group, machine in cluster.machines.items():
             machine.knows(self.known)
-            self.send(group, *(SetVersion(version=version + 1) for version in range(OLDEST, NEWEST)))
+            self.send(group, *(SetVersion(version=version + 1) for version in range(OLDEST, self.version)))
             if group != CONTROL_GROUP:
                 self.send(group, *(put(f"k{number}") for number in range(self.objects)))
         founding = InitialiseCluster(
