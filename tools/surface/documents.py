@@ -39,6 +39,8 @@ def _described(schema: Mapping[str, Any], definitions: Mapping[str, Any], at: st
         yield from _described(definitions[name], definitions, at, (*seen, name))
     for inner in (*schema.get("allOf", ()), *schema.get("anyOf", ()), *schema.get("oneOf", ())):
         yield from _described(inner, definitions, at, seen)
+    if at and (kinds := schema.get("type")):
+        yield from (f"{at} as {kind}" for kind in ([kinds] if isinstance(kinds, str) else kinds) if kind != "null")
     if items := schema.get("items"):
         yield from _described(items, definitions, f"{at}[]", seen)
     for name, inner in schema.get("properties", {}).items():

@@ -67,6 +67,8 @@ def _types(messages: Any, enums: Any) -> Iterator[str]:
             named = field.message_type or field.enum_type
             kind = named.name if named else FieldDescriptorProto.Type.Name(field.type).removeprefix("TYPE_").lower()
             yield f"grpc {field.full_name} = {field.number} {'repeated ' * field.is_repeated}{kind}"
+            if not (field.has_presence or field.is_repeated):
+                yield f"grpc {field.full_name} is never null"
         yield from _types(message.nested_types, message.enum_types)
 
 
