@@ -10,7 +10,10 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
+from typer.testing import CliRunner
+
 from dwctl.dev.layout import free_ports
+from dwd.node.cli import app
 from tests.compat.releases import DATA, KEPT
 from tests.integration.clients import client_at
 from tests.integration.forked import run_forked
@@ -43,6 +46,13 @@ class Region(Node):
         """Returns what the settings file says about this machine."""
         return {"root": str(self.root), "grpc": self.grpc, "s3": self.s3, "admin": self.admin, "regions": self.regions}
 
+    def dwd(self, *arguments: str, stdin: str = "") -> Ran:
+        """Runs the short commands of this tree in this process, which saves a second of imports for each."""
+        if self.source is not None or arguments[0] == "run":
+            return super().dwd(*arguments, stdin=stdin)
+        done = CliRunner().invoke(app, [*arguments, "--config", str(self.config)], input=stdin)
+        return Ran(code=done.exit_code, out=done.stdout, err=f"{done.stderr}{done.exception or ''}")
+
     def dwctl(self, *arguments: str) -> Ran:
         """Runs the dwctl that belongs to the daemon."""
         if self.source is not None:
@@ -59,7 +69,9 @@ class Region(Node):
             return connection.getresponse().read().decode()
 
     def errors(self) -> list[str]:
-        return [line for line in (self.root / "dwd.log").read_text().splitlines() if '"level":"error"' in line]
+        """Returns the errors and the failed jobs in the log."""
+        lines = (self.root / "dwd.log").read_text().splitlines()
+        return [line for line in lines if '"level":"error"' in line or '"state":"failed"' in line]
 
 
 def unpack(release: str, root: Path) -> dict[str, Any]:

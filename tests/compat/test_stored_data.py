@@ -205,9 +205,14 @@ def require_standard_metrics(region: Region, release: str) -> None:
 
 
 def finalize(region: Region, version: int) -> None:
+    """On the data of 0.1.0, the group of the audit log may be founded meanwhile. It then follows by itself."""
+
+    def versions() -> set[int]:
+        return {group["version"] for group in region.dwctl("raft", "status").good().json["groups"]}
+
     if json.loads((region.data / "node.json").read_text()).get("version") != version:
         until("it is finalised", lambda: region.dwctl("upgrade", "finalize", "--yes").good())
-    assert {group["version"] for group in region.dwctl("raft", "status").good().json["groups"]} == {version}
+    until("every group has the new version", lambda: versions() == {version})
 
 
 def hashes_of_files(root: Path) -> dict[Path, str]:
