@@ -51,7 +51,8 @@ def read_nowait(descriptor: int, into: bytearray, offset: int) -> int:
     `libc.UNSUPPORTED` where such reads do not exist. Source: preadv2(2).
     """
     if _PYTHON_HAS_NOWAIT:
-        return _preadv(descriptor, (into,), offset, _RWF_NOWAIT)
+        with suppress(NotImplementedError):  # this Python was built with the flag, but without preadv2
+            return _preadv(descriptor, (into,), offset, _RWF_NOWAIT)
     vector = _IoVector(ctypes.addressof(ctypes.c_char.from_buffer(into)) if into else 0, len(into))
     return libc.call("preadv2", descriptor, vector, 1, offset, _RWF_NOWAIT)
 

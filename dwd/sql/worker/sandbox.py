@@ -112,8 +112,8 @@ def _lower(kind: int, most: int) -> None:
 
 def _yield_to_others() -> None:
     """Unless it is set apart, the priority at the disks follows this one."""
+    os.nice(NICE)  # first, because the next call may be missing or refused
     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
-    os.nice(NICE)
 
 
 def _become_own_user() -> None:

@@ -71,15 +71,20 @@ def test_file_is_written_reserved_and_read_when_calls_are_missing(tmp_path: Path
     file.close()
 
 
+def without_preadv2(*_arguments: object) -> int:
+    raise NotImplementedError("preadv2: flags unavailable on this platform")
+
+
+@pytest.mark.parametrize(("name", "value"), [("_PYTHON_HAS_NOWAIT", False), ("_preadv", without_preadv2)])
 def test_cached_read_goes_through_the_c_library_when_python_lacks_the_flag(
-    descriptor: int, monkeypatch: pytest.MonkeyPatch
+    descriptor: int, monkeypatch: pytest.MonkeyPatch, name: str, value: object
 ) -> None:
     into = bytearray(70_000)
     try:
         portable.read_nowait(descriptor, bytearray(1), 0)
     except OSError as error:
         pytest.skip(f"this system has no such reads: {error}")
-    monkeypatch.setattr(portable, "_PYTHON_HAS_NOWAIT", False)
+    monkeypatch.setattr(portable, name, value)
     assert portable.read_nowait(descriptor, into, 3) == len(into)
     assert into == CONTENT[3:70_003]
     assert portable.read_nowait(descriptor, into, len(CONTENT) - 5) == 5
