@@ -17,7 +17,8 @@ from dwd.base.policy import Goal, Policy
 from dwd.failover.local.core.preflight import preflight
 from dwd.fleet.core.facts import GroupFacts, Space
 from dwd.meta.core.control.queries import Topology
-from dwd.meta.core.control.rows import DeviceRow, DeviceState, Domain, Liveness, NodeAddresses, NodeRow, ShardMap
+from dwd.meta.core.control.rows import DeviceRow, DeviceState, Domain, Liveness, NodeAddresses, NodeRow
+from dwd.meta.core.control.shard_map import ShardMap
 from dwd.placement.core.placement import plan_layout
 from dwd.placement.core.profiles import parse_scheme
 from dwd.placement.topology import DeviceHealth, DeviceView, layout_devices
