@@ -143,14 +143,15 @@ async def test_completion_takes_the_part_that_came_last_and_answers_the_same_aga
     assert (await running.call("HEAD", "/bkt/k")).status == 404
 
 
-async def test_customers_key_is_a_bad_request_when_it_is_missing_wrong_or_malformed(running: Gateway) -> None:
+async def test_customers_key_is_refused_when_it_is_missing_wrong_or_malformed(running: Gateway) -> None:
     def sse(key: bytes, digested: bytes = b"") -> dict[str, str]:
         said = {"algorithm": "AES256", "key": b64(key), "key-md5": b64(hashlib.md5(digested or key).digest())}
         return {f"x-amz-server-side-encryption-customer-{name}": value for name, value in said.items()}
 
     assert (await running.call("PUT", "/bkt/k", b"x", sse(bytes(32)))).status == 200
     assert told(await running.call("GET", "/bkt/k")) == (400, "InvalidRequest")
-    for headers in (sse(b"w" * 32), sse(b"short"), sse(bytes(32), b"another")):
+    assert told(await running.call("GET", "/bkt/k", headers=sse(b"w" * 32))) == (403, "AccessDenied")
+    for headers in (sse(b"short"), sse(bytes(32), b"another")):
         assert told(await running.call("GET", "/bkt/k", headers=headers)) == (400, "InvalidArgument")
 
 
