@@ -11,7 +11,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.installation import Fitness
-from dwd.base.releases import Release, Series
+from dwd.base.releases import Release, Series, skips_a_series
 from dwd.config.settings import Settings
 from dwd.node.data_marker import read_marker
 from dwd.node.examination import examiner_of
@@ -63,6 +63,9 @@ async def activate(
     channels = Channels(identity.credential, _NoDirectory())
     client = SupervisorClient(channels, identity.node_id, str(settings.listen.grpc))
     if not force and (active := (await client.look()).active) != release:
+        if skips_a_series(release, active):
+            message = f"{release} cannot run beside {active}, which the other nodes may run"
+            raise SafetyRefused("release.skipped", message, hint="stop every node before you activate this")
         fitness = await _require_fit(client.examine, release, report)
         if active.series != release.series:
             _require_neighbours(fitness.series, paths)

@@ -94,10 +94,10 @@ class Node:
         )
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    async def running(self, serving: Release = OLD) -> AsyncIterator[None]:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.supervise(OLD))
-            await self.hears("READY=1", "WATCHDOG=1", "STATUS=1.0.0: serves")
+            await self.hears("READY=1", "WATCHDOG=1", f"STATUS={serving}: serves")
             yield
             os.kill(os.getpid(), signal.SIGTERM)
             await self.hears("STOPPING=1")
@@ -210,6 +210,9 @@ async def test_series_is_skipped_only_while_the_node_is_stopped(node: Node, tmp_
             await node.activate(NEXT)
     assert not await node.activate(NEXT)
     assert (node.machine.identity / "slot" / "active").readlink().name == str(NEXT)
+    async with node.running(NEXT):
+        with pytest.raises(SafetyRefused, match=r"1\.0\.0 cannot run beside 2\.0\.0.*release\.skipped"):
+            await node.activate(OLD)
 
 
 async def test_activation_examines_first_when_no_supervisor_runs(node: Node) -> None:
