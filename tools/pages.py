@@ -69,7 +69,7 @@ def breaches_in(root: Path, page: Path, line: str, metrics: set[str]) -> Iterato
             yield f"no such file anywhere: {match[1]}"
     for match in _DOTTED.finditer(line):
         name = match[0]
-        if name.split(".")[1] not in _FILES and name not in metrics and not exists(root, name):
+        if name.split(".")[1] not in _FILES and name not in metrics | error_codes(root) and not exists(root, name):
             yield f"no such module or name in one: {name}"
     yield from (f"no such test: {name}" for name in _TEST.findall(line) if name not in tests_in(root))
     yield from dead_links(page, line)
@@ -100,6 +100,13 @@ def exists(root: Path, name: str) -> bool:
         if path.is_dir() and count == len(parts):
             return True
     return False
+
+
+@cache
+def error_codes(root: Path) -> frozenset[str]:
+    """The codes of dwctl's own errors, which look like the names of modules."""
+    texts = (path.read_text() for path in root.glob("dwctl/**/*.py"))
+    return frozenset(code for text in texts for code in re.findall(r'\(\s*"(dwctl\.\w+)",', text))
 
 
 @cache
