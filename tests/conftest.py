@@ -19,6 +19,7 @@ from xdist.scheduler import LoadScopeScheduling
 from dwctl.dev.layout import ENV_PORTS, PORTS
 from tests.integration.harness import ANY_MACHINE_SQL, Cluster, running
 
+pytest_plugins = ["tests.offline"]
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
 settings.register_profile("fresh", deadline=None, derandomize=False, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("dwd", settings.get_profile("fresh"), derandomize=True, database=None)

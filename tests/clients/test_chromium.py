@@ -16,6 +16,7 @@ from botocore.config import Config
 
 from tests.clients.cluster import COMMAND_SECONDS, S3, program
 
+OFFLINE = ("--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync")
 MOOD = {"x-amz-meta-mood": "good"}
 """A header that no plain form sends: before it sends one, a browser asks whether it may."""
 PAGE = """<!doctype html><script type="module">
@@ -94,7 +95,7 @@ def test_page_of_another_origin_may_do_what_the_rules_say(s3: S3, bucket: str, t
             "headers": MOOD,
         }
         page.page = PAGE.replace("WISH", json.dumps(wish))
-        options = ("--headless=new", "--no-sandbox", "--disable-gpu", f"--user-data-dir={tmp_path}")
+        options = ("--headless=new", "--no-sandbox", "--disable-gpu", f"--user-data-dir={tmp_path}", *OFFLINE)
         with subprocess.Popen([chromium, *options, page.origin], stderr=subprocess.DEVNULL) as browser:
             try:
                 told = page.told.get(timeout=COMMAND_SECONDS)

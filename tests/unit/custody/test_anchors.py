@@ -134,7 +134,7 @@ async def test_time_stamp_is_checked_kept_and_valid_for_openssl(kept: Kept, tmp_
     assert [one.name for one in await kept.anchors.rows()] == ["tsa"]
 
 
-async def test_bad_anchor_is_refused_and_changes_nothing(kept: Kept, tmp_path: Path) -> None:
+async def test_bad_anchor_is_refused_and_changes_nothing(kept: Kept, tmp_path: Path, dead_connector: list[str]) -> None:
     row = replace(stamping(Authority(tmp_path / "tsa")), place="http://127.0.0.1:1/")
     cases: list[tuple[str, dict[str, Any], type[DwError]]] = [
         ("../x", {}, InvalidArgument),
@@ -151,6 +151,7 @@ async def test_bad_anchor_is_refused_and_changes_nothing(kept: Kept, tmp_path: P
         await kept.anchors.remove("a")
     assert not await kept.anchors.rows()
     assert not kept.node.meta.view.buckets()
+    assert not dead_connector
 
 
 async def test_silent_anchor_holds_up_no_other_and_one_that_lost_a_root_says_so(kept: Kept) -> None:

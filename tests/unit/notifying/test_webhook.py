@@ -44,6 +44,9 @@ async def test_nobody_there_is_a_failure() -> None:
         await HttpPoster().post(Webhook(name="h", url="http://127.0.0.1:1/"), b"{}")
 
 
-async def test_metadata_service_of_a_cloud_is_not_called() -> None:
+async def test_metadata_service_of_a_cloud_is_not_called(dead_connector: list[str]) -> None:
     with pytest.raises(Unavailable, match="is not allowed"):
         await HttpPoster().post(Webhook(name="h", url="http://169.254.169.254/latest"), b"{}")
+    with pytest.raises(Unavailable, match="the connection broke"):
+        await HttpPoster().post(Webhook(name="h", url="http://127.0.0.1:1/"), b"{}")
+    assert dead_connector == ["127.0.0.1"]
