@@ -1,7 +1,7 @@
-# The one way to do things here. Works on a fresh clone with Python 3.11 or newer, a C compiler and make.
+# The one way to do things here. Works on a fresh clone with Python 3.11 or newer and make.
 #
 #   users        setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test
-#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
+#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -10,7 +10,7 @@ SHELL := /bin/bash
 
 VENV := .venv
 PY := $(VENV)/bin/python
-PYTHON ?= $(shell for name in python3.13 python3.12 python3.11 python3; do \
+PYTHON ?= $(shell for name in python3.14 python3.13 python3.12 python3.11 python3; do \
 	"$$name" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo "$$name"; break; }; done)
 READY := $(VENV)/.ready
 S3_VENV := .venv-s3
@@ -20,16 +20,15 @@ SECURITY_READY := $(SECURITY_VENV)/.ready
 SOURCES := dwd dwctl tools tests $(wildcard perf) examples
 PYTEST := $(PY) -m pytest
 # A test of a campaign takes minutes, so it is taken to hang only after half an hour.
-CAMPAIGN := $(PYTEST) -o faulthandler_timeout=1800
+CAMPAIGN := $(PYTEST) --thorough -o faulthandler_timeout=1800
 # One more than two cores: tests of elections and time-outs wait much, and a core would idle meanwhile.
 TEST_WORKERS ?= 3
 # Many containers set this. Each worker of each run would then compile the tests anew, and each daemon what was edited.
 unexport PYTHONDONTWRITEBYTECODE
-# Only these files are collected: collecting all takes each worker many seconds. tests/conftest.py groups and orders them.
-DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
-WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
+# tests/scheduling.py orders the tests, and deals them to the workers.
+IN_WORKERS = $(PYTEST) -n $(TEST_WORKERS) --dist loadgroup --no-loadscope-reorder
 
-.PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -78,10 +77,8 @@ tour-trust: $(READY) ## a bucket under HIPAA, from the first refusal to the audi
 tour-sql: $(READY) ## queries from dwctl, psql and a dashboard, and an injection; writes docs/tour-sql.md (needs psql)
 	$(PY) -m perf.tour.sql
 
-# Tests that start real processes come second: one worker has the shared cluster, the other those of single files.
 test: $(READY) ## every test but the campaign
-	$(PYTEST) -n $(TEST_WORKERS) --dist worksteal -m "not integration and not campaign"
-	$(WITH_DAEMONS)
+	$(IN_WORKERS) -m "not campaign"
 
 proto: $(READY) ## generate dwd/pb from proto/
 	$(PY) tools/protos.py
@@ -133,10 +130,10 @@ audit: $(SECURITY_READY) ## known vulnerabilities in .venv and in the locks; rep
 		|| { code=$$?; [[ $$code != 5 ]] || echo "with a database: make audit DB=FILE KEY=HEX (docs/how-to/scan-without-the-internet.md)"; exit $$code; }
 
 unit: $(READY) ## unit tests only
-	$(PYTEST) -n $(TEST_WORKERS) --dist worksteal tests/unit
+	$(IN_WORKERS) -m "not campaign" tests/unit
 
 integration: $(READY) ## tests that start real daemons
-	$(WITH_DAEMONS)
+	$(IN_WORKERS) -m "integration and not campaign"
 
 # S3 clients, in an environment of their own: some are large, and they pin each other's versions.
 $(S3_READY): requirements-s3.lock tests/clients/javascript/package-lock.json | $(READY)
@@ -150,7 +147,7 @@ $(S3_READY): requirements-s3.lock tests/clients/javascript/package-lock.json | $
 
 CLIENT ?=
 s3: $(S3_READY) ## real S3 clients with their defaults against a cluster (or CLIENT="restic rclone"), after our own S3 tests
-	$(if $(CLIENT),,$(PYTEST) -n 2 --dist loadfile tests/s3 tests/integration/test_import_from_others.py)
+	$(if $(CLIENT),,$(PYTEST) -n 2 --dist loadfile --no-loadscope-reorder tests/s3 tests/integration/test_import_from_others.py)
 	$(PY) -m tests.clients.run --python $(S3_VENV)/bin/python $(CLIENT)
 
 S3_TESTS ?=
@@ -158,8 +155,11 @@ s3-conformance: $(S3_READY) ## the public suite in S3_TESTS=DIR (a checkout of c
 	@test -n "$(S3_TESTS)" || { echo "say where the suite is: S3_TESTS=DIR make s3-conformance (a checkout of ceph/s3-tests)"; exit 2; }
 	$(PY) -m tests.s3.conformance.run --suite $(S3_TESTS) --python $(S3_VENV)/bin/python
 
-campaign: $(READY) $(SECURITY_READY) ## the long ones: damaged disks, logs and databases, rude clients, lying devices
-	$(CAMPAIGN) -m campaign
+campaign: $(READY) $(SECURITY_READY) ## the long tests, and every case of the sampled ones; hours (PART=2/12: one part; RECORD=1 keeps the times)
+	$(CAMPAIGN) -rsfE -m "campaign or sampled" $(if $(PART),--part $(PART)) $(if $(RECORD),--record-seconds)
+
+matrix: $(READY) ## the wheel on each Python with the newest and lowest dependencies, and on XFS, btrfs and tmpfs (ONLY="3.14 xfs")
+	$(PY) -m tools.matrix $(if $(ONLY),--only $(ONLY))
 
 upgrade-campaign: $(READY) ## upgrades between real wheels under clients: killed nodes and runners, faulty releases, two operators
 	$(CAMPAIGN) -m campaign tests/integration/test_upgrades.py tests/integration/test_upgrade_faults.py tests/integration/test_upgrade_hook.py tests/integration/test_upgrade_pages.py

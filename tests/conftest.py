@@ -6,53 +6,20 @@ from __future__ import annotations
 
 import gc
 import logging
-import os
 from collections.abc import Generator, Iterator
-from pathlib import Path
+from contextlib import ExitStack
 from typing import Any
 
 import pytest
 import structlog
-from hypothesis import HealthCheck, settings
-from xdist.scheduler import LoadScopeScheduling
 
-from dwctl.dev.layout import ENV_PORTS, PORTS
+from tests.integration.forked import forking
 from tests.integration.harness import ANY_MACHINE_SQL, Cluster, running
 
-pytest_plugins = ["tests.offline"]
+SIX = pytest.StashKey[ExitStack]()
+"""Closing it stops the shared cluster."""
+pytest_plugins = ["tests.offline", "tests.sampling", "tests.scheduling"]
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
-settings.register_profile("fresh", deadline=None, derandomize=False, suppress_health_check=[HealthCheck.too_slow])
-settings.register_profile("dwd", settings.get_profile("fresh"), derandomize=True, database=None)
-settings.load_profile("dwd")  # neither the machine's speed nor luck decides whether a change lands
-OWN_CLUSTERS = (
-    *("test_power_loss", "test_mixed_versions", "test_leaving_nodes", "test_quorum_loss", "test_history"),
-    *("test_by_hand", "test_regions", "test_disaster", "test_disk_full", "test_broken_logs", "test_startup"),
-    *("test_descriptors", "test_owasp", "test_rest"),
-)
-"""Files that do without the shared cluster. The long ones come first, so that no worker ends alone with one."""
-SCARRING = "test_disks"
-"""It leaves a lost device in the shared cluster and in its older layouts, so it comes last there."""
-
-
-def pytest_configure() -> None:
-    """Gives each worker its own ports: those of a node that is down look free to a cluster made beside it."""
-    if worker := os.environ.get("PYTEST_XDIST_WORKER"):
-        share = len(PORTS) // int(os.environ["PYTEST_XDIST_WORKER_COUNT"])
-        first = PORTS[share * int(worker.removeprefix("gw"))]
-        os.environ[ENV_PORTS] = f"{first}-{first + share - 1}"
-
-
-class ByCluster(LoadScopeScheduling):
-    """Gives one worker all tests of the shared cluster, always in the same order, and deals the others by file."""
-
-    def _split_scope(self, nodeid: str) -> str:
-        name = Path(nodeid.partition("::")[0]).stem
-        return name if name in OWN_CLUSTERS else "shared"
-
-
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> ByCluster | None:
-    """Stands in for `--dist loadgroup`, whose marks xdist 3.8 silently ignores under pytest 9.2."""
-    return ByCluster(config, log) if config.getoption("dist") == "loadgroup" else None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -69,9 +36,26 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.enable()
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    places = {name: place for place, name in enumerate((SCARRING, *OWN_CLUSTERS), start=1)}
-    items.sort(key=lambda item: places.get(item.path.stem, 0))
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Tests of daemons fork their commands, and outside of the campaign their daemons too."""
+    if not item.get_closest_marker("integration"):
+        return (yield)
+    with forking(daemons=not item.get_closest_marker("campaign")):
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None]:
+    """Stops the shared cluster after the last file that uses it: six idle daemons take a quarter of a core."""
+    try:
+        yield
+    finally:
+        if SIX in item.config.stash and nextitem and nextitem.path != item.path:
+            later = item.session.items[item.session.items.index(nextitem) :]
+            if not any("six" in one.fixturenames for one in later):
+                item.config.stash[SIX].close()
+                del item.config.stash[SIX]
 
 
 @pytest.fixture(autouse=True)
@@ -91,14 +75,16 @@ def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, A
 
 
 @pytest.fixture(scope="session")
-def six(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def six(tmp_path_factory: pytest.TempPathFactory, pytestconfig: pytest.Config) -> Iterator[Cluster]:
     """Six nodes with rs-4-2, for the whole run. Tests use `cluster` or `clients`, which see that it is left healthy."""
     made = Cluster(tmp_path_factory.mktemp("six"), 6, profile="rs-4-2")
     made.options = ("--sql",)
-    running.append(made)
-    try:
-        made.up().dwctl("settings", "set", *ANY_MACHINE_SQL, "--yes").good()
+    with ExitStack() as afterwards:
+        pytestconfig.stash[SIX] = afterwards
+        running.append(made)
+        afterwards.callback(running.remove, made)
+        afterwards.callback(made.down)
+        with forking(daemons=False):  # each daemon gets a hash seed of its own
+            made.up()
+        made.dwctl("settings", "set", *ANY_MACHINE_SQL, "--yes").good()
         yield made
-    finally:
-        made.down()
-        running.remove(made)

@@ -1,7 +1,7 @@
 # Fails a change that makes dwd slower. docs/design/benchmarks.md says how it judges.
 #
 # Timings need a machine that does nothing else, so this runs on a runner of your own with the label "perf". It needs
-# Linux, Python 3.11 or newer, a C compiler and make. Set the repository variable PERF_RUNNER to "true" once it is there.
+# Linux, Python 3.11 or newer and make. Set the repository variable PERF_RUNNER to "true" once it is there.
 # The kept run lies in the runner's home. The first run on main makes it, and a run by hand with "keep" replaces it.
 name: perf-gate
 

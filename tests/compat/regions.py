@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import tarfile
 from contextlib import closing
 from http.client import HTTPConnection
@@ -16,8 +15,7 @@ from dwctl.dev.layout import free_ports
 from dwd.node.cli import app
 from tests.compat.releases import DATA, KEPT
 from tests.integration.clients import client_at
-from tests.integration.forked import run_forked
-from tests.integration.harness import COMMAND_SECONDS, Ran, run
+from tests.integration.harness import Ran, run
 from tests.integration.install import Node
 
 FACTS, REPOSITORY, REPOSITORY_KEY = "facts.json", "backups", "backups.key"
@@ -55,10 +53,7 @@ class Region(Node):
 
     def dwctl(self, *arguments: str) -> Ran:
         """Runs the dwctl that belongs to the daemon."""
-        if self.source is not None:
-            return run("dwctl.main", *arguments, "--json", env=self.env, source=self.source)
-        code, out, err = run_forked((*arguments, "--json"), os.environ | self.env, seconds=COMMAND_SECONDS)
-        return Ran(code=code, out=out, err=err)
+        return run("dwctl.main", *arguments, "--json", env=self.env, source=self.source)
 
     def client(self, key: dict[str, str]) -> Any:
         return client_at(key, f"http://{self.s3}", read_seconds=60)

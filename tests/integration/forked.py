@@ -1,62 +1,173 @@
-"""Runs dwctl in a process of its own that is forked from one which has its imports behind it.
+"""Stands in for `subprocess`, and forks `dwd` and `dwctl` from a process that has already imported them.
 
-Most of a call of dwctl is the start of Python and the import of grpc, and the tests of daemons make many hundreds.
-The process that forks never opens a channel, so grpc has no threads there.
+Imports are most of the time that either needs to start, and the tests start them thousands of times. A forked program
+is a real process with its own pid, streams and environment. Every other command is left to `subprocess`.
+
+Hazard: forks of one server share its hash seed, so they cannot show that replicas depend on the order of a set.
+The daemons of the shared cluster and of the campaign therefore start as users start them.
 """
 
 from __future__ import annotations
 
-import multiprocessing
+import json
 import os
+import select
+import signal
+import socket
 import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
-from multiprocessing import forkserver
-from multiprocessing.connection import wait
-from multiprocessing.context import ForkServerContext
 from pathlib import Path
-from unittest.mock import patch
+from subprocess import DEVNULL, TimeoutExpired
+from typing import IO, Any
 
-from dwctl.main import main
+from dwctl.dev import processes
 
-_REAPING = threading.Lock()
-"""Starting a process reaps those that ended. Of two threads that reap the same one, one would read a wrong code."""
+PROGRAMS = {"dwctl.main": "dwctl", "dwd.node.cli": "dwd", "dwd.testing.daemon": "dwd"}
+"""The server of each module."""
+SHORT_COMMANDS = ("init", "join", "check-config")
+READ_AT_START = ("PYTHON", "LANG", "LC_", "TZ", "OPENSSL_", "LD_")
+"""A fork cannot obey variables that begin so: the interpreter and its libraries read them when they start."""
+ENV_FORKED = "TESTS_FORKED"
+"""Says in JSON what is forked and where the servers listen. `dwctl dev` inherits it."""
+START_SECONDS = 180.0
+COMMAND_LINE_BYTES = 2048
+
+_starting = threading.Lock()
+_servers: list[subprocess.Popen[bytes]] = []
 
 
-def run_forked(arguments: Sequence[str], env: Mapping[str, str], *, seconds: float) -> tuple[int, str, str]:
-    """Returns the exit code, standard output and standard error. Raises subprocess.TimeoutExpired."""
-    with tempfile.TemporaryDirectory(prefix="dwctl-") as folder:
-        out, err = Path(folder, "out"), Path(folder, "err")
-        with _REAPING:
-            process = _server().Process(target=_dwctl, args=(list(arguments), dict(env), out, err))
-            process.start()
-        ended = wait([process.sentinel], seconds)
-        with _REAPING:
-            if not ended:
-                process.kill()
-            process.join()
-            code = process.exitcode
-        if not ended or code is None:
-            raise subprocess.TimeoutExpired(["dwctl", *arguments], seconds)
-        return code, out.read_text(), err.read_text()
+@contextmanager
+def forking(*, daemons: bool) -> Iterator[None]:
+    """Forks dwctl and the short commands of dwd inside the block, and with `daemons` also `dwd run`."""
+    chosen = {"owner": os.getpid(), "sockets": _sockets().name, "daemons": daemons, "env": _read_at_start(os.environ)}
+    before = os.environ.get(ENV_FORKED, ""), processes.subprocess
+    os.environ[ENV_FORKED], processes.subprocess = json.dumps(chosen), sys.modules[__name__]
+    try:
+        yield
+    finally:
+        os.environ[ENV_FORKED], processes.subprocess = before
+
+
+class Forked:
+    """Offers the part of `subprocess.Popen` that the tests use."""
+
+    def __init__(self, server: str, request: dict[str, Any], streams: Sequence[int]) -> None:
+        self.args = request["command"]
+        self.returncode: int | None = None
+        self._connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._connection.settimeout(START_SECONDS)
+        self._connection.connect(server)
+        socket.send_fds(self._connection, [json.dumps(request).encode()], streams)
+        self.pid = int(self._connection.recv(32))
+
+    def __del__(self) -> None:
+        self._connection.close()
+
+    def wait(self, timeout: float | None = None) -> int:
+        if self.returncode is None:
+            if not select.select([self._connection], [], [], timeout)[0]:
+                raise TimeoutExpired(self.args, timeout)
+            self.returncode = int(self._connection.recv(32))
+        return self.returncode
+
+    def poll(self) -> int | None:
+        with suppress(TimeoutExpired):
+            self.wait(0)
+        return self.returncode
+
+    def send_signal(self, number: int) -> None:
+        if self.poll() is None:
+            with suppress(ProcessLookupError):
+                os.kill(self.pid, number)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
+
+
+def Popen(  # noqa: N802 - the name in subprocess
+    command: Sequence[str],
+    *,
+    stdin: IO[Any] | int,
+    stdout: IO[Any],
+    stderr: IO[Any],
+    env: Mapping[str, str] | None = None,
+    cwd: Path | None = None,
+    start_new_session: bool = False,
+) -> Forked | subprocess.Popen[bytes]:
+    env = dict(os.environ if env is None else env)
+    if (server := _server_for(command, env)) is None:
+        return subprocess.Popen(
+            command, stdin=stdin, stdout=stdout, stderr=stderr, env=env, cwd=cwd, start_new_session=start_new_session
+        )
+    words, folder = [os.fspath(word) for word in command], os.fspath(cwd or Path.cwd())
+    request = {"command": words, "env": env, "cwd": folder, "new_session": start_new_session}
+    with Path(os.devnull).open() as nothing:
+        streams = [nothing if stdin == DEVNULL else stdin, stdout, stderr]
+        return Forked(server, request, [stream.fileno() for stream in streams])
+
+
+def run(
+    command: Sequence[str],
+    *,
+    input: str,  # noqa: A002 - the name in subprocess
+    timeout: float,
+    env: Mapping[str, str] | None = None,
+    cwd: Path | None = None,
+    **_: bool,
+) -> subprocess.CompletedProcess[str]:
+    """Always captures the output as text, and checks no exit code."""
+    with ExitStack() as stack:
+        stdin, stdout, stderr = (stack.enter_context(tempfile.TemporaryFile("w+")) for _ in range(3))
+        stdin.write(input)
+        stdin.seek(0)
+        process = Popen(command, stdin=stdin, stdout=stdout, stderr=stderr, env=env, cwd=cwd)
+        stack.callback(process.wait)
+        stack.callback(process.kill)
+        code = process.wait(timeout)
+        stdout.seek(0)
+        stderr.seek(0)
+        return subprocess.CompletedProcess(command, code, stdout.read(), stderr.read())
+
+
+def _server_for(command: Sequence[str], env: Mapping[str, str]) -> str | None:
+    """Returns the address of the server that can fork this command, if there is one."""
+    if not env.get(ENV_FORKED) or list(command[:2]) != [sys.executable, "-m"]:
+        return None
+    chosen = json.loads(env[ENV_FORKED])
+    if chosen["env"] != _read_at_start(env) or command[2] not in PROGRAMS:
+        return None
+    if not chosen["daemons"] and PROGRAMS[command[2]] == "dwd" and command[3] not in SHORT_COMMANDS:
+        return None
+    with _starting:
+        if chosen["owner"] == os.getpid() and not _servers:
+            _servers.extend(_start_server(one, f"{chosen['sockets']}/{one}") for one in set(PROGRAMS.values()))
+    return f"{chosen['sockets']}/{PROGRAMS[command[2]]}"
+
+
+def _start_server(program: str, address: str) -> subprocess.Popen[bytes]:
+    """Requests wait in the backlog while the server imports."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
+        listener.bind(address)
+        listener.listen()
+        words = [program, str(listener.fileno()), " " * COMMAND_LINE_BYTES]
+        return subprocess.Popen(
+            [sys.executable, "-m", "tests.integration.fork_server", *words],
+            stdin=subprocess.PIPE,
+            pass_fds=[listener.fileno()],
+            cwd=Path(__file__).parents[2],
+        )
 
 
 @cache
-def _server() -> ForkServerContext:
-    context = multiprocessing.get_context("forkserver")
-    context.set_forkserver_preload([__name__, "dwctl.client"])
-    with patch.dict(os.environ, GRPC_VERBOSITY="NONE"):  # dwctl says so before it imports grpc
-        forkserver.ensure_running()
-    return context
+def _sockets() -> tempfile.TemporaryDirectory[str]:
+    """Only this user may enter the directory: whoever reaches a server can run programs."""
+    return tempfile.TemporaryDirectory(prefix="dwd-tests-")
 
 
-def _dwctl(arguments: list[str], env: dict[str, str], out: Path, err: Path) -> None:
-    for stream, path in ((sys.stdout, out), (sys.stderr, err)):
-        os.dup2(os.open(path, os.O_WRONLY | os.O_CREAT), stream.fileno())
-    os.environ.clear()
-    os.environ.update(env)
-    sys.argv = ["dwctl", *arguments]
-    main()
+def _read_at_start(env: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in env.items() if name.startswith(READ_AT_START)}

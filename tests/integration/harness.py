@@ -13,8 +13,10 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, TypeVar
@@ -26,7 +28,7 @@ from dwctl.dev.layout import DevFolder, make_plan
 from dwctl.session import as_document, cluster_status, connected
 from dwd.base.errors import DwError
 from dwd.runtime.clock import SystemClock
-from tests.integration.forked import run_forked
+from tests.integration import forked
 
 T = TypeVar("T")
 clock = SystemClock()
@@ -62,11 +64,8 @@ def run(
     module: str, *arguments: str, env: dict[str, str] | None = None, stdin: str = "", source: Path | None = None
 ) -> Ran:
     """`dwctl.main` or `dwd.node.cli` in this very installation, or of the tree in `source`."""
-    done = subprocess.run(
+    done = forked.run(
         [sys.executable, "-m", module, *arguments],
-        capture_output=True,
-        text=True,
-        check=False,
         timeout=COMMAND_SECONDS,
         env={**os.environ, **(env or {}), **imports_from(source)},
         cwd=source,
@@ -161,12 +160,8 @@ class Cluster:
         ran.good()
 
     def dwctl(self, *arguments: str, json_out: bool = True) -> Ran:
-        """Forks in tests. It starts as users start it for `dev`, for another tree, and outside of pytest."""
         words = (*arguments, *(("--json",) if json_out else ()))
-        if self.source is not None or words[0] == "dev" or "PYTEST_CURRENT_TEST" not in os.environ:
-            return run("dwctl.main", *words, env=self.env, source=self.source)
-        code, out, err = run_forked(words, {**os.environ, **self.env}, seconds=COMMAND_SECONDS)
-        return Ran(code=code, out=out, err=err)
+        return run("dwctl.main", *words, env=self.env, source=self.source)
 
     # -- nodes --------------------------------------------------------------------------------------------------
 
@@ -202,10 +197,8 @@ class Cluster:
 
     def start_all(self, names: Sequence[str]) -> None:
         """Start without waiting for one before the next."""
-        running = [self.launch(name) for name in names]
-        for process in running:
-            out, err = process.communicate(timeout=COMMAND_SECONDS)
-            assert process.returncode == 0, out + err
+        with ThreadPoolExecutor(len(names)) as pool:
+            list(pool.map(partial(self.act, "start"), names))
 
     def launch(self, name: str) -> subprocess.Popen[str]:
         command = [sys.executable, "-m", "dwctl.main", "dev", "start", name, "--dir", str(self.root), "--json"]
@@ -312,13 +305,14 @@ class Daemon:
         self.log = log
         self._stream = log.open("ab")
         limited = [] if descriptors is None else ["sh", "-c", f'ulimit -n {descriptors}; exec "$@"', "dwd"]
-        self.process = subprocess.Popen(
+        self.process = forked.Popen(
             [*limited, sys.executable, "-m", "dwd.node.cli", "run", "--config", str(config)],
             env={**os.environ, **imports_from(source)},
             cwd=source,
             stdin=subprocess.DEVNULL,
             stdout=self._stream,
             stderr=self._stream,
+            start_new_session=True,  # where the kernel shares the cores by session, it competes with other daemons
         )
 
     def __enter__(self) -> Daemon:

@@ -71,7 +71,7 @@ def test_the_node_ends_with_a_reason_when_a_sync_of_its_log_fails(root: Path) ->
     trigger, config = root / "trigger", str(folder.config(node.name).resolve())
     command = [sys.executable, "-c", textwrap.dedent(FAILING_DAEMON), config, str(trigger)]
     with folder.log(node.name).open("wb") as log:
-        daemon = subprocess.Popen(command, stdout=log, stderr=log)
+        daemon = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
     try:
         until("the node to serve", lambda: dev.is_ready(node))
         trigger.touch()

@@ -157,7 +157,7 @@ def test_upload_ends_well_when_the_daemon_is_stopped_in_its_middle(node: Node) -
         node.wait_ready(daemon)
         connection.request("PUT", signed(stocked(node), "put_object"), BODY[:9], {"Content-Length": str(len(BODY))})
         until("the worker has the request", lambda: workers(node)[0]["requests"])
-        daemon.process.terminate()
+        daemon.process.send_signal(signal.SIGTERM)
         until("the port is closed", refused)
         connection.send(BODY[9:])
         assert connection.getresponse().status == 200

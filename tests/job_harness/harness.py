@@ -17,6 +17,7 @@ from dwd.jobs.kinds import JobKind
 from dwd.meta.core.apply import Command
 from dwd.meta.core.control.job_commands import LeaseJob
 from dwd.meta.core.control.job_rows import JobRow, JobState
+from tests.sampling import sample
 from tests.twins.job_cluster import OPTIONS, JobCluster, JobNode
 from tests.twins.virtual_time import run_mortally
 
@@ -70,20 +71,20 @@ class Harm:
 
 
 def survive(scenario: Scenario) -> int:
-    """The number of runs. Raises AssertionError, naming the harm, where one did not end as it must."""
+    """Returns the number of cases. Raises AssertionError, naming the harm, where one did not end as it must.
+
+    `make test` tries every fifth case: one kind of harm at most proposals, with the kinds in turn.
+    """
     calm = Harm(at=0, how="")
     run_mortally(_once(scenario, calm))
-    runs = 1
-    for at in range(1, calm.seen + 1):
-        for how in HARMS:
-            harm = Harm(at=at, how=how)
-            try:
-                run_mortally(_once(scenario, harm))
-            except BaseException as error:
-                error.add_note(f"proposal {at} of {calm.seen}, {how}, node {harm.struck}")
-                raise
-            runs += 1
-    return runs
+    harms = [Harm(at=at, how=how) for at in range(1, calm.seen + 1) for how in HARMS]
+    for harm in sample(harms, one_in=len(HARMS) + 1):
+        try:
+            run_mortally(_once(scenario, harm))
+        except BaseException as error:
+            error.add_note(f"proposal {harm.at} of {calm.seen}, {harm.how}, node {harm.struck}")
+            raise
+    return 1 + len(harms)
 
 
 async def _once(scenario: Scenario, harm: Harm) -> None:

@@ -23,9 +23,11 @@ from dwd.raft.log.bounds import parse_segment_name
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.undo_log import drop_unsynced
+from tests.integration import forked
 from tests.testing_daemon import faulty_daemon
 
 CLOCK = SystemClock()
+DWCTL_SECONDS = 300.0
 READY_SECONDS = 60.0
 POLL_SECONDS = 0.05
 COMPACT_OFTEN = "\n[raft]\nsnapshot_entries = 300\ntrailing_entries = 100\n"
@@ -166,7 +168,7 @@ class PowerCluster:
             "DWCTL_CLUSTER": str(self.folder.cluster),
         }
         command = [sys.executable, "-m", "dwctl.main", *arguments, "--json"]
-        done = subprocess.run(command, capture_output=True, text=True, check=False, env=environment)
+        done = forked.run(command, input="", timeout=DWCTL_SECONDS, env=environment)
         if check and done.returncode:
             raise AssertionError(f"dwctl {' '.join(arguments)}: {done.stderr}{done.stdout}")
         return done

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
@@ -54,9 +55,10 @@ async def object_node(
             Tasks("objects", lambda _name, error: failures.append(error)) as tasks,
         ):
             meta = nodes[NodeId(1)].client
+            first, *others = range(OLDEST + 1, NEWEST + 1)
             for group in (CONTROL_GROUP, *meta.shards()):
-                for version in range(OLDEST + 1, NEWEST + 1):
-                    await meta.set_version(group, version, deadline=soon())
+                await meta.set_version(group, first, deadline=soon())  # with a session, the others keep their order
+                await asyncio.gather(*(meta.set_version(group, version, deadline=soon()) for version in others))
             context = Context(
                 meta=meta,
                 blocks=shelf,

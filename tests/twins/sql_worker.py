@@ -116,7 +116,7 @@ class Sql:
         return self.runner.run(collect(self.pool, statement, sources_of(files, tables, catalogue), limits))
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def sql(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sql]:
     with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
         made = Sql(runner, tmp_path_factory.mktemp("sql"))

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from dwd.addresses.core.hints import LEADS_MAX, Hint, Hints
 from dwd.base.ids import NodeId
+from tests.sampling import examples
 from tests.twins.telling import Dweller, Places
 
 OWN = NodeId(1)
@@ -67,7 +68,7 @@ def worlds(draw: st.DrawFn) -> tuple[int, list[int], int | None, list[int], set[
     return count, moves, liar, lost, seeds
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(worlds())
 def test_all_nodes_find_each_other_through_one_that_stayed_or_a_seed(
     world: tuple[int, list[int], int | None, list[int], set[int]],

@@ -25,6 +25,7 @@ from dwd.placement.core.domains import domains_of
 from dwd.placement.core.profiles import Profile, parse_profile, parse_scheme
 from dwd.placement.topology import DeviceHealth, DeviceView
 from dwd.runtime.clock import SystemClock
+from tests.sampling import examples
 from tests.twins.memory_blocks import MemoryTopology, NodeTopology, SeededRng
 
 OWNER = Owner(bucket="b", key="k")
@@ -115,7 +116,7 @@ async def write_some(
     return found
 
 
-@settings(max_examples=100, deadline=None, phases=[Phase.explicit, Phase.reuse, Phase.generate])
+@settings(max_examples=examples(100), deadline=None, phases=[Phase.explicit, Phase.reuse, Phase.generate])
 @given(
     cluster=clusters(),
     name=st.sampled_from(PROFILES),

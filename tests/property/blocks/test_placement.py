@@ -26,6 +26,7 @@ from dwd.placement.core.layout import (
 from dwd.placement.core.movement import Load, Movement
 from dwd.placement.core.placement import partitions_for, plan_layout
 from dwd.placement.core.profiles import parse_profile
+from tests.sampling import examples
 
 EPOCH = LayoutEpoch(1)
 GOLDEN = Path(__file__).parent / "golden"
@@ -79,7 +80,7 @@ def check_spread(layout: Layout) -> None:
                     assert state[2] <= must([capacity[c] for c in children[parent]], held[parent])
 
 
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=examples(20), deadline=None)
 @given(
     nodes=st.integers(1, 40),
     zones=st.integers(1, 5),
@@ -168,8 +169,8 @@ MOVES = [
     (6, 6, 1, 1.1),
     (9, 3, 1, 1.1),
     (9, 3, 2, 1.25),
-    (30, 3, 1, 1.25),
-    (40, 1, 1, 1.5),
+    pytest.param(30, 3, 1, 1.25, marks=pytest.mark.campaign),
+    pytest.param(40, 1, 1, 1.5, marks=pytest.mark.campaign),
 ]
 
 
@@ -189,7 +190,10 @@ def test_little_more_than_the_least_moves(nodes: int, zones: int, per_node: int,
         assert moved.moved_bytes <= bound * moved.least_bytes
 
 
-@pytest.mark.parametrize(("nodes", "per_node", "zones"), [(300, 2, 7), (1_000, 1, 1), (1_000, 1, 12)])
+@pytest.mark.parametrize(
+    ("nodes", "per_node", "zones"),
+    [(300, 2, 7), *(pytest.param(1_000, 1, zones, marks=pytest.mark.campaign) for zones in (1, 12))],
+)
 def test_large_clusters_are_spread_and_keep_what_they_have(nodes: int, per_node: int, zones: int) -> None:
     devices = cluster(nodes, zones, per_node, (100, 110, 120))
     before = plan_layout(devices, epoch=EPOCH, partitions=128, held_for=(6,))
@@ -244,7 +248,7 @@ def test_a_layout_is_refused_when_it_would_not_fit_a_command() -> None:
     assert refused.value.code == "blocks.layout_too_large"
 
 
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(nodes=st.integers(1, 30), zones=st.integers(1, 4), per_node=st.integers(1, 12), epoch=st.integers(1, 2**40))
 def test_a_layout_is_the_same_after_encoding_and_decoding(nodes: int, zones: int, per_node: int, epoch: int) -> None:
     layout = plan_layout(cluster(nodes, zones, per_node), epoch=LayoutEpoch(epoch), partitions=16)
@@ -253,7 +257,7 @@ def test_a_layout_is_the_same_after_encoding_and_decoding(nodes: int, zones: int
     assert len(raw) == encoded_bytes(layout.devices, layout.partitions, layout.width)
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 @given(at=st.integers(0, 10_000), bit=st.integers(0, 7))
 def test_a_layout_is_refused_when_any_bit_is_flipped(at: int, bit: int) -> None:
     raw = bytearray(encode_layout(plan_layout(cluster(6), epoch=EPOCH, partitions=64)))
@@ -262,7 +266,7 @@ def test_a_layout_is_refused_when_any_bit_is_flipped(at: int, bit: int) -> None:
         decode_layout(bytes(raw))
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 @given(cut=st.integers(1, 400))
 def test_a_layout_is_refused_when_it_is_cut_short_with_a_sound_checksum(cut: int) -> None:
     raw = encode_layout(plan_layout(cluster(6), epoch=EPOCH, partitions=32))[:-4]

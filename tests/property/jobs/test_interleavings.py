@@ -14,6 +14,7 @@ from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.job_commands import AskJob
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
+from tests.sampling import examples
 from tests.twins.job_cluster import JobCluster
 from tests.twins.virtual_time import run_mortally
 from tests.unit.jobs.counting import Counting, all_pieces, pieces
@@ -88,7 +89,7 @@ async def live(happenings: list[Event], seed: int) -> None:
     assert [node.failures for node in cluster.nodes.values() if node.failures] == []
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=examples(40), deadline=None)
 @example(happenings=[(0.0, "cancel", 1)], seed=0)  # between a runner's look at the row and its lease
 @given(happenings=events, seed=st.integers(0, 1 << 30))
 def test_job_ends_once_whatever_happens_in_whatever_order(happenings: list[Event], seed: int) -> None:

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from dwd.meta.core.apply import RegisterSession
 from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, Drain, PutObject, SealBucket, UnsealBucket
 from dwd.meta.core.shard.queries import GetUsage, ListObjects
+from tests.sampling import examples
 from tests.twins.meta_group import Group, block, content_hash
 
 KEYS = st.sampled_from(["a", "b", "c/d"])
@@ -47,7 +48,7 @@ def commands(draw: Any) -> Any:
     return DeleteObject(bucket=bucket, key=key, bucket_epoch=9)
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=examples(30), deadline=None)
 @given(
     todo=st.lists(commands(), min_size=1, max_size=40),
     cuts=st.lists(st.integers(1, 7), min_size=1, max_size=40),
@@ -74,7 +75,7 @@ def test_database_is_the_same_however_entries_were_cut_into_batches(
         many.close()
 
 
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(repeats=st.lists(st.integers(1, 4), min_size=1, max_size=12), reopen=st.booleans())
 def test_command_executes_once_however_often_it_stands_in_the_log(repeats: list[int], reopen: bool) -> None:
     with tempfile.TemporaryDirectory() as root:
@@ -93,7 +94,7 @@ def test_command_executes_once_however_often_it_stands_in_the_log(repeats: list[
         group.close()
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(
     keys=st.sets(st.text(alphabet="a/é😀b-", min_size=1, max_size=5), max_size=25),
     prefix=st.text(alphabet="a/é", max_size=2),

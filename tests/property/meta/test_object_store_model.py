@@ -39,6 +39,7 @@ from dwd.meta.core.shard.commands import (
 from dwd.meta.core.shard.queries import BlockPage, GcPage, GetCounts, GetHoldings, GetObject, GetUsage, ListObjects
 from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.meta.core.versions import NEWEST, UPGRADES
+from tests.sampling import examples
 from tests.twins.meta_group import Group, block
 
 FAR = Stamp(1 << 62)
@@ -291,4 +292,4 @@ class ObjectStore(RuleBasedStateMachine):
 
 
 TestObjectStore = ObjectStore.TestCase
-TestObjectStore.settings = settings(max_examples=25, stateful_step_count=30, deadline=None)
+TestObjectStore.settings = settings(max_examples=examples(25), stateful_step_count=30, deadline=None)

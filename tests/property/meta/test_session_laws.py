@@ -16,6 +16,7 @@ from dwd.meta.core.apply import RegisterSession
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import CreateUpload
 from dwd.meta.core.shard.queries import GetUsage
+from tests.sampling import examples
 from tests.twins.meta_group import Group, content_hash
 
 SENT = st.tuples(st.sampled_from([7, 8]), st.integers(0, 5), st.integers(0, 3), st.sampled_from(["", "move", "reopen"]))
@@ -41,7 +42,7 @@ def moved(group: Group, root: Path, turn: int) -> Group:
     return other
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=examples(40), deadline=None)
 @given(sent=st.lists(SENT, min_size=1, max_size=25))
 def test_command_takes_effect_once_when_the_state_moves_by_snapshot_or_restarts(
     sent: list[tuple[int, int, int, str]],
@@ -75,7 +76,7 @@ def test_command_takes_effect_once_when_the_state_moves_by_snapshot_or_restarts(
         group.close()
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=examples(30), deadline=None)
 @given(
     steps=st.lists(st.tuples(st.sampled_from([7, 8, 9]), st.booleans()), min_size=1, max_size=20), first=st.booleans()
 )
@@ -107,7 +108,7 @@ STEPS = st.lists(
 )
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @example(steps=[("register", 0), ("command", 0), ("register", 1), ("register", 2), ("late", 0), ("again", 0)])
 @given(steps=STEPS)
 def test_command_is_never_done_twice_when_registrations_and_commands_come_late(steps: list[tuple[str, int]]) -> None:

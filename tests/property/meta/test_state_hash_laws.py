@@ -21,6 +21,7 @@ from dwd.meta.core.shard.commands import AckGc, TrimTombstones
 from dwd.meta.store.row_hash import MODULUS, rows_hash
 from dwd.meta.store.state_hash import LOCAL_TABLES
 from tests.property.meta.test_apply_laws import commands
+from tests.sampling import examples
 from tests.twins.meta_group import EPOCH_MS, Group
 
 VALUES = st.one_of(
@@ -96,7 +97,7 @@ def test_row_hash_is_the_one_defined(row: tuple[Any, ...]) -> None:
     assert marshal.dumps(interned, 2) == marshal.dumps(row, 2), "however the interpreter keeps its strings"
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=examples(30), deadline=None)
 @given(
     todo=st.lists(commands(), min_size=1, max_size=40),
     cuts=st.lists(st.integers(1, 7), min_size=1, max_size=40),
@@ -124,7 +125,7 @@ def test_kept_sums_are_those_of_the_rows_after_any_commands(todo: list[Any], cut
         group.close()
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=examples(30), deadline=None)
 @given(
     todo=st.lists(commands(), min_size=1, max_size=30),
     cuts=st.lists(st.integers(1, 7), min_size=1, max_size=30),
@@ -153,7 +154,7 @@ def test_checkpoint_is_the_same_however_entries_were_cut_into_batches(
         many.close()
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=examples(40), deadline=None)
 @given(todo=st.lists(commands(), min_size=4, max_size=30), data=st.data())
 def test_any_flipped_row_of_any_table_is_found(todo: list[Any], data: st.DataObject) -> None:
     with tempfile.TemporaryDirectory() as root:

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.raft_harness.simulation import SMALL, Hostility, Simulation, machine_digests
+from tests.sampling import seeds
 
 KINDS = {
     "calm network, crashes": Hostility(drop=0, duplicate=0, partition=0, change=0, crash=0.02, torn=0),
@@ -42,7 +43,7 @@ def check(simulation: Simulation, steps: int = 3000) -> None:
 
 @pytest.mark.parametrize("voters", [1, 3, 5])
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_promises_hold_when_all_goes_wrong(kind: str, voters: int, seed: int) -> None:
     if kind == "rot" and voters == 1:
         pytest.skip("a single copy that rots is lost")
@@ -50,21 +51,21 @@ def test_promises_hold_when_all_goes_wrong(kind: str, voters: int, seed: int) ->
 
 
 @pytest.mark.parametrize("voters", [3, 4, 5])
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_promises_hold_when_many_members_change_at_once(voters: int, seed: int) -> None:
     check(Simulation(seed=seed, voters=voters, hostility=JOINT))
 
 
 @pytest.mark.parametrize("voters", [3, 4, 5])
 @pytest.mark.parametrize("change", [0, 0.03], ids=["fixed", "changing"])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_promises_hold_when_some_voters_are_witnesses(voters: int, change: float, seed: int) -> None:
     hostility = Hostility(change=change)
     check(Simulation(seed=seed, voters=voters, witnesses=WITNESSES[voters], hostility=hostility))
 
 
 @pytest.mark.parametrize("voters", [3, 5])
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5))
 def test_reads_are_linearizable_when_leases_answer_them_and_processes_pause(voters: int, seed: int) -> None:
     options = replace(SMALL, lease_reads=True)
     simulation = Simulation(seed=seed, voters=voters, timed=True, hostility=PAUSES, options=options)

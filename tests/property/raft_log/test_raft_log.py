@@ -21,6 +21,7 @@ from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
 from tests.property.raft_log.log_model import Change, Group, entry, position, state_after
+from tests.sampling import examples
 from tests.twins.virtual_time import SeededRng
 
 DIRECTORY = Path("/data/log")
@@ -168,7 +169,7 @@ def only_suspected(log: RecoveredLog) -> bool:
     )
 
 
-@settings(max_examples=30, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(30), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.integers(min_value=0, max_value=2**32))
 def test_log_keeps_what_was_acknowledged_when_machines_crash(seed: int) -> None:
     asyncio.run(Life(seed).run(rounds=30))

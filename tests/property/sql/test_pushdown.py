@@ -20,6 +20,7 @@ from dwd.sql.core.tables import AUDIT, TABLES
 from dwd.sql.guard.check import check
 from dwd.sql.worker.tables.arrow import Stream
 from dwd.sql.worker.tables.binding import bind_tables
+from tests.sampling import examples
 from tests.twins.memory_tables import MemoryTables
 
 NOON_MS = 1_767_268_800_000
@@ -149,7 +150,7 @@ def hold_to_the_whole_table(database: duckdb.DuckDBPyConnection, text: str) -> N
         assert rows_of(narrowed, checked.text, checked.values) == rows_of(plain, checked.text, checked.values)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(text=QUERIES)
 @example(text="SELECT sequence FROM audit WHERE NOT bucket LIKE 'a_b'")
 @example(text="SELECT sequence FROM audit WHERE NOT bucket = ANY($none)")

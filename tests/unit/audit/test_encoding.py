@@ -16,6 +16,7 @@ from dwd.base.audit.records import GENESIS, record_hash
 from dwd.base.audit.roots import Root
 from dwd.base.errors import Corrupt
 from dwd.base.ids import ClusterId, Stamp
+from tests.sampling import examples
 
 ACT = Act(at_ms=258, kind=Kind.READ, outcome=Outcome.OK, action="a", user="jö", detail="d")
 GOLDEN = bytes.fromhex("01 0000000000000102 0004 0002 0001 0000 0003" + "0000" * 10 + "0001") + "readokajöd".encode()
@@ -38,7 +39,7 @@ def test_released_forms_stay_as_they_are() -> None:
     assert ROOT.message == b"dwd audit root 1\n" + b"c" * 32 + numbers + b"t" * 32 + b"h" * 32 + GENESIS
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(st.dictionaries(st.sampled_from(TEXT_FIELDS[2:]), st.text("a\0\nö€", max_size=5)))
 def test_act_comes_back_as_it_was(texts: dict[str, str]) -> None:
     act = replace(ACT, **texts)  # type: ignore[arg-type]

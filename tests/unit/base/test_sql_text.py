@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.sql_text import IDENTIFIER_CHARACTERS_MAX, identifier, placeholders
+from tests.sampling import examples
 
 NAMES = st.text(
     st.sampled_from("\"'`\\;-/*?$:[]. a\u00a0\u201c\uff02") | st.characters(codec="utf-8", min_codepoint=128),
@@ -19,10 +20,11 @@ NAMES = st.text(
 
 
 @pytest.mark.parametrize("engine", [sqlite3, duckdb], ids=["sqlite", "duckdb"])
+@pytest.mark.sampled
 def test_a_quoted_name_comes_back_as_one_column(engine):
     with closing(engine.connect(":memory:")) as db:
 
-        @settings(max_examples=100, deadline=None, derandomize=True)
+        @settings(max_examples=examples(100), deadline=None, derandomize=True)
         @given(NAMES)
         @example('a", 2 AS "b')
         @example('a"; DROP TABLE t; --')

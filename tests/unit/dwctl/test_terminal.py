@@ -22,6 +22,7 @@ from dwctl.output import Output
 from dwctl.tables import Column, laid_out, table
 from dwctl.terminal import columns_of
 from dwctl.watching import show
+from tests.sampling import examples
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
@@ -72,7 +73,7 @@ def test_states_are_coloured_unless_no_color_is_set(
     assert "\x1b" not in drawn(terminal, 80)
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(st.lists(st.text("ab 語", max_size=60), min_size=4, max_size=4), st.integers(20, 120))
 def test_no_line_is_too_wide_and_no_cell_that_must_stay_is_cut(cells: list[str], width: int) -> None:
     made = table("t", ("1", Column(name="2", is_number=True), "3", "4"), [cells])

@@ -92,30 +92,37 @@ def scenario(kind: str, **rest: object) -> Scenario:
     return Scenario(**(facts | rest))  # type: ignore[arg-type]
 
 
+@pytest.mark.sampled
 def test_device_drain_ends_once_and_leaves_the_device_empty_when_its_runner_dies_or_sleeps() -> None:
     assert survive(scenario("device.drain", prepare=ready, check=is_empty)) > 10
 
 
+@pytest.mark.sampled
 def test_device_drain_makes_one_layout_itself_when_layouts_are_left_to_operators() -> None:
     assert survive(scenario("device.drain", prepare=by_hand, check=is_empty_by_one_layout)) > 10
 
 
+@pytest.mark.sampled
 def test_device_drain_gives_the_device_back_when_it_is_cancelled_and_its_runner_dies_or_sleeps() -> None:
     ends = JobState.CANCELLED
     assert survive(scenario("device.drain", prepare=cancelled_soon, check=is_back, ends=ends)) > 10
 
 
+@pytest.mark.sampled
 def test_device_undrain_ends_once_when_its_runner_dies_or_sleeps() -> None:
     assert survive(scenario("device.undrain", prepare=drained, check=is_back)) > 4
 
 
+@pytest.mark.sampled
 def test_device_retire_of_an_empty_device_ends_once_when_its_runner_dies_or_sleeps() -> None:
     assert survive(scenario("device.retire", prepare=drained, check=is_retired)) > 4
 
 
+@pytest.mark.sampled
 def test_device_retire_of_a_lost_device_ends_once_when_its_runner_dies_or_sleeps() -> None:
     assert survive(scenario("device.retire", prepare=lost, check=is_retired)) > 4
 
 
+@pytest.mark.sampled
 def test_scrub_reads_every_device_once_when_its_runner_dies_or_sleeps() -> None:
     assert survive(scenario("scrub", arguments={"speed": "full"}, prepare=ready, check=is_read)) > 10

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.meta.core.control.commands import SetNodeStanding
 from dwd.meta.core.control.job_rows import JobRow
@@ -56,6 +58,7 @@ def is_dead(cluster: JobCluster) -> None:
     cluster.kill(NodeId(LEAVING))
 
 
+@pytest.mark.sampled
 def test_drain_ends_once_and_holds_what_it_promised_when_its_runner_dies_or_sleeps() -> None:
     scenario = Scenario(
         kinds=kinds,
@@ -68,6 +71,7 @@ def test_drain_ends_once_and_holds_what_it_promised_when_its_runner_dies_or_slee
     assert survive(scenario) > 20
 
 
+@pytest.mark.sampled
 def test_undrain_ends_once_when_its_runner_dies_or_sleeps() -> None:
     scenario = Scenario(
         kinds=kinds, kind="node.undrain", arguments={"node": "n5"}, prepare=is_drained, check=active, nodes=NODES
@@ -75,6 +79,7 @@ def test_undrain_ends_once_when_its_runner_dies_or_sleeps() -> None:
     assert survive(scenario) > 10
 
 
+@pytest.mark.sampled
 def test_remove_of_a_drained_node_ends_once_when_its_runner_dies_or_sleeps() -> None:
     scenario = Scenario(
         kinds=kinds, kind="node.remove", arguments={"node": "n5"}, prepare=is_drained, check=removed, nodes=NODES
@@ -82,6 +87,7 @@ def test_remove_of_a_drained_node_ends_once_when_its_runner_dies_or_sleeps() -> 
     assert survive(scenario) > 20
 
 
+@pytest.mark.sampled
 def test_remove_of_a_dead_node_ends_once_when_its_runner_dies_or_sleeps() -> None:
     scenario = Scenario(
         kinds=kinds, kind="node.remove", arguments={"node": "n5"}, prepare=is_dead, check=removed, nodes=NODES
@@ -89,6 +95,7 @@ def test_remove_of_a_dead_node_ends_once_when_its_runner_dies_or_sleeps() -> Non
     assert survive(scenario) > 20
 
 
+@pytest.mark.sampled
 def test_replace_ends_once_when_its_runner_dies_or_sleeps() -> None:
     scenario = Scenario(
         kinds=kinds,

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from functools import lru_cache
 
+import pytest
+
 from dwd.base.blocks import StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt
@@ -112,6 +114,7 @@ def check(cluster: JobCluster, row: JobRow) -> None:
     assert row.done == row.total == 3
 
 
+@pytest.mark.sampled
 def test_bucket_is_stored_anew_once_when_its_runner_dies_or_sleeps_past_its_lease_at_any_moment() -> None:
     scenario = Scenario(
         kinds=kinds, kind=ProfileKind.name, arguments={"bucket": "b", "profile": NEW}, prepare=furnish, check=check

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId
 from dwd.meta.core.leaderships import GAP, Leading, LedGroup, Move, plan_moves
+from tests.sampling import examples
 
 MOVES = 10_000
 
@@ -95,7 +96,7 @@ def test_many_shards_end_within_one_of_each_other(nodes: int, groups: int) -> No
     assert max(after.values()) - min(after.values()) <= 1
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(st.data())
 def test_planning_again_finds_nothing_after_everything_moved(data: st.DataObject) -> None:
     nodes = data.draw(st.integers(1, 6))

@@ -128,6 +128,7 @@ def check_rotated(cluster: JobCluster, row: JobRow) -> None:
     assert "PRIVATE" not in repr(row)
 
 
+@pytest.mark.sampled
 def test_an_authority_takes_over_once_when_the_runner_dies_or_sleeps_at_any_moment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -141,6 +142,7 @@ def check_dropped(cluster: JobCluster, _row: JobRow) -> None:
     assert [authority_name(one) for one in topology_of(cluster).authorities()] == [NEW]
 
 
+@pytest.mark.sampled
 def test_an_authority_is_dropped_once_when_the_runner_dies_or_sleeps_at_any_moment() -> None:
     scenario = Scenario(
         kinds=kinds, kind="authority.drop", arguments={"authority": OLD}, prepare=prepare_drop, check=check_dropped

@@ -15,6 +15,7 @@ from dwd.base.limits import BLOCK_BYTES
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.rooms import HELD_BYTES_MAX, NARROW_BYTES
 from dwd.objects.values import ObjectHeaders
+from tests.sampling import examples
 from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.object_node import ObjectNode
 from tests.twins.waiting import PATIENCE_SECONDS, until
@@ -76,7 +77,7 @@ async def test_only_the_blocks_of_the_range_are_read(node: ObjectNode, stored: b
     span=st.one_of(st.none(), st.integers(0, SIZE)),
     suffix=st.integers(0, SIZE + 10),
 )
-@settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=examples(40), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 async def test_any_range_is_the_slice_it_names(
     node: ObjectNode, stored: bytes, first: int | None, span: int | None, suffix: int
 ) -> None:

@@ -7,11 +7,14 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from dwd.journal.recovery import Recovery
 from dwd.journal.scan import ScannedBatch
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.raft.ports import Doubt
 from dwd.testing.files import MemoryFiles
+from tests.sampling import sample
 from tests.twins.virtual_time import SeededRng
 from tests.unit.raft_log.test_damage import DIRECTORY, WRITES, build, paths_of, replay, without_doubt
 
@@ -64,6 +67,7 @@ def test_only_the_last_batch_is_lost_and_its_groups_know_when_its_writing_stoppe
     assert replay(memory)[0] == truth
 
 
+@pytest.mark.sampled
 def test_nothing_wrong_is_recovered_when_the_last_segment_is_cut_short_at_any_byte() -> None:
     """No crash does this to a file of fixed size, but a file system's repair may."""
     whole = asyncio.run(build(len(WRITES)))
@@ -72,7 +76,7 @@ def test_nothing_wrong_is_recovered_when_the_last_segment_is_cut_short_at_any_by
     ends = [0, *(end_of(batch) for batch in batches_of_last(whole))]
     memory = asyncio.run(build(len(WRITES)))
     short = memory.open(last_segment(memory))
-    for size in reversed(range(ends[-1])):
+    for size in sample(reversed(range(ends[-1])), one_in=7):
         short.truncate(size)
         logs, found = replay(memory)
         sound = {group: without_doubt(log) for group, log in logs.items() if log.doubt is not Doubt.CORRUPT}

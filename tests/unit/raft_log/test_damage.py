@@ -20,6 +20,7 @@ from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
 from dwd.testing.files import MemoryFiles
 from tests.property.raft_log.log_model import entry, position
+from tests.sampling import sample
 from tests.twins.virtual_time import SeededRng
 
 DIRECTORY = Path("/data/log")
@@ -96,6 +97,7 @@ def written_places(memory: MemoryFiles) -> list[tuple[Path, int, bool]]:
     return places
 
 
+@pytest.mark.sampled
 def test_no_wrong_entry_is_ever_recovered_when_any_byte_is_damaged() -> None:
     memory = asyncio.run(build(len(WRITES)))
     truth, intact = replay(memory)
@@ -103,7 +105,7 @@ def test_no_wrong_entry_is_ever_recovered_when_any_byte_is_damaged() -> None:
     assert not intact.damages
     assert len(paths_of(memory)) >= 2, "more than one segment, or openings prove nothing"
     ever: set[tuple[GroupId, Entry]] = {(w.group, e) for writes in WRITES for w in writes for e in w.entries}
-    for path, offset, in_last_batch in written_places(memory):
+    for path, offset, in_last_batch in sample(written_places(memory), one_in=7):
         memory.flip(path, offset, 0x41)
         logs, found = replay(memory)
         memory.flip(path, offset, 0x41)

@@ -265,6 +265,7 @@ def prepare(cluster: JobCluster, *, away: bool) -> None:
         pytest.param("node", {"node": "n1", "return": "yes"}, {}, 1, marks=pytest.mark.campaign),
     ],
 )
+@pytest.mark.sampled
 def test_it_ends_once_when_its_runner_dies_or_sleeps(
     kind: str, arguments: dict[str, str], closed: dict[int, Admission], leads: int
 ) -> None:

@@ -61,6 +61,7 @@ async def test_places_are_refused_when_they_overlap_or_do_not_exist() -> None:
         await kind.plan({"from": "src", "to": "nowhere"}, force=False)
 
 
+@pytest.mark.sampled
 def test_copy_is_whole_when_its_runner_dies_or_sleeps_at_any_moment() -> None:
     made: WeakKeyDictionary[JobCluster, Here] = WeakKeyDictionary()
 

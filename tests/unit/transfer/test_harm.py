@@ -51,6 +51,7 @@ def check(cluster: JobCluster, row: JobRow) -> None:
     assert row.result.startswith("5 objects")
 
 
+@pytest.mark.sampled
 def test_import_ends_once_and_whole_when_its_runner_dies_or_sleeps_at_any_moment() -> None:
     scenario = Scenario(kinds=kinds, kind=ImportKind.name, arguments=ARGUMENTS, check=check)
     assert survive(scenario) > 10

@@ -21,6 +21,7 @@ from dwd.dr.repository.targets.directory import DirectoryTarget
 from dwd.dr.repository.writer import open_writer
 from dwd.dr.restore.core.wish import parse_at, time_of
 from dwd.meta.core.shard.shared.rows import Content
+from tests.sampling import examples
 from tests.twins.lying_target import LyingTarget
 from tests.twins.saved import CLUSTER, IDENTITY, back_up, change, contents, new_writer, ship, version
 
@@ -44,7 +45,7 @@ async def writer(target, tmp_path):
     return await new_writer(target, tmp_path)
 
 
-@settings(max_examples=20, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
+@settings(max_examples=examples(20), deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
 @given(rounds=st.lists(st.lists(st.tuples(VERSIONS, st.booleans()), min_size=6, max_size=20), min_size=2, max_size=3))
 async def test_pages_and_archive_equal_a_model_when_changes_are_random(rounds, tmp_path, monkeypatch):
     monkeypatch.setattr(spool, "BATCH_BYTES", 600)

@@ -23,7 +23,6 @@ from dwd.sql.files.yielding import Yielding
 from dwd.sql.ports import Asker
 from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.object_node import ObjectNode, object_node
-from tests.twins.sql_worker import sql  # noqa: F401 - a fixture
 from tests.unit.objects.bodies import ADMIN, BytesBody
 
 

@@ -16,6 +16,7 @@ from dwd.sql.core.catalogue import Catalogue, View
 from dwd.sql.core.statements import Statement, Value
 from dwd.sql.guard.check import check
 from dwd.sql.guard.checked import Vocabulary
+from tests.sampling import examples
 from tests.sql_corpus import ordinary
 
 NAMES = (*ordinary.TABLES, "lines")
@@ -76,7 +77,7 @@ def test_spaces_of_unicode_part_tokens_and_stay_in_strings(shop: duckdb.DuckDBPy
         check(Statement(text="select e'\\'', 'a\u00a0b', 1"), CATALOGUE)
 
 
-@settings(max_examples=150, deadline=None, derandomize=True)
+@settings(max_examples=examples(150), deadline=None, derandomize=True)
 @given(st.lists(st.sampled_from([*PIECES, " ", "1", "+2", ",", "a", "select 3", " from duckdb_logs"]), max_size=8))
 def test_odd_quotes_and_comments_are_refused_or_mean_the_same(
     shop: duckdb.DuckDBPyConnection, pieces: list[str]

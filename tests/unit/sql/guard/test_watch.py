@@ -13,6 +13,7 @@ from dwd.sql.core.findings import Finding, Technique
 from dwd.sql.core.statements import Statement
 from dwd.sql.guard import watch
 from dwd.sql.guard.watch import inspect
+from tests.sampling import examples
 from tests.sql_corpus import attacks, ordinary, rates, sqlmap
 
 
@@ -82,7 +83,7 @@ PIECES = ["'", '"', "/*", "*/", "/*!", "--", "#", "\0", "%", "%c0", "\\u", "&#",
 WORDS = [" ", "=", "(", ")", ",", "1", "0x", "char(", " or ", " like ", "when ", "\uff07", ";"]
 
 
-@settings(max_examples=100, deadline=None, derandomize=True)
+@settings(max_examples=examples(100), deadline=None, derandomize=True)
 @given(st.lists(st.sampled_from(PIECES + WORDS), max_size=10).map("".join))
 def test_raises_nothing(text: str) -> None:
     inspect(Statement(text=f"from t where a = {text}", parameters={"a": text}))

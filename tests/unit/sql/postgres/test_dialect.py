@@ -13,7 +13,7 @@ from dwd.sql.core.answers import Column
 from dwd.sql.core.catalogue import Catalogue, Table, View
 from dwd.sql.core.errors import position, sqlstate
 from dwd.sql.core.statements import Dialect, Mode, Value
-from tests.twins.sql_worker import Result, Sql, sql  # noqa: F401
+from tests.twins.sql_worker import Result, Sql
 
 CLIENTS = re.findall(
     r"^-- (\w+: .*), (\d+)\n((?s:.*?));$",
@@ -45,17 +45,17 @@ CATALOGUE = Catalogue(
 )
 
 
-def ask(sql: Sql, text: str, values: dict[str, Value] | None = None, **fields: Any) -> Result:  # noqa: F811
+def ask(sql: Sql, text: str, values: dict[str, Value] | None = None, **fields: Any) -> Result:
     return sql.run(text, values, files=FILES, catalogue=CATALOGUE, dialect=Dialect.POSTGRES, **fields)
 
 
 @pytest.mark.parametrize(("count", "text"), [case[1:] for case in CLIENTS], ids=[case[0] for case in CLIENTS])
-def test_queries_of_clients_are_answered_and_not_suspected(sql: Sql, count: str, text: str) -> None:  # noqa: F811
+def test_queries_of_clients_are_answered_and_not_suspected(sql: Sql, count: str, text: str) -> None:
     result = ask(sql, text)
     assert (result.summary.rows, result.findings) == (int(count), ())
 
 
-def test_catalogue_shows_the_callers_tables_with_their_types_and_comments(sql: Sql) -> None:  # noqa: F811
+def test_catalogue_shows_the_callers_tables_with_their_types_and_comments(sql: Sql) -> None:
     text = """
         SELECT attrelid::pg_catalog.regclass::text, attname, pg_catalog.format_type(atttypid, atttypmod),
             col_description(attrelid, attnum), obj_description(attrelid, 'pg_class')
@@ -68,12 +68,12 @@ def test_catalogue_shows_the_callers_tables_with_their_types_and_comments(sql: S
     ]
 
 
-def test_elements_of_an_array_keep_their_quotes_and_brackets(sql: Sql) -> None:  # noqa: F811
+def test_elements_of_an_array_keep_their_quotes_and_brackets(sql: Sql) -> None:
     text = """SELECT '{''a'', it''s ,(b,[c,"d,''e",NULL}'::text[], 'O''Brien' = ANY('{O''Brien}')"""
     assert ask(sql, text).rows == [[["'a'", "it's", "(b", "[c", "d,'e", None], True]]
 
 
-def test_functions_tell_of_the_session_and_never_of_the_engine(sql: Sql) -> None:  # noqa: F811
+def test_functions_tell_of_the_session_and_never_of_the_engine(sql: Sql) -> None:
     text = """SELECT current_user, current_database(), current_setting('Application_Name'), version() ^@ 'Postgre',
         current_setting('temp_directory', true), quote_ident('select'), quote_ident('a"B'), parse_ident('A."b.C"')"""
     assert ask(sql, text, settings={"application_name": "it's"}).rows == [
@@ -93,21 +93,21 @@ def test_functions_tell_of_the_session_and_never_of_the_engine(sql: Sql) -> None
         ("SELECT * FROM information_schema.tables information_schema", "42P01"),
     ],
 )
-def test_dialect_opens_no_way_around_the_guard(sql: Sql, text: str, state: str) -> None:  # noqa: F811
+def test_dialect_opens_no_way_around_the_guard(sql: Sql, text: str, state: str) -> None:
     with pytest.raises(DwError) as caught:
         ask(sql, text)
     assert sqlstate(caught.value) == state
 
 
 @pytest.mark.parametrize("rest", ["nope FROM pg_catalog.pg_class", "1 FROM nope"])
-def test_errors_point_into_the_callers_text_after_edits(sql: Sql, rest: str) -> None:  # noqa: F811
+def test_errors_point_into_the_callers_text_after_edits(sql: Sql, rest: str) -> None:
     text = f"SELECT 'é', pg_catalog.version(), 'things'::regclass, {rest}"
     with pytest.raises(DwError) as caught:
         ask(sql, text)
     assert position(caught.value) == text.index("nope") + 1
 
 
-def test_description_has_the_types_of_the_result_when_parameters_are_declared(sql: Sql) -> None:  # noqa: F811
+def test_description_has_the_types_of_the_result_when_parameters_are_declared(sql: Sql) -> None:
     text, oids = "SELECT $1, $2, $3, 'b c' = ANY($4)", (20, 1186, 2950, 0)
     values: dict[str, Value] = {"1": 1, "2": "14 months 0 days 5 microseconds", "3": "0" * 32, "4": '{a,"b c"}'}
     ran, described = (
@@ -118,7 +118,7 @@ def test_description_has_the_types_of_the_result_when_parameters_are_declared(sq
     assert (described.head.columns, ran.rows[0][3]) == (ran.head.columns, True)
 
 
-def test_a_name_that_is_computed_is_cast_to_regclass_as_a_literal_is(sql: Sql) -> None:  # noqa: F811
+def test_a_name_that_is_computed_is_cast_to_regclass_as_a_literal_is(sql: Sql) -> None:
     text = """SELECT obj_description(quote_ident(table_name)::regclass), ('int8')::regtype::oid,
             (SELECT count(*) FROM pg_attribute WHERE attrelid = table_name::regclass)
         FROM information_schema.tables WHERE table_name = 'things'"""
@@ -127,11 +127,11 @@ def test_a_name_that_is_computed_is_cast_to_regclass_as_a_literal_is(sql: Sql) -
         ask(sql, "SELECT 'nope'::text::regclass")
 
 
-def test_an_array_that_is_a_parameter_takes_a_subscript(sql: Sql) -> None:  # noqa: F811
+def test_an_array_that_is_a_parameter_takes_a_subscript(sql: Sql) -> None:
     assert ask(sql, "SELECT $1[2], $1[2:3]", {"1": (5, 6, 7)}, parameter_oids=(1007,)).rows == [[6, [6, 7]]]
 
 
 @pytest.mark.parametrize("alias", ["pg_catalog", "information_schema"])
-def test_an_alias_may_have_the_name_of_a_schema(sql: Sql, alias: str) -> None:  # noqa: F811
+def test_an_alias_may_have_the_name_of_a_schema(sql: Sql, alias: str) -> None:
     text = f"SELECT (SELECT {alias}.n FROM (SELECT 2 n)), pg_catalog.current_database() FROM (SELECT 1 n) {alias}"
     assert ask(sql, text).rows == [[1, "dwd"]]

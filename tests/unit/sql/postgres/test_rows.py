@@ -14,7 +14,7 @@ from psycopg.pq import Format
 from dwd.sql.core.statements import Dialect, Encoding
 from dwd.sql.postgres.core.types import type_of
 from tests.twins.postgres_client import messages_in, values_in
-from tests.twins.sql_worker import Sql, sql  # noqa: F401
+from tests.twins.sql_worker import Sql
 
 VALUES: dict[str, object] = {
     "true": True,
@@ -77,14 +77,14 @@ EDGES = {
 }
 
 
-def rows_of(sql: Sql, text: str, *binary: bool) -> tuple[list[int], list[list[bytes | None]]]:  # noqa: F811
+def rows_of(sql: Sql, text: str, *binary: bool) -> tuple[list[int], list[list[bytes | None]]]:
     result = sql.run(text, dialect=Dialect.POSTGRES, encoding=Encoding.POSTGRES, binary_columns=binary)
     oids = [type_of(column.type).oid for column in result.head.columns]
     return oids, [values_in(body) for _, body in messages_in(result.data)]
 
 
 @pytest.mark.parametrize("form", Format)
-def test_psycopg_reads_every_type_as_it_was_written(sql: Sql, form: Format) -> None:  # noqa: F811
+def test_psycopg_reads_every_type_as_it_was_written(sql: Sql, form: Format) -> None:
     oids, [row] = rows_of(sql, f"SELECT {', '.join(VALUES)}", form is Format.BINARY)
     transformer = Transformer()
     if form is Format.TEXT:  # without a connection psycopg does not know the style of intervals
@@ -99,12 +99,12 @@ def test_psycopg_reads_every_type_as_it_was_written(sql: Sql, form: Format) -> N
 
 
 @pytest.mark.parametrize("form", Format)
-def test_values_beyond_python_are_exact(sql: Sql, form: Format) -> None:  # noqa: F811
+def test_values_beyond_python_are_exact(sql: Sql, form: Format) -> None:
     _, [row] = rows_of(sql, f"SELECT {', '.join(EDGES)}", form is Format.BINARY)
     assert dict(zip(EDGES, row, strict=True)) == {text: forms[form] for text, forms in EDGES.items()}
 
 
-def test_batches_that_are_cut_keep_their_rows_and_each_column_its_format(sql: Sql) -> None:  # noqa: F811
+def test_batches_that_are_cut_keep_their_rows_and_each_column_its_format(sql: Sql) -> None:
     text = "SELECT nullif(n % 7, 0), repeat('x', 700 + n % 2), [n], n FROM range(3000) t(n) ORDER BY n"
     _, rows = rows_of(sql, text, True, False, False, False)
     assert rows == [

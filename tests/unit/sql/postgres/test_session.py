@@ -21,6 +21,7 @@ from dwd.sql.postgres.core.portals import Run, Steps, Stop
 from dwd.sql.postgres.core.session import PORTALS_MAX, STATEMENTS_MAX, Session
 from dwd.sql.postgres.core.settings import DEFAULTS, at_startup, timeout_seconds
 from dwd.sql.postgres.core.types import BY_OID
+from tests.sampling import examples
 from tests.twins.counting_queries import parts_of
 from tests.twins.postgres_client import (
     FLUSH,
@@ -261,7 +262,7 @@ TRUNCATED = st.builds(
 )
 
 
-@settings(max_examples=150)
+@settings(max_examples=examples(150))
 @given(st.lists(WHOLE | WHOLE | TRUNCATED, max_size=20), st.integers(1, 40))
 @example(
     [query("begin"), parse("rows 3"), bind(), execute(rows=1), parse("fail", "a"), bind("a", "a"), execute("a")], 1
@@ -276,7 +277,7 @@ def test_any_order_and_any_cut_of_messages_leaves_a_usable_session(messages: lis
     assert not client.open
 
 
-@settings(max_examples=150)
+@settings(max_examples=examples(150))
 @given(
     st.sampled_from(sorted(BY_OID)),
     st.booleans(),
