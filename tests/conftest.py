@@ -18,7 +18,7 @@ from tests.integration.harness import ANY_MACHINE_SQL, Cluster, running
 
 SIX = pytest.StashKey[ExitStack]()
 """Closing it stops the shared cluster."""
-pytest_plugins = ["tests.offline", "tests.sampling", "tests.scheduling"]
+pytest_plugins = ["pytester", "tests.offline", "tests.parts", "tests.sampling", "tests.scheduling"]
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
 
 

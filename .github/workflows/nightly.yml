@@ -1,0 +1,79 @@
+# The long tests. docs/development.md describes each of them.
+name: nightly
+
+on:
+  schedule:
+    - cron: "41 1 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  campaign:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        # tests/unit/testing/test_parts.py fails when these are too few for half an hour each.
+        part: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the tests of upgrades build earlier releases from the history
+          persist-credentials: false
+      - name: Install the programs that the tests drive
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends \
+            haproxy libpostgresql-jdbc-java postgresql-client prometheus rclone
+          sudo systemctl stop haproxy prometheus
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: kubernetes
+          create-args: --channel conda-forge etcd kubernetes-helm kubernetes-server
+      - run: make campaign PART=${{ matrix.part }}/${{ strategy.job-total }}
+        shell: bash -el {0}
+
+  matrix:
+    # The matrix needs Debian's Python, and root with loop devices for its file systems.
+    runs-on: ubuntu-24.04
+    container:
+      image: debian:12
+      options: --privileged --init --volume /dev:/dev
+    timeout-minutes: 90
+    steps:
+      - name: Install what the matrix needs
+        run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends \
+            btrfs-progs bzip2 ca-certificates git make python3 python3-venv xfsprogs
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: make matrix
+
+  others:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        targets:
+          - s3
+          - sim mutants
+          - sim-regions mutants-regions
+          - sim-bundles mutants-bundles
+          - sim-relays mutants-relays
+          - sim-shards mutants-shards
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - if: matrix.targets == 's3'
+        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends rclone restic
+      - run: make --keep-going ${{ matrix.targets }}

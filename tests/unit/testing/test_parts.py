@@ -1,0 +1,66 @@
+"""The parts of the campaign hold every test once, and none takes longer than half an hour."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from pathlib import Path
+
+import pytest
+import yaml
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tests import parts
+
+NIGHTLY = Path(__file__).parents[3] / ".github" / "workflows" / "nightly.yml"
+PART_SECONDS_MAX = 1800
+SUITE = """
+import pytest
+
+@pytest.mark.parametrize("number", range(4))
+def test_long(number):
+    assert number != 3
+
+def test_not_selected():
+    assert True
+"""
+
+
+@given(st.lists(st.integers(1, 900), min_size=1, max_size=50), st.integers(1, 20))
+def test_parts_are_runs_of_neighbours_that_exceed_their_share_by_one_test_at_most(seconds, count) -> None:
+    numbers = parts.part_numbers(seconds, count)
+    assert numbers == sorted(numbers)
+    assert set(numbers) <= set(range(1, count + 1))
+    for part in set(numbers):
+        took = sum(own for own, number in zip(seconds, numbers, strict=True) if number == part)
+        assert took <= sum(seconds) / count + max(seconds)
+
+
+@pytest.mark.parametrize("text", ["0/3", "4/3", "1", "a/b", "1/2/3", ""])
+def test_what_is_no_part_is_refused(text: str) -> None:
+    with pytest.raises(argparse.ArgumentTypeError, match="such as 2/8"):
+        parts.parse_part(text)
+
+
+def test_selected_tests_are_cut_by_the_record_and_passed_ones_enter_it(pytester, monkeypatch) -> None:
+    record = pytester.path / "record.json"
+    record.write_text(json.dumps({"test_a.py::test_long[0]": 500, "test_a.py::test_gone": 5}))
+    monkeypatch.setattr(parts, "RECORD", record)
+    pytester.makepyfile(test_a=SUITE)
+
+    def run(*options: str) -> pytest.RunResult:
+        return pytester.runpytest_inprocess("-p", "no:asyncio", "-k", "long", *options, plugins=[parts])
+
+    run("--part", "1/2").assert_outcomes(passed=1)
+    run("--part", "2/2", "--record-seconds").assert_outcomes(passed=2, failed=1)
+    assert list(parts.recorded()) == [f"test_a.py::test_long[{number}]" for number in range(4)]
+    assert [took == parts.UNRECORDED_SECONDS for took in parts.recorded().values()] == [False, False, False, True]
+
+
+def test_the_nightly_run_has_parts_enough() -> None:
+    numbers = yaml.safe_load(NIGHTLY.read_text())["jobs"]["campaign"]["strategy"]["matrix"]["part"]
+    assert numbers == list(range(1, len(numbers) + 1))
+    seconds = list(parts.recorded().values())
+    cut = list(zip(seconds, parts.part_numbers(seconds, len(numbers)), strict=True))
+    assert max(sum(own for own, number in cut if number == part) for part in numbers) <= PART_SECONDS_MAX
