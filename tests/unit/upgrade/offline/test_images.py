@@ -43,8 +43,8 @@ def test_budget_binds_copies_but_not_shared_blocks(tmp_path: Path, monkeypatch: 
     def cannot_share(*_: Any) -> None:
         raise OSError
 
-    def share(target: BinaryIO, _request: int, source: int) -> None:
-        target.write(os.pread(source, 100, 0))
+    def share(target: int, _request: int, source: int) -> None:
+        os.write(target, os.pread(source, 100, 0))
 
     (original := tmp_path / "file").write_bytes(b"123456")
     monkeypatch.setattr(module, "COPY_BYTES_MAX", 10)
