@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -46,6 +47,6 @@ def test_bug_is_not_found_when_something_else_explains_it(
 
 
 def test_patches_apply_to_the_tree_of_today() -> None:
-    folders = (mutate.MUTANTS, mutate.RELAY_MUTANTS, mutate.SHARD_MUTANTS)
-    for patch in sorted(one for folder in folders for one in folder.glob("*.patch")):
-        assert not mutate.judge(patch, 0.0, run=False).problem, patch.stem
+    for patch in sorted(one for folder in mutate.SIMULATORS for one in folder.glob("*.patch")):
+        command = ["git", "apply", "--check", f"-C{mutate.CONTEXT_LINES}", "--recount", str(patch)]
+        assert subprocess.run(command, cwd=mutate.ROOT, check=False).returncode == 0, patch.stem

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-
-from tests.sim import mutate
 from tests.sim.regions.world import run
 
 SECONDS = 8.0
@@ -17,9 +14,3 @@ def test_promises_hold_under_faults_and_the_same_seed_is_the_same_run() -> None:
         assert not report.message, f"again: python -m tests.sim.regions.run --seed {seed} --seconds {SECONDS:g}"
         assert report.counts["MergeRemote"]
     assert reports[0].digest == reports[2].digest != reports[1].digest
-
-
-def test_planted_faults_apply_to_the_tree_of_today() -> None:
-    for patch in sorted(mutate.REGION_MUTANTS.glob("*.patch")):
-        command = ["git", "apply", "--check", f"-C{mutate.CONTEXT_LINES}", "--recount", str(patch)]
-        subprocess.run(command, cwd=mutate.ROOT, check=True)
