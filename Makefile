@@ -25,8 +25,10 @@ CAMPAIGN := $(PYTEST) --thorough -o faulthandler_timeout=1800
 TEST_WORKERS ?= 3
 # Many containers set this. Each worker of each run would then compile the tests anew, and each daemon what was edited.
 unexport PYTHONDONTWRITEBYTECODE
-# tests/scheduling.py orders the tests, and deals them to the workers.
-IN_WORKERS = $(PYTEST) -n $(TEST_WORKERS) --dist loadgroup --no-loadscope-reorder
+WITHOUT_DAEMONS = $(PYTEST) -n $(TEST_WORKERS) --dist worksteal -m "not integration and not campaign"
+# Only these files are collected: collecting all takes each worker many seconds. tests/scheduling.py deals them out.
+DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
+WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
 
 .PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
@@ -77,8 +79,10 @@ tour-trust: $(READY) ## a bucket under HIPAA, from the first refusal to the audi
 tour-sql: $(READY) ## queries from dwctl, psql and a dashboard, and an injection; writes docs/tour-sql.md (needs psql)
 	$(PY) -m perf.tour.sql
 
+# Tests of daemons run by themselves. Beside the others they take longer, and their idle daemons use the cores meanwhile.
 test: $(READY) ## every test but the campaign
-	$(IN_WORKERS) -m "not campaign"
+	$(WITHOUT_DAEMONS)
+	$(WITH_DAEMONS)
 
 proto: $(READY) ## generate dwd/pb from proto/
 	$(PY) tools/protos.py
@@ -130,10 +134,10 @@ audit: $(SECURITY_READY) ## known vulnerabilities in .venv and in the locks; rep
 		|| { code=$$?; [[ $$code != 5 ]] || echo "with a database: make audit DB=FILE KEY=HEX (docs/how-to/scan-without-the-internet.md)"; exit $$code; }
 
 unit: $(READY) ## unit tests only
-	$(IN_WORKERS) -m "not campaign" tests/unit
+	$(WITHOUT_DAEMONS) tests/unit
 
 integration: $(READY) ## tests that start real daemons
-	$(IN_WORKERS) -m "integration and not campaign"
+	$(WITH_DAEMONS)
 
 # S3 clients, in an environment of their own: some are large, and they pin each other's versions.
 $(S3_READY): requirements-s3.lock tests/clients/javascript/package-lock.json | $(READY)

@@ -1,7 +1,6 @@
-"""Orders the tests, and deals them to the workers of `make test`.
+"""Orders the tests, and deals the tests of real daemons to the workers.
 
-Tests of real daemons mostly wait, and the others mostly compute. So the former come first, and the latter fill the
-cores beside them. One worker gets all tests of the shared cluster. Everything else is dealt file by file.
+One worker gets all tests of the shared cluster, which come first. The others are dealt file by file.
 """
 
 from __future__ import annotations
