@@ -10,16 +10,18 @@ from __future__ import annotations
 import argparse
 import json
 import re
-from collections import Counter
-from collections.abc import Generator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Generator, Iterable, Sequence
 from itertools import accumulate
+from math import ceil
 from pathlib import Path
+from statistics import fmean
 
 import pytest
 
 RECORD = Path(__file__).with_name("campaign_seconds.json")
-UNRECORDED_SECONDS = 60
-"""The estimate for a test that has no time in the record."""
+UNRECORDED_SECONDS = 90
+"""The estimate for a test without a time, when no other test of its file has one either."""
 SELECTED = pytest.StashKey[list[str]]()
 
 
@@ -36,8 +38,17 @@ def part_numbers(seconds: Sequence[int], count: int) -> list[int]:
     return [1 + (2 * end - own) * count // (2 * total) for own, end in zip(seconds, accumulate(seconds), strict=True)]
 
 
-def recorded() -> dict[str, int]:
+def recorded() -> dict[str, int | None]:
+    """Returns the tests in their order. One that has not been timed has None."""
     return json.loads(RECORD.read_text())
+
+
+def estimates(tests: Iterable[str]) -> list[int]:
+    """Returns the seconds of each test. One without a time counts as the mean of its file."""
+    known, by_file = recorded(), defaultdict[str, list[int]](list)
+    for test, took in known.items():
+        by_file[test.partition("::")[0]] += [took] if took else []
+    return [known.get(test) or ceil(fmean(by_file[test.partition("::")[0]] or [UNRECORDED_SECONDS])) for test in tests]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -56,8 +67,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     yield
     config.stash[SELECTED] = [item.nodeid for item in items]
     if part := config.getoption("part"):
-        known = recorded()
-        numbers = part_numbers([known.get(item.nodeid, UNRECORDED_SECONDS) for item in items], part[1])
+        numbers = part_numbers(estimates(config.stash[SELECTED]), part[1])
         numbered = list(zip(items, numbers, strict=True))
         config.hook.pytest_deselected(items=[item for item, number in numbered if number != part[0]])
         items[:] = [item for item, number in numbered if number == part[0]]
@@ -79,5 +89,5 @@ class Recorder:
         """The record holds the tests of all parts, in their order."""
         passed = {test: max(1, round(took)) for test, took in self.seconds.items() if test not in self.incomplete}
         known = recorded() | passed
-        record = {test: known.get(test, UNRECORDED_SECONDS) for test in session.config.stash[SELECTED]}
+        record = {test: known.get(test) for test in session.config.stash[SELECTED]}
         RECORD.write_text(json.dumps(record, indent=0) + "\n")

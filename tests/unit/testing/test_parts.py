@@ -45,7 +45,16 @@ def test_what_is_no_part_is_refused(text: str) -> None:
 
 def test_selected_tests_are_cut_by_the_record_and_passed_ones_enter_it(pytester, monkeypatch) -> None:
     record = pytester.path / "record.json"
-    record.write_text(json.dumps({"test_a.py::test_long[0]": 500, "test_a.py::test_gone": 5}))
+    record.write_text(
+        json.dumps(
+            {
+                "test_a.py::test_long[0]": 500,
+                "test_a.py::test_long[1]": 1,
+                "test_a.py::test_long[2]": 1,
+                "test_a.py::test_gone": 5,
+            }
+        )
+    )
     monkeypatch.setattr(parts, "RECORD", record)
     pytester.makepyfile(test_a=SUITE)
 
@@ -55,12 +64,12 @@ def test_selected_tests_are_cut_by_the_record_and_passed_ones_enter_it(pytester,
     run("--part", "1/2").assert_outcomes(passed=1)
     run("--part", "2/2", "--record-seconds").assert_outcomes(passed=2, failed=1)
     assert list(parts.recorded()) == [f"test_a.py::test_long[{number}]" for number in range(4)]
-    assert [took == parts.UNRECORDED_SECONDS for took in parts.recorded().values()] == [False, False, False, True]
+    assert [took is None for took in parts.recorded().values()] == [False, False, False, True]
 
 
 def test_the_nightly_run_has_parts_enough() -> None:
     numbers = yaml.safe_load(NIGHTLY.read_text())["jobs"]["campaign"]["strategy"]["matrix"]["part"]
     assert numbers == list(range(1, len(numbers) + 1))
-    seconds = list(parts.recorded().values())
+    seconds = parts.estimates(parts.recorded())
     cut = list(zip(seconds, parts.part_numbers(seconds, len(numbers)), strict=True))
     assert max(sum(own for own, number in cut if number == part) for part in numbers) <= PART_SECONDS_MAX
