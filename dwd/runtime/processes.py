@@ -65,6 +65,14 @@ def anonymous_bytes(process: int) -> int:
     return (int(resident) - int(shared)) * mmap.PAGESIZE
 
 
+def is_zombie(process: int) -> bool:
+    """Returns whether the main thread of a process has exited. It cannot be waited for until all its threads have."""
+    try:
+        return Path(f"/proc/{process}/stat").read_bytes().rpartition(b")")[2].split()[0] == b"Z"
+    except OSError:
+        return False
+
+
 def die_with_parent() -> None:
     """Has the kernel kill this process when its parent ends, even while it is stopped or hangs. Source: prctl(2)."""
     ctypes.CDLL(None).prctl(_SET_PARENT_DEATH_SIGNAL, ctypes.c_ulong(signal.SIGKILL))

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.version import VERSION
-from dwd.runtime.processes import ended
+from dwd.runtime.processes import ended, is_zombie
 from dwd.sql.core.frames import COMMAND, LANES
 from dwd.sql.engine.channel import Channel, has_hung_up
 
@@ -56,7 +56,8 @@ class Template:
 
     @property
     def alive(self) -> bool:
-        return not has_hung_up(self._control)
+        """Its socket can outlive it for a moment: in a thread that has yet to exit, or in a worker just forked."""
+        return not (has_hung_up(self._control) or is_zombie(self._process.pid))
 
     def fork(self, now: float) -> Worker:
         """Orders a worker. Its line says READY once it is there. Raises OSError."""

@@ -224,6 +224,24 @@ async def test_workers_die_with_their_template_and_the_next_query_gets_another(t
 
 
 @pytest.mark.campaign
+async def test_a_dead_template_is_replaced_while_its_socket_is_still_open(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A worker that was just forked holds that socket, and so does a thread that has yet to exit."""
+    pool = WorkerPool(tmp_path, SystemClock())
+    try:
+        async with running(pool) as (_, parts):
+            dead = pool._template
+            monkeypatch.setattr(template, "has_hung_up", lambda _socket: False)
+            dead._process.kill()
+            assert (await failure_of(parts)).code == "sql.worker_lost"
+        assert (await collect(pool, ONE)).rows == [[1]]
+        assert pool._template is not dead
+    finally:
+        await pool.close()
+
+
+@pytest.mark.campaign
 async def test_workers_die_with_the_daemon_and_their_files_are_removed(tmp_path: Path) -> None:
     program = f"""
 import asyncio, os, pathlib
