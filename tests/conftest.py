@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import gc
 import logging
+import signal
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack
 from typing import Any
@@ -20,6 +21,11 @@ SIX = pytest.StashKey[ExitStack]()
 """Closing it stops the shared cluster."""
 pytest_plugins = ["pytester", "tests.offline", "tests.parts", "tests.sampling", "tests.scheduling"]
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
+
+
+def pytest_configure() -> None:
+    """A shell ignores SIGINT in its background jobs. Programs that the tests interrupt must not inherit that."""
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.hookimpl(wrapper=True)
