@@ -319,11 +319,12 @@ def test_each_address_is_told_when_nobody_listens_or_speaks(
     monkeypatch.setattr(probe, "STEP_SECONDS", 0.2)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         mute = f"127.0.0.1:{silent.getsockname()[1]}"
-        found = refusal(at(context, mute, "127.0.0.1:1", "nowhere.invalid:7400", "no-port"))
+        # The resolver of gRPC asks no name server for a name in .onion (RFC 7686).
+        found = refusal(at(context, mute, "127.0.0.1:1", "nowhere.onion:7400", "127.0.0.2"))
     assert (type(found), exit_code(found)) == (Unavailable, Exit.UNAVAILABLE)
     assert f"{mute} takes connections and says nothing" in found.message
     assert "127.0.0.1:1 refuses: Connection refused" in found.message
-    assert "no-port refuses: not an address" in found.message
+    assert "127.0.0.2 refuses: not an address" in found.message
     assert "systemctl status dwd" in found.hint
 
 
