@@ -10,7 +10,8 @@ SHELL := /bin/bash
 
 VENV := .venv
 PY := $(VENV)/bin/python
-PYTHON ?= $(shell for name in python3.14 python3.13 python3.12 python3.11 python3; do \
+# The newest version, and of that the system's build: distributions optimise theirs, which pyenv does not by default.
+PYTHON ?= $(shell for name in $(foreach version,3.14 3.13 3.12 3.11 3,/usr/bin/python$(version) python$(version)); do \
 	"$$name" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo "$$name"; break; }; done)
 READY := $(VENV)/.ready
 S3_VENV := .venv-s3
