@@ -19,12 +19,15 @@ from tests.testing_daemon import faulty_daemon
 class Faulty(Cluster):
     """A development cluster whose daemons obey a file of fault rules."""
 
-    options: tuple[str, ...] = ()
-    """Further options of its daemons."""
+    daemon_options: tuple[str, ...] = ()
 
     @property
     def rules(self) -> Path:
         return self.root / "faults.json"
+
+    @property
+    def command(self) -> list[str]:
+        return faulty_daemon("--faults", str(self.rules), *self.daemon_options)
 
     def up(self) -> Faulty:
         self.root.mkdir(parents=True)
@@ -34,7 +37,7 @@ class Faulty(Cluster):
             nodes=self.size,
             profile=self.profile,
             report=lambda _: None,
-            command=faulty_daemon("--faults", str(self.rules), *self.options),
+            command=self.command,
         )
         return self
 
@@ -56,4 +59,4 @@ class Faulty(Cluster):
     def begin(self, *names: str) -> None:
         """Start daemons and wait for nothing."""
         for name in names:
-            processes.start(DevFolder(root=self.root), name, faulty_daemon("--faults", str(self.rules), *self.options))
+            processes.start(DevFolder(root=self.root), name, self.command)

@@ -56,7 +56,7 @@ spec:
 class Hurried(Faulty):
     """Its daemons obey a file of faults, and hurry their rules."""
 
-    options = ("--hurry-alerts",)
+    daemon_options = ("--hurry-alerts",)
 
     def client(self, name: str) -> Any:
         return client_at(self.document["s3"], f"http://{self.node(name)['s3']}")
