@@ -6,8 +6,11 @@ As on a real disk, what a file already has may be written over: only growth is r
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 
 import apsw
+
+from dwd.runtime import portable
 
 FULL_VFS = "dwd-full"
 
@@ -30,6 +33,16 @@ class _FullVfsFile(apsw.VFSFile):
     ) -> None:
         super().__init__(base, name, flags)
         self._is_full = is_full
+        self._log = f"{name.filename() if isinstance(name, apsw.URIFilename) else name}-wal"
+
+    def xLock(self, level: int) -> None:  # noqa: N802 - SQLite's name
+        """Keeps a closing connection from its last checkpoint, which is what takes this lock in WAL mode.
+
+        On a real disk that checkpoint fails silently. APSW would raise the error of `xWrite` from `close`.
+        """
+        if level == apsw.SQLITE_LOCK_EXCLUSIVE and self._is_full() and portable.exists(Path(self._log)):
+            raise apsw.BusyError("the disk was told to be full")
+        super().xLock(level)
 
     def xWrite(self, data: bytes, offset: int) -> None:  # noqa: N802 - SQLite's name
         if self._is_full() and offset + len(data) > self.xFileSize():
