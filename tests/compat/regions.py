@@ -72,7 +72,8 @@ class Region(Node):
 def unpack(release: str, root: Path) -> dict[str, Any]:
     """Writes the kept files of a release below `root`. Returns what that release said about their contents."""
     with tarfile.open(KEPT / release / DATA) as archive:
-        archive.extractall(root, filter="tar")
+        archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian's 3.11.2 has no filters
+        archive.extractall(root)
     facts: dict[str, Any] = json.loads((root / FACTS).read_text())
     return facts
 

@@ -35,7 +35,8 @@ def body(key: str) -> bytes:
 def unpack(release: str, root: Path) -> dict[str, Any]:
     """Writes data/ and identity/ below `root`. Returns when they were made, and the key for S3."""
     with tarfile.open(HERE / f"node-{release}.tar.xz") as archive:
-        archive.extractall(root, filter="tar")
+        archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian's 3.11.2 has no filters
+        archive.extractall(root)
     facts: dict[str, Any] = json.loads((root / "golden.json").read_text())
     return facts
 
