@@ -85,6 +85,8 @@ class History:
         """Each ruling with those that it replaced. Stamps tell the lives of one write apart."""
         self.ended: set[tuple[Write, int]] = set()
         """The lives of `removed` that clients ended."""
+        self._ended_in: defaultdict[tuple[str, str], set[tuple[Write, int]]] = defaultdict(set)
+        """Those by region and bucket."""
         self.asked: defaultdict[Write, set[tuple[int, int]]] = defaultdict(set)
         """The modes and ends of the retentions that clients set."""
         self._made: dict[Write, tuple[str, float]] = {}
@@ -112,6 +114,7 @@ class History:
             self.revoked.add(command.access_key)
         elif isinstance(command, FinishDeleteBucket):
             self._past[site.name, command.name].clear()  # its tombstones go with it
+            self._ended_in[site.name, command.name].clear()
         elif hasattr(command, "bucket") and hasattr(command, "key"):
             self._changed(site, command, command.key)
             if isinstance(command, CloseConflict) and command.suffix:
@@ -157,7 +160,9 @@ class History:
             self._report.fail("fencing", f"{site.name} took a write behind its fence")
         gone = before.keys() - after
         self.removed |= gone
-        self.ended |= {(write, before[write].stamp) for write in gone}
+        for write in gone:
+            self.ended.add((write, before[write].stamp))
+            self._ended_in[site.name, write.bucket].add((write, before[write].stamp))
         for write, shown in after.items():
             was = before.get(write, Shown(0, 0, False, frozenset()))
             if write not in before:
@@ -179,6 +184,9 @@ class History:
         for write in come - self.decided:
             if write in self._past[site.name, write.bucket]:
                 fail("no-resurrection", f"{write} came to {site.name}, which had seen it deleted or overwritten")
+        for write in come:
+            if undone := self.beneath[write, after[write].stamp] & self._ended_in[site.name, write.bucket]:
+                fail("no-resurrection", f"{write} came to {site.name} by a ruling on {min(undone)}, removed there")
         for write, was in before.items():
             now = after.get(write)
             if was.hold and not (now and now.hold) and write not in self._released:
