@@ -22,7 +22,7 @@ from dwd.access.texts import Match, match_of
 from dwd.access.values import read_address, read_date, read_network, read_number
 
 _ARN_PARTS = 6
-_ARN = re.compile(r"((?:\$\{[^{}]*+\}|[^:])*+):" * (_ARN_PARTS - 1) + "(.*)", re.DOTALL)
+_ARN = re.compile(r"((?>\$\{[^{}]*+\}|[^:])*+):" * (_ARN_PARTS - 1) + "(.*)", re.DOTALL)
 """Its parts; a colon inside of a variable does not end one."""
 
 

@@ -15,7 +15,7 @@ _ESCAPE = re.compile(r"(?:%u|\\u)([0-9a-fA-F]{4})|\\x([0-9a-fA-F]{2})")
 _PERCENT = re.compile(r"%[0-9a-fA-F]{2}")
 _ENTITY = re.compile(r"&(?:#[0-9]{1,7}|#[xX][0-9a-fA-F]{1,6}|[a-zA-Z]{2,8});")
 _OVERLONG = re.compile(rb"([\xc0\xc1])([\x80-\xbf])")
-_HEX = re.compile(r"(?:0[xX]|\\x)?((?:[0-9a-fA-F]{2}){4,}+)")
+_HEX = re.compile(r"(?:0[xX]|\\x)?((?>[0-9a-fA-F]{2}){4,}+)")
 _BASE64 = re.compile(r"[A-Za-z0-9+/_-]{6,}+={0,2}")
 _LOOK_ALIKE = str.maketrans("\u02b9\u02bc\u2018\u2019\u2032\u201c\u201d", "'''''\"\"")
 

@@ -55,10 +55,10 @@ _SYNONYMS = {"&&": "and", "true": "TRUE", "false": "FALSE"}
 _LETTER_CODES = frozenset(str(ord(letter)) for letter in string.ascii_letters + string.digits)
 _NEAR_TOKENS = 12
 _PROBE_DIGITS = 3
-_HEX_TEXT = re.compile(r"[xX](?:[2-7][0-9a-fA-F]){3,}+")
+_HEX_TEXT = re.compile(r"[xX](?>[2-7][0-9a-fA-F]){3,}+")
 _HEX = re.compile(r"[xX][0-9a-fA-F]++")
 _MYSQL_COMMENT = re.compile(r"/\*M?![0-9]{0,6}([^*]*+)\*/")
-_SPLIT_WORDS = re.compile(r"\b[A-Za-z]++(?:/\*\*/[A-Za-z]++)++")
+_SPLIT_WORDS = re.compile(r"\b[A-Za-z]++(?>/\*\*/[A-Za-z]++)++")
 _PIECES_MAX = 10
 _BARE_OPERAND = re.compile(r"[\w ]{0,40}[\uff01-\uff20].{0,1024}|\S{8,1024}")  # the first has full-width signs
 # Scanners put a dash or four random letters behind the sign of a comment. What follows is the application's own text.

@@ -54,14 +54,14 @@ _TOKEN = re.compile(
     rf"""[{_SPACES}]*+(?:
       (?P<line>--[^\r\n]*+)
     | (?P<block>/\*)
-    | (?P<escaped>[eE]'(?:[^'\\]++|\\.?|'')*+(?P<escaped_end>')?)
-    | (?P<string>[xXbBnN]?'(?:[^']++|'')*+(?P<string_end>')?)
-    | (?P<quoted>"(?:[^"]++|"")*+(?P<quoted_end>")?)
-    | (?P<ticked>`(?:[^`]++|``)*+(?P<ticked_end>`)?)
-    | (?P<dollars>\$(?:{_LETTER}(?:{_LETTER}|[0-9])*+)?\$)
-    | (?P<parameter>\?[0-9]*+|\$(?:[0-9]++|{_LETTER}(?:{_LETTER}|[0-9])*+))
+    | (?P<escaped>[eE]'(?>[^'\\]++|\\.?|'')*+(?P<escaped_end>')?)
+    | (?P<string>[xXbBnN]?'(?>[^']++|'')*+(?P<string_end>')?)
+    | (?P<quoted>"(?>[^"]++|"")*+(?P<quoted_end>")?)
+    | (?P<ticked>`(?>[^`]++|``)*+(?P<ticked_end>`)?)
+    | (?P<dollars>\$(?:{_LETTER}(?>{_LETTER}|[0-9])*+)?\$)
+    | (?P<parameter>\?[0-9]*+|\$(?:[0-9]++|{_LETTER}(?>{_LETTER}|[0-9])*+))
     | (?P<number>(?:[0-9][0-9_]*+(?:\.[0-9_]*+)?|\.[0-9][0-9_]*+)(?:[eE][+-]?[0-9]++)?)
-    | (?P<word>{_LETTER}(?:{_LETTER}|[0-9$])*+)
+    | (?P<word>{_LETTER}(?>{_LETTER}|[0-9$])*+)
     | (?P<sign><=>|<>|!=|<=|>=|==|=>|:=|::|\|\||&&|->>|->|.)
     )""",
     re.VERBOSE | re.DOTALL,

@@ -16,9 +16,9 @@ TOKENS_MAX = 64
 CHARACTERS_MAX = 4_096
 """A command with the comments around it. A longer text is a query."""
 
-_BLANK = r"(?:\s++|--[^\r\n]*+|/\*(?:(?!/\*|\*/).)*+\*/)*+"
-_NOTHING = re.compile(rf"(?:{_BLANK};)*+{_BLANK}", re.DOTALL)
-_TOKEN = re.compile(rf"""{_BLANK}('(?:[^']|'')*+'|"(?:[^"]|"")++"|[-+]?[\w.$]++|[=,;]|\Z)""", re.DOTALL)
+_BLANK = r"(?>\s++|--[^\r\n]*+|/\*(?>(?!/\*|\*/).)*+\*/)*+"
+_NOTHING = re.compile(rf"(?>{_BLANK};)*+{_BLANK}", re.DOTALL)
+_TOKEN = re.compile(rf"""{_BLANK}('(?>[^']|'')*+'|"(?>[^"]|"")++"|[-+]?[\w.$]++|[=,;]|\Z)""", re.DOTALL)
 _MODES = (
     r"(?: ,| read only| read write| (?:not )?deferrable"
     r"| isolation level (?P<value>serializable|repeatable read|read committed|read uncommitted))*"

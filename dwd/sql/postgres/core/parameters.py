@@ -35,7 +35,7 @@ BOOLEANS = {
 _EPOCH = dt.datetime(2000, 1, 1, tzinfo=dt.UTC)
 _NUMERIC_HEAD = struct.Struct("!HhHH")
 _NOT_NUMBERS = {0xC000: "NaN", 0xD000: "Infinity", 0xF000: "-Infinity"}
-_ELEMENT = re.compile(r'\s*+(?:"((?:[^"\\]++|\\.)*+)"\s*+|([^,"{}\\]++))(,|\Z)', re.DOTALL)
+_ELEMENT = re.compile(r'\s*+(?:"((?>[^"\\]++|\\.)*+)"\s*+|([^,"{}\\]++))(,|\Z)', re.DOTALL)
 
 
 def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:

@@ -20,7 +20,7 @@ from dwd.sql.worker.encoders.base import Encoded, Values, columns_of, joined, wi
 _TEXTS = frozenset({"varchar", "blob"})
 _ESCAPES = {character: json.dumps(character)[1:-1] for character in ("\\", '"', *map(chr, range(0x20)))}
 """The backslash comes first, because the other escapes bring their own."""
-_STRING_OR_NOT_FINITE = re.compile(r'("(?:[^"\\]++|\\.)*+")|(NaN|-?Infinity)')
+_STRING_OR_NOT_FINITE = re.compile(r'("(?>[^"\\]++|\\.)*+")|(NaN|-?Infinity)')
 _NEEDS_QUOTES = r'^$|[",\r\n]'
 """An empty text is quoted, which tells it from NULL."""
 
