@@ -99,7 +99,10 @@ def test_keyboard_reaches_the_content_and_the_theme_is_kept(window: Window) -> N
 
 def test_lost_network_is_shown_and_the_page_catches_up(window: Window, three: Cluster) -> None:
     tab = window.new_tab("/ui/alerts")
+    was_online = tab.evaluate("navigator.onLine")
     window.context.set_offline(True)
+    if not was_online:  # on a machine with only loopback, the browser has no change to announce
+        tab.evaluate("dispatchEvent(new Event('offline'))")
     expect(tab.locator("#outage")).to_contain_text("No connection to this node")
     three.dwctl("alert", "silence", "add", "rule=NodeDown", "node=n9", "--for", "1h", "--comment", "meanwhile").good()
     window.context.set_offline(False)
