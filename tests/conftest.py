@@ -19,7 +19,7 @@ from tests.integration.harness import ANY_MACHINE_SQL, Cluster, running
 
 SIX = pytest.StashKey[ExitStack]()
 """Closing it stops the shared cluster."""
-pytest_plugins = ["pytester", "tests.offline", "tests.parts", "tests.sampling", "tests.scheduling"]
+pytest_plugins = ["pytester", "tests.offline", "tests.parts", "tests.sampling", "tests.scheduling", "tests.scratch"]
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
 
 
@@ -31,7 +31,7 @@ def pytest_configure() -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
     """Hides the imported modules and the collected tests from the garbage collector. They stay to the end, and every
-    full collection would go through all of them again.
+    full collection would go through all of them again. Collections stay rare afterwards, as in the daemon.
     """
     gc.disable()
     try:
@@ -39,6 +39,7 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.collect()
         gc.freeze()
+        gc.set_threshold(5_000)
         gc.enable()
 
 

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import textwrap
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -45,13 +45,6 @@ FAILING_DAEMON = """
 """
 
 
-@pytest.fixture
-def root(tmp_path: Path) -> Iterator[Path]:
-    """Preallocated segments are not kept."""
-    yield tmp_path
-    shutil.rmtree(tmp_path, ignore_errors=True)
-
-
 def until(what: str, condition: Callable[[], bool], seconds: float = 60.0) -> None:
     deadline = CLOCK.monotonic() + seconds
     while not condition():
@@ -59,16 +52,16 @@ def until(what: str, condition: Callable[[], bool], seconds: float = 60.0) -> No
         time.sleep(0.1)
 
 
-def test_the_node_ends_with_a_reason_when_a_sync_of_its_log_fails(root: Path) -> None:
+def test_the_node_ends_with_a_reason_when_a_sync_of_its_log_fails(tmp_path: Path) -> None:
     """It is never tried again: the kernel may have dropped the bytes."""
-    folder = DevFolder(root=root / "cluster")
+    folder = DevFolder(root=tmp_path / "cluster")
     folder.root.mkdir()
     plan = make_plan(folder, nodes=1, profile="auto")
     (node,) = plan.nodes
     folder.node(node.name).mkdir()
     write_config(folder, plan, node)
     dev.initialise(folder, plan, node, lambda _: None)
-    trigger, config = root / "trigger", str(folder.config(node.name).resolve())
+    trigger, config = tmp_path / "trigger", str(folder.config(node.name).resolve())
     command = [sys.executable, "-c", textwrap.dedent(FAILING_DAEMON), config, str(trigger)]
     with folder.log(node.name).open("wb") as log:
         daemon = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
@@ -91,8 +84,8 @@ def test_the_node_ends_with_a_reason_when_a_sync_of_its_log_fails(root: Path) ->
 
 
 @pytest.mark.campaign
-def test_the_node_comes_back_with_new_replicas_when_its_log_directory_is_gone(root: Path) -> None:
-    cluster = PowerCluster(root, nodes=3, profile="replica-3")
+def test_the_node_comes_back_with_new_replicas_when_its_log_directory_is_gone(tmp_path: Path) -> None:
+    cluster = PowerCluster(tmp_path, nodes=3, profile="replica-3")
     try:
         cluster.up()
         _ = cluster.start()
