@@ -160,7 +160,7 @@ s3-conformance: $(S3_READY) ## the public suite in S3_TESTS=DIR (a checkout of c
 	@test -n "$(S3_TESTS)" || { echo "say where the suite is: S3_TESTS=DIR make s3-conformance (a checkout of ceph/s3-tests)"; exit 2; }
 	$(PY) -m tests.s3.conformance.run --suite $(S3_TESTS) --python $(S3_VENV)/bin/python
 
-campaign: $(READY) $(SECURITY_READY) ## the long tests, and every case of the sampled ones; hours (PART=2/24: one part; RECORD=1 keeps the times)
+campaign: $(READY) $(SECURITY_READY) ## the long tests, and every case of the sampled ones; hours (PART=2/16: one part; RECORD=1 keeps the times)
 	$(CAMPAIGN) -rsfE -m "campaign or sampled" $(if $(PART),--part $(PART)) $(if $(RECORD),--record-seconds)
 
 matrix: $(READY) ## the wheel on each Python with the newest and lowest dependencies, and on XFS, btrfs and tmpfs (ONLY="3.14 xfs")
