@@ -19,7 +19,7 @@ from tests.integration.harness import ANY_MACHINE_SQL, Cluster, running
 
 SIX = pytest.StashKey[ExitStack]()
 """Closing it stops the shared cluster."""
-pytest_plugins = ["pytester", "tests.offline", "tests.parts", "tests.sampling", "tests.scheduling", "tests.scratch"]
+pytest_plugins = ["pytester", "tests.offline", "tests.parts", "tests.sampling", "tests.scheduling"]
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
 
 
