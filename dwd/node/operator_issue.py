@@ -54,10 +54,11 @@ async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: C
         raise Unavailable(
             error.code, error.message, hint=f"start this node's daemon first; it is asked at {settings.advertise}"
         ) from error
+    here = {hex_id(identity.node_id): _own_addresses(settings)}
     document: dict[str, Any] = {
         "cluster": admitted.cluster_name,
         "operator": {"authority": "authority.pem", "certificate": "operator.pem", "key": "operator.key"},
-        "nodes": [{**place, "data_dir": ""} for place in admitted.nodes]
+        "nodes": [{**place, **here.get(place["id"], {}), "data_dir": ""} for place in admitted.nodes]
         or [{"id": hex_id(identity.node_id), "name": identity.node_name, "grpc": str(settings.advertise)}],
     }
     write_private(key_file, key)
@@ -66,6 +67,12 @@ async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: C
     if not _is_context(out / "cluster.json"):
         write_private(out / "cluster.json", json.dumps(document, indent=2).encode() + b"\n")
     return IssuedDirectory(directory=out, admitted=admitted)
+
+
+def _own_addresses(settings: Settings) -> dict[str, str]:
+    """Returns where this node listens. Just after a move, the cluster still lists its former addresses."""
+    addresses = {"grpc": settings.advertise, "s3": settings.listen.s3, "admin": settings.listen.admin}
+    return {name: str(address) for name, address in addresses.items() if address.port and not address.is_wildcard}
 
 
 def _is_context(path: Path) -> bool:
