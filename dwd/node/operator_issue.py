@@ -72,7 +72,7 @@ async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: C
 def _own_addresses(settings: Settings) -> dict[str, str]:
     """Returns where this node listens. Just after a move, the cluster still lists its former addresses."""
     addresses = {"grpc": settings.advertise, "s3": settings.listen.s3, "admin": settings.listen.admin}
-    return {name: str(address) for name, address in addresses.items() if address.port and not address.is_wildcard}
+    return {name: str(address) for name, address in addresses.items() if address.port}
 
 
 def _is_context(path: Path) -> bool:

@@ -11,6 +11,7 @@ import pytest
 from dwd.admin.rpc.issuing import Admitted
 from dwd.base.ids import NodeId, hex_id
 from dwd.config.settings import Settings
+from dwd.config.values import Address
 from dwd.node import operator_issue
 from dwd.runtime.clock import SystemClock
 
@@ -18,6 +19,8 @@ from dwd.runtime.clock import SystemClock
 async def test_context_has_the_present_addresses_when_the_cluster_lists_the_former_ones(
     settings: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    listen = settings.listen.model_copy(update={"s3": Address.parse("0.0.0.0:7481")})
+    settings = settings.model_copy(update={"listen": listen})
     former = {"grpc": "127.0.0.9:1", "s3": "127.0.0.9:2", "admin": "127.0.0.9:3"}
     nodes = tuple({"id": hex_id(NodeId(number)), "name": f"n{number}", **former} for number in (1, 2))
     admitted = Admitted(
@@ -27,5 +30,5 @@ async def test_context_has_the_present_addresses_when_the_cluster_lists_the_form
     monkeypatch.setattr(operator_issue.identities, "load", Mock(return_value=Mock(node_id=NodeId(1))))
     await operator_issue.issue(settings, "ann", "admin", tmp_path, clock=SystemClock())
     own, other = json.loads((tmp_path / "cluster.json").read_text())["nodes"]
-    assert [own[name] for name in former] == ["127.0.0.1:7400", "127.0.0.1:7480", "127.0.0.1:7490"]
+    assert [own[name] for name in former] == ["127.0.0.1:7400", "0.0.0.0:7481", "127.0.0.1:7490"]
     assert {name: other[name] for name in former} == former
