@@ -38,27 +38,26 @@ def test_history_outlives_a_kill_a_full_disk_a_wrong_clock_and_a_frozen_node(tmp
         n3 = cluster.node("n3")["id"]
 
         def counted(requests: int) -> None:
-            with suppress(ClientError):  # a full node cannot follow control and refuses; that is counted too
-                client.list_buckets()
-            words = ("--read", "increase", "--window", "1h", "--where", "node=n3", "--where", "operation=ListBuckets")
+            """Nobody else makes this request. `dwctl dev up` lists the buckets."""
+            with suppress(ClientError):  # a refusal is counted too
+                client.head_bucket(Bucket="none")
+            words = ("--read", "increase", "--window", "1h", "--where", "node=n3", "--where", "operation=HeadBucket")
             until("it is counted", lambda: by_node(cluster, "gateway.requests", *words) == {"n3": requests})
 
-        client.list_buckets()
-        before = until("a sample", lambda: by_node(cluster, "gateway.requests", "--read", "increase").get("n3"))
-        counted(int(before) + 1)
+        counted(1)
         cluster.act("kill", "n3")
         assert cluster.dwctl("metrics", "query", "process.memory").good().json["unreachable"] == ["n3"]
         cluster.begin("n3")
         cluster.wait_healthy()
-        counted(int(before) + 2)
+        counted(2)
         cluster.obey(clock_ms={n3: -3_600_000})
         until("the clock is wrong", lambda: by_node(cluster, "raft.clock_offset_seconds")["n3"] < -3_000)
         cluster.obey()
         until("the clock is right", lambda: by_node(cluster, "raft.clock_offset_seconds")["n3"] > -1)
-        counted(int(before) + 3)
+        counted(3)
         cluster.obey(full=[n3])
         until("the metric says so", lambda: by_node(cluster, "history.disk.failing") == {"n1": 0, "n2": 0, "n3": 1})
-        counted(int(before) + 4)
+        counted(4)
         cluster.obey()
         until("the disk is used again", lambda: by_node(cluster, "history.disk.failing")["n3"] == 0)
         cluster.act("pause", "n3")

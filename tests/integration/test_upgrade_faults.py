@@ -93,3 +93,4 @@ def test_finalizing_goes_on_when_its_runner_is_killed(tmp_path: Path) -> None:
         lab.kill_and_start("n1" if runner == "nobody" else runner)
         await_upgrade(lab, "it is finalised", lambda found: phase(found) == "finalized")
         eventually("every group has risen", lambda: versions(lab) == {19})
+        await_release(lab, NEXT)  # the others may finish before the killed node is back
