@@ -12,7 +12,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Goal, Policy
 from dwd.fleet.core.departure import Departure, plan_departure
-from dwd.fleet.core.facts import Facts
+from dwd.fleet.core.facts import Facts, GroupFacts
 from dwd.fleet.ports import Fleet
 from dwd.healing.whereabouts import Remaining, remaining_on
 from dwd.meta.client import MetaClient
@@ -26,6 +26,8 @@ from dwd.placement.topology import Topology
 T = TypeVar("T")
 
 ASK_SECONDS = 20.0
+ELECTION_SECONDS = 3.0
+ELECTION_POLL_SECONDS = 0.25
 
 
 class Survey:
@@ -46,9 +48,20 @@ class Survey:
         """Long computations, off the event loop."""
         return await asyncio.to_thread(work)
 
+    async def settled_groups(self) -> tuple[GroupFacts, ...]:
+        """Returns the groups, after waiting for elections under way. A group has no leader for a moment whenever it
+        gets another, which a drain itself brings about, and that is no reason to refuse anything.
+        """
+        deadline = self.clock.monotonic() + ELECTION_SECONDS
+        while True:
+            groups = await self.fleet.groups()
+            if all(group.leader for group in groups) or self.clock.monotonic() >= deadline:
+                return groups
+            await asyncio.sleep(ELECTION_POLL_SECONDS)
+
     async def facts(self, node: NodeId) -> Facts:
         held = await self.remaining(node)
-        groups, spaces = await asyncio.gather(self.fleet.groups(), self.fleet.spaces())
+        groups, spaces = await asyncio.gather(self.settled_groups(), self.fleet.spaces())
         layout = self.layout()
         return Facts(
             topology=self.meta.view.topology(),

@@ -46,7 +46,7 @@ class Assessor:
     async def picture(self) -> Picture:
         survey = self.survey
         groups, spaces, (stock, epochs) = await asyncio.gather(
-            survey.fleet.groups(), survey.fleet.spaces(), self._stored()
+            survey.settled_groups(), survey.fleet.spaces(), self._stored()
         )
         topology = self._meta.view.topology()
         named = (row.epoch for row in topology.layouts if row.epoch in epochs or (stock.silent and not row.retired))

@@ -56,7 +56,7 @@ class LeaderFailover:
                 "name either one group or one node",
                 hint="`dwctl failover leader GROUP [--to NODE]`, or `dwctl failover leader --all-of NODE`",
             )
-        groups = await self._survey.fleet.groups()
+        groups = await self._survey.settled_groups()
         if "node" in arguments:
             return self._plan_all(groups, arguments["node"])
         return self._plan_one(groups, _find(groups, arguments["group"]), arguments.get("to", ""))

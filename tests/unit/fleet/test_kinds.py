@@ -172,6 +172,17 @@ def test_a_blocker_names_the_groups_that_the_node_is_still_a_member_of() -> None
     on_cluster(body)
 
 
+def test_a_drain_waits_for_elections_instead_of_refusing() -> None:
+    async def body(cluster: JobCluster, world: World) -> None:
+        clock = cluster.nodes[NodeId(1)].clock
+        world.electing_until = clock.monotonic() + 2
+        job = await start(cluster, "node.drain", node="n5")
+        world.electing_until = clock.monotonic() + 2  # the first step judges once more
+        assert (await cluster.over(job)).state is JobState.DONE
+
+    on_cluster(body)
+
+
 def test_trail_without_any_replica_keeps_no_node_from_leaving_by_force() -> None:
     async def body(cluster: JobCluster, world: World) -> None:
         world.stuck, world.members = True, {AUDIT_GROUP: {}}

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any, TypeVar
 
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LayoutEpoch, NodeId, ReplicaId
-from dwd.fleet.core.facts import Facts, GroupFacts, Space
+from dwd.base.policy import Policy
+from dwd.fleet.core.facts import GroupFacts, Space
 from dwd.fleet.drain import DrainKind, UndrainKind
 from dwd.fleet.gather import Survey
 from dwd.fleet.remove import RemoveKind
@@ -33,11 +35,14 @@ FINAL = (DeviceState.LOST, DeviceState.RETIRED)
 
 
 class World:
-    """Every node has a device and, of each group, a replica. `stuck`: nothing moves."""
+    """Every node has a device and, of each group, a replica. `stuck`: nothing moves. `electing_until`: no group has a
+    leader before that time.
+    """
 
     def __init__(self, cluster: JobCluster) -> None:
         self.cluster = cluster
         self.stuck = False
+        self.electing_until = 0.0
         self.profile = "replica-3"
         self.room = 1 << 40
         self.bytes = dict.fromkeys(cluster.nodes, 2 * BYTES)
@@ -112,7 +117,10 @@ class WorldSurvey(Survey):
 
     async def groups(self) -> tuple[GroupFacts, ...]:
         self.world.move_votes()
-        return tuple(self.world.facts_of(group) for group in sorted(self.world.members))
+        groups = tuple(self.world.facts_of(group) for group in sorted(self.world.members))
+        if self.clock.monotonic() < self.world.electing_until:
+            return tuple(replace(group, leader=NOBODY, working=frozenset()) for group in groups)
+        return groups
 
     async def spaces(self) -> Mapping[DeviceId, Space]:
         room = self.world.room
@@ -123,18 +131,11 @@ class WorldSurvey(Survey):
         left = self.world.bytes[node]
         return Remaining(blocks=left // BYTES, bytes=left)
 
-    async def facts(self, node: NodeId) -> Facts:
-        left = self.world.bytes[node]
-        return Facts(
-            topology=self.world.topology(),
-            devices=tuple(self.topology.devices().values()),
-            layout=self.layout(),
-            groups=tuple(self.world.facts_of(group) for group in sorted(self.world.members)),
-            spaces=await self.spaces(),
-            loads=(Load(profile=parse_profile(self.world.profile), data_bytes=8 * BYTES),),
-            held_blocks=left // BYTES,
-            held_bytes=left,
-        )
+    def policies(self) -> dict[Policy, str]:
+        return {}
+
+    async def _loads(self, layout: Layout) -> tuple[Load, ...]:
+        return (Load(profile=parse_profile(self.world.profile), data_bytes=8 * BYTES),)
 
     async def aside(self, work: Callable[[], T]) -> T:
         return work()
