@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer and make.
 #
 #   users        setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test
-#   developers   proto fmt lint type analyse audit unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
+#   developers   proto fmt lint type analyse audit unit integration slow s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -22,16 +22,18 @@ SOURCES := dwd dwctl tools tests $(wildcard perf) examples
 PYTEST := $(PY) -m pytest
 # A test of a campaign takes minutes, so it is taken to hang only after half an hour.
 CAMPAIGN := $(PYTEST) --thorough -o faulthandler_timeout=1800
-# One more than two cores: tests of elections and time-outs wait much, and a core would idle meanwhile.
-TEST_WORKERS ?= 3
+# For two cores: tests wait much for elections, time-outs and the disk, and a core would idle meanwhile.
+TEST_WORKERS ?= 4
 # Many containers set this. Each worker of each run would then compile the tests anew, and each daemon what was edited.
 unexport PYTHONDONTWRITEBYTECODE
-WITHOUT_DAEMONS = $(PYTEST) -n $(TEST_WORKERS) --dist worksteal -m "not integration and not campaign"
+LEFT_OUT = campaign
+WITHOUT_DAEMONS = $(PYTEST) -n $(TEST_WORKERS) --dist worksteal -m "not integration and not ($(LEFT_OUT))"
 # Only these files are collected: collecting all takes each worker many seconds. tests/scheduling.py deals them out.
 DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
-WITH_DAEMONS = @$(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder -m "integration and not campaign" $(DAEMON_TESTS)
+BY_CLUSTER = $(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder
+WITH_DAEMONS = @$(BY_CLUSTER) -m "integration and not ($(LEFT_OUT))" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test slow proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -81,9 +83,13 @@ tour-sql: $(READY) ## queries from dwctl, psql and a dashboard, and an injection
 	$(PY) -m perf.tour.sql
 
 # Tests of daemons run by themselves. Beside the others they take longer, and their idle daemons use the cores meanwhile.
-test: $(READY) ## every test but the campaign
+test: LEFT_OUT = slow or campaign
+test: $(READY) ## every test but the slow ones and the campaign
 	$(WITHOUT_DAEMONS)
 	$(WITH_DAEMONS)
+
+slow: $(READY) ## the tests of several seconds each; `make check` runs them too
+	@$(BY_CLUSTER) -m "slow and not campaign" $(sort $(shell grep -rl --include='test_*.py' mark.slow tests))
 
 proto: $(READY) ## generate dwd/pb from proto/
 	$(PY) tools/protos.py
@@ -265,7 +271,7 @@ deb: $(READY) ## the Debian packages into dist/release, for the system that buil
 
 # Exactly what CI runs. The tests come last: their closing line ends the output.
 check: $(READY) fmt-check lint type generated analyse ## everything that must hold before a change lands
-	@$(MAKE) --no-print-directory test
+	@$(MAKE) --no-print-directory -j1 slow test
 
 lock: ## resolve the dependencies anew into the lock files (UPGRADE=1 takes newer versions; ONLY="a b": of those)
 	scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; \

@@ -19,6 +19,8 @@ from tests.integration.harness import ANY_MACHINE_SQL, Cluster, running
 
 SIX = pytest.StashKey[ExitStack]()
 """Closing it stops the shared cluster."""
+PLAIN = structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback)
+"""The default draws each traceback with its local variables, which takes longer than most tests."""
 pytest_plugins = ["pytester", "tests.offline", "tests.parts", "tests.sampling", "tests.scheduling"]
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
 
@@ -69,7 +71,10 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
 def _quiet_logs() -> None:
     """Whatever a test before this one did to structlog, which is global, ends here."""
     structlog.reset_defaults()
-    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING))
+    *processors, _ = structlog.get_config()["processors"]
+    structlog.configure(
+        processors=[*processors, PLAIN], wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING)
+    )
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -82,16 +87,17 @@ def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, A
 
 
 @pytest.fixture(scope="session")
-def six(tmp_path_factory: pytest.TempPathFactory, pytestconfig: pytest.Config) -> Iterator[Cluster]:
+def six(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """Six nodes with rs-4-2, for the whole run. Tests use `cluster` or `clients`, which see that it is left healthy."""
     made = Cluster(tmp_path_factory.mktemp("six"), 6, profile="rs-4-2")
     made.options = ("--sql",)
     with ExitStack() as afterwards:
-        pytestconfig.stash[SIX] = afterwards
+        request.config.stash[SIX] = afterwards
         running.append(made)
         afterwards.callback(running.remove, made)
         afterwards.callback(made.down)
-        with forking(daemons=False):  # each daemon gets a hash seed of its own
+        long = any(mark.name in {"slow", "campaign"} for one in request.session.items for mark in one.iter_markers())
+        with forking(daemons=not long):  # daemons that are not forked have hash seeds of their own
             made.up()
         made.dwctl("settings", "set", *ANY_MACHINE_SQL, "--yes").good()
         yield made

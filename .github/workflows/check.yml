@@ -1,4 +1,4 @@
-# Everything that must hold before a change lands: format, lint, types, static analysis and `make test`.
+# Everything that must hold before a change lands: format, lint, types, static analysis and the tests.
 name: check
 
 on:

@@ -30,6 +30,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         made.down()
 
 
+@pytest.mark.slow
 def test_history_is_linearizable_when_processes_network_disks_and_clocks_fail(world: World, tmp_path: Path) -> None:
     done = run_on(world, tmp_path / "history.jsonl", seed=SEED, seconds=SECONDS)
     assert done.good, str(done)
@@ -37,6 +38,7 @@ def test_history_is_linearizable_when_processes_network_disks_and_clocks_fail(wo
     assert done.counts.faults, str(done)
 
 
+@pytest.mark.slow
 def test_shards_take_new_blocks_and_a_node_leads_nothing_when_its_clock_is_a_day_ahead(world: World) -> None:
     async def put(number: int) -> bool:
         """A block, through a node whose clock is right."""

@@ -4,7 +4,7 @@ Imports are most of the time that either needs to start, and the tests start the
 is a real process with its own pid, streams and environment. Every other command is left to `subprocess`.
 
 Hazard: forks of one server share its hash seed, so they cannot show that replicas depend on the order of a set.
-The daemons of the shared cluster and of the campaign therefore start as users start them.
+The shared cluster of `make slow` and all daemons of the campaign therefore start as users start them.
 """
 
 from __future__ import annotations

@@ -30,6 +30,7 @@ def states(vendor: Vendor, rule: str) -> list[str]:
     return [one.state for one in incidents(vendor, rule)]
 
 
+@pytest.mark.slow
 def test_alert_is_silenced_sent_acknowledged_and_resolved(cluster: Cluster, tmp_path: Path) -> None:
     with PagerDuty() as pager, ExitStack() as afterwards:
         # It takes no severity, so that it hears only of the rule that names it.

@@ -52,6 +52,7 @@ def until(what: str, condition: Callable[[], bool], seconds: float = 60.0) -> No
         time.sleep(0.1)
 
 
+@pytest.mark.slow
 def test_the_node_ends_with_a_reason_when_a_sync_of_its_log_fails(tmp_path: Path) -> None:
     """It is never tried again: the kernel may have dropped the bytes."""
     folder = DevFolder(root=tmp_path / "cluster")

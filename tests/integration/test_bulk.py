@@ -15,6 +15,7 @@ from tests.integration.harness import Cluster, until
 COUNT = 12_000
 
 
+@pytest.mark.slow
 def test_buckets_are_filled_copied_and_emptied_by_dwctl_alone(cluster: Cluster, tmp_path: Path) -> None:
     files = {f"d{n % 3}/f{n}": content(str(n), 100 if n % 50 else 40_000) for n in range(300)}
     files["large"] = content("large", 2_000_000)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from dwd.console.pages.table import PAGES
 from tests.console.visitor import Visitor
 from tests.integration.harness import Cluster, until
 
 
+@pytest.mark.slow
 def test_link_of_dwctl_opens_every_page_of_the_menu(cluster: Cluster) -> None:
     link = cluster.dwctl("console").good().json
     assert link["role"] == "admin"

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.integration.clients import client_at, content
@@ -23,6 +24,7 @@ SIZE = 1_000_000
 SMALL_VOLUMES = '[blocks]\nvolume_bytes = "64MiB"\n'
 
 
+@pytest.mark.slow
 def test_everything_acknowledged_is_there_and_no_device_failed_when_descriptors_ran_out(tmp_path: Path) -> None:
     node = Node(tmp_path / "a", extra=SMALL_VOLUMES)
     node.init()

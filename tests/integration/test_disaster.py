@@ -16,6 +16,7 @@ from tests.integration.harness import Cluster, until
 BUCKET = "shop"
 
 
+@pytest.mark.slow
 def test_archived_state_comes_back_when_the_cluster_is_deleted(
     make_cluster: Callable[..., Cluster], tmp_path: Path
 ) -> None:

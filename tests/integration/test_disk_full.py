@@ -28,6 +28,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "--lazy", str(disk)], check=True)
 
 
+@pytest.mark.slow
 def test_writes_are_refused_and_the_rest_goes_on_when_the_device_is_full(small_disk: Path, tmp_path: Path) -> None:
     node = Node(tmp_path / "a", extra=f'[[device]]\npath = "{small_disk}"\n')
     node.init()

@@ -71,6 +71,7 @@ def check(cluster: Cluster, stored: dict[str, int]) -> None:
     cluster.wait_whole(pages=True)
 
 
+@pytest.mark.slow
 def test_node_is_rebuilt_when_its_data_directory_is_empty(cluster: Cluster, stored: dict[str, int]) -> None:
     node = voter(cluster)
     replicas = {replica_of(cluster, node, kind) for kind in ("control", "shard")}

@@ -38,6 +38,7 @@ def dwctl(cluster: Cluster, monkeypatch: pytest.MonkeyPatch, capfd: pytest.Captu
     return ran
 
 
+@pytest.mark.slow
 def test_real_answers_are_as_the_published_schemas_say(cluster: Cluster, dwctl: Dwctl) -> None:
     bare = (verb for verb, command in verbs().items() if not any(one.required for one in command.params))
     asked = {verb: verb for verb in bare if effects.only_reads(verb) and has(verb, "--json")}

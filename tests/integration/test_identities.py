@@ -171,6 +171,7 @@ def test_no_request_fails_while_certificates_of_a_minute_are_renewed(
         running.remove(three)
 
 
+@pytest.mark.slow
 def test_no_request_fails_while_another_authority_takes_over(cluster: Cluster) -> None:
     def authorities() -> dict[str, str]:
         found = cluster.dwctl("cluster", "authority", "show").good().json

@@ -9,6 +9,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import pytest
+
 from tests.integration.clients import Anywhere, bucket, content
 from tests.integration.harness import Cluster, until
 
@@ -47,6 +49,7 @@ def killed_while_it_ran(cluster: Cluster) -> tuple[str, str]:
         raise AssertionError(f"no node took the job: {starting.result()}")
 
 
+@pytest.mark.slow
 def test_job_goes_on_elsewhere_when_the_node_that_runs_it_is_killed(cluster: Cluster) -> None:
     with bucket(cluster, "jobs") as name:
         body = content("jobs", 3_000_000)

@@ -41,6 +41,7 @@ def end(cluster: Cluster, name: str) -> bool:
     return any(n["name"] == name and n["state"] == "stopped" for n in found["nodes"])
 
 
+@pytest.mark.slow
 def test_a_node_is_drained_and_removed_while_clients_read_and_write(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster(4, profile="replica-3")
     with bucket(cluster, "leaving") as name:

@@ -45,6 +45,7 @@ def mirror(cluster: Cluster) -> dict[str, Any]:
     return dict(found)
 
 
+@pytest.mark.slow
 def test_every_command_of_the_page_does_what_it_says(cluster: Cluster, old: str) -> None:
     commands = [line for block in BLOCK.findall(PAGE.read_text()) for line in block.splitlines()]
     for line in commands:

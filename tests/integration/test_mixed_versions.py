@@ -168,6 +168,7 @@ class Mixed:
         return [line for line in self.cluster.log(name).splitlines() if '"level":"error"' in line]
 
 
+@pytest.mark.slow
 def test_cluster_serves_while_its_nodes_are_upgraded_in_turn(
     make_cluster: Callable[..., Cluster], earlier: Path
 ) -> None:

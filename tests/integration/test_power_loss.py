@@ -34,6 +34,7 @@ def campaign(made: PowerCluster) -> Iterator[Campaign]:
         yield campaign
 
 
+@pytest.mark.slow
 def test_nothing_acknowledged_is_lost_when_all_nodes_lose_power_at_once(campaign: Campaign) -> None:
     campaign.run(len(KINDS))
     assert campaign.ledger.acknowledged > 0

@@ -136,6 +136,7 @@ def start_fenced(cluster: Cluster, name: str) -> None:
         assert "empty" in said()
 
 
+@pytest.mark.slow
 def test_survivor_of_three_goes_on_when_two_are_destroyed(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster(3)
     assert cluster.dwctl("cluster", "recover", "plan").code == 4, "nothing is given up while a quorum lives"

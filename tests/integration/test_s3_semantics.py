@@ -49,6 +49,7 @@ def test_write_is_read_at_every_endpoint_when_it_was_acknowledged_at_another(clu
             assert code_of(failed) == "NoSuchKey"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [10, 200_000])
 def test_exactly_one_client_wins_when_many_create_the_same_key(cluster: Cluster, size: int) -> None:
     clients = everywhere(cluster) * 2
@@ -90,6 +91,7 @@ def test_one_update_wins_each_round_when_clients_replace_what_they_read(cluster:
             assert clients[5].head_object(Bucket=name, Key="k")["ETag"] == etag
 
 
+@pytest.mark.slow
 def test_listing_is_complete_and_in_order_when_it_has_many_pages(cluster: Cluster) -> None:
     clients = everywhere(cluster)
     with bucket(cluster, "listing") as name:

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import pytest
+
 from tests.integration.clients import Anywhere, bucket, content
 from tests.integration.harness import Cluster, until
 
@@ -49,6 +51,7 @@ def received(log: Callable[[], str]) -> list[dict[str, Any]]:
     return [line for line in found if line["group"] == SHARD]
 
 
+@pytest.mark.slow
 def test_a_node_gets_only_the_pages_it_lacks_when_it_was_away_past_compaction(cluster: Cluster) -> None:
     leader, here = cluster.leader("shard"), members(cluster)
     away = next(name for name in reversed(here) if name not in {leader, cluster.names[0]})

@@ -22,6 +22,7 @@ def listed(cluster: Cluster, bucket: str) -> list[str]:
     return [entry["Key"] for page in pages for entry in page["Contents"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("nodes", "workers"), [(1, "1"), pytest.param(3, "2", marks=pytest.mark.campaign)])
 def test_clients_lose_nothing_when_their_shard_is_split_and_merged(
     make_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch, nodes: int, workers: str

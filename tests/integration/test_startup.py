@@ -140,6 +140,7 @@ def test_run_refuses_a_directory_of_strange_files(node: Node, tmp_path: Path) ->
     assert sorted(p.name for p in node.data.iterdir() if p.name != "lock") == ["cat.jpg"]
 
 
+@pytest.mark.slow
 def test_run_refuses_an_expired_certificate(node: Node) -> None:
     """Seen from 100 days on: a node's certificate lasts 90, unless the node runs and renews it."""
     later = 100 * 86_400

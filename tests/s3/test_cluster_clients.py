@@ -61,6 +61,7 @@ def test_aws_copies_syncs_moves_and_removes_a_tree(clients: Clients, bucket: str
     assert not clients.aws("s3", "ls", "--recursive", f"s3://{bucket}")
 
 
+@pytest.mark.slow
 def test_rclone_copies_and_checks_a_tree(clients: Clients, bucket: str, tree: Path, tmp_path: Path) -> None:
     small_parts = ("--s3-upload-cutoff", "6M", "--s3-chunk-size", "5M")
     clients.rclone("copy", *small_parts, str(tree), f"dwd:{bucket}/t")

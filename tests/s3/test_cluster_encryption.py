@@ -161,6 +161,7 @@ def test_named_keys_are_kms_keys_when_clients_say_so(s3: Any, clients: Clients) 
     assert refused(s3.put_object, Bucket=BUCKET, Key="x", Body=b"x", **unknown) == ("KMS.NotFoundException", 400)
 
 
+@pytest.mark.slow
 def test_nothing_lies_open_and_keys_are_nowhere_after_a_rotation(
     s3: Any, clients: Clients, https: Any, over_tls: Cluster
 ) -> None:

@@ -102,6 +102,7 @@ def test_files_of_64_mib_come_back_when_moved_by_the_transfer_manager(s3: Any, t
         assert s3.get_object(Bucket=BUCKET, Key=key)["Body"].read() == data
 
 
+@pytest.mark.slow
 def test_thousands_of_keys_are_listed_in_pages_and_deleted_in_batches(clients: Clients) -> None:
     s3, bucket = clients.boto3, "thousands"
     s3.create_bucket(Bucket=bucket)

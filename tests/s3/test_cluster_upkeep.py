@@ -55,6 +55,7 @@ def short_days(clients: Clients) -> Iterator[None]:
     clients.cluster.dwctl("lifecycle", "set-day", "0").good()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("short_days")
 def test_objects_expire_by_rule_and_a_webhook_hears_of_it(clients: Clients, hook: Hook) -> None:
     s3, address = clients.boto3, f"http://127.0.0.1:{hook.server_port}"

@@ -33,6 +33,7 @@ def tree(tmp_path: Path) -> Path:
     return root
 
 
+@pytest.mark.slow
 def test_aws_copies_and_syncs_a_tree(endpoint: str, tree: Path, tmp_path: Path) -> None:
     command = program("aws")
 
@@ -57,6 +58,7 @@ def test_aws_copies_and_syncs_a_tree(endpoint: str, tree: Path, tmp_path: Path) 
     aws("s3", "rb", "--force", "s3://aws-bkt")
 
 
+@pytest.mark.slow
 def test_s3cmd_puts_in_parts_and_gets(endpoint: str, tree: Path, tmp_path: Path) -> None:
     command = program("s3cmd")
     host = endpoint.removeprefix("http://")

@@ -24,6 +24,7 @@ def test_promises_hold_when_a_whole_cluster_is_under_faults(seed: int) -> None:
     assert outcome.counts["faults"] > 0
 
 
+@pytest.mark.slow
 def test_run_is_the_same_when_the_seed_is_the_same() -> None:
     """In processes of their own: what differs between processes must not matter."""
     program = (

@@ -208,6 +208,7 @@ def _gc_all() -> Any:
     return GcPage(before=Stamp(1 << 62))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(SEEDS))
 async def test_no_named_fragment_is_deleted_and_all_heals_when_everything_interleaves(
     tmp_path: Path, seed: int

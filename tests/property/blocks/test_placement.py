@@ -108,6 +108,7 @@ def check_balance(layout: Layout, fragments: int) -> None:
             assert abs(held[device.device] - share) <= 0.02 * share
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("nodes", "zones", "per_node", "weights"),
     [
@@ -174,6 +175,7 @@ MOVES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("nodes", "zones", "per_node", "bound"), MOVES)
 def test_little_more_than_the_least_moves(nodes: int, zones: int, per_node: int, bound: float) -> None:
     devices = cluster(nodes + 1, zones, per_node)

@@ -73,6 +73,7 @@ def test_reads_are_linearizable_when_leases_answer_them_and_processes_pause(vote
     assert simulation.counts["lease read"] > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("voters", "witnesses"), [(3, 0), (5, 0), (5, 2)])
 @pytest.mark.parametrize("hostility", [KINDS["everything"], KINDS["bad network"], KINDS["torn tails"], JOINT])
 def test_promises_hold_when_leaders_are_thrifty(hostility: Hostility, voters: int, witnesses: int) -> None:
@@ -80,6 +81,7 @@ def test_promises_hold_when_leaders_are_thrifty(hostility: Hostility, voters: in
     check(Simulation(seed=voters, voters=voters, witnesses=witnesses, hostility=hostility, options=options))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("hostility", "world"), REGRESSIONS)
 def test_promises_hold_when_they_once_did_not(hostility: Hostility, world: dict[str, int]) -> None:
     check(Simulation(**world, hostility=hostility))

@@ -15,6 +15,7 @@ NUMBERS = st.integers(0, 1_000)
 STORIES = st.lists(st.tuples(st.sampled_from(OFTEN * 4 + tuple(STEPS)), NUMBERS, NUMBERS), min_size=60, max_size=200)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(300), deadline=None)
 @given(STORIES)
 def test_every_request_is_settled_once_and_no_limit_is_passed_whatever_happens(

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.sim.regions.world import run
 
 SECONDS = 8.0
 
 
+@pytest.mark.slow
 def test_promises_hold_under_faults_and_the_same_seed_is_the_same_run() -> None:
     seeds = (3, 1, 3)
     reports = [run(seed, seconds=SECONDS) for seed in seeds]

@@ -26,6 +26,7 @@ from tests.twins.meta_group import SHARD
 
 N1, N2, N3, N4, N5, N6 = map(NodeId, range(1, 7))
 campaign = pytest.mark.campaign
+pytestmark = pytest.mark.slow
 
 
 async def refusal(started: Awaitable[JobId]) -> str:

@@ -43,6 +43,7 @@ PLANTED: dict[str, tuple[str, Any]] = {
 }
 
 
+@pytest.mark.slow
 def test_a_short_history_is_linearizable() -> None:
     report, history = run(1, seconds=8)
     assert not report.message

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 
+import pytest
+
 from dwd.base.balance import Balancer, Strategy
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import NotFound
@@ -134,9 +136,11 @@ def check(profile: str, strategy: Strategy) -> None:
         loop.close()
 
 
+@pytest.mark.slow
 def test_p99_less_than_doubles_and_the_device_is_read_again_when_one_of_a_reed_solomon_stripe_is_slow() -> None:
     check("rs-4-2", Strategy.ADAPTIVE)
 
 
+@pytest.mark.slow
 def test_p99_less_than_doubles_when_one_replica_is_slow_and_turns_are_taken() -> None:
     check("replica-3", Strategy.ROUND_ROBIN)

@@ -128,6 +128,7 @@ async def test_deletion_is_remembered_for_as_long_as_its_key_has_a_record(world:
     assert await everywhere(world, "k") == b"new"
 
 
+@pytest.mark.slow
 async def test_hook_merges_three_writers_after_it_has_failed(tmp_path: Path) -> None:
     failures = [web.Response(status=204), web.Response(body=bytes(hook.MERGED_BYTES_MAX + 1))]
 

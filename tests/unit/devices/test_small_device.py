@@ -129,6 +129,7 @@ def fragment(device: Device, number: int, content: bytes, purpose: Purpose) -> P
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "capacity", [128 * MIB, 255 * 10**6, pytest.param(GIB, marks=pytest.mark.campaign)], ids=["128M", "255MB", "1G"]
 )

@@ -92,6 +92,7 @@ def test_a_verb_loads_only_what_it_needs(stage: Path) -> None:
     assert (done.stdout, "dwctl.connection_lost" in done.stderr) == ("[]\n", True)
 
 
+@pytest.mark.slow
 def test_a_verb_is_the_same_when_it_alone_is_loaded() -> None:
     for verb, command in verbs().items():
         words = verb.split()
@@ -179,6 +180,7 @@ def test_nothing_is_sent_when_shared_options_are_wrong(dwctl: Dwctl, node: Node,
     assert (dwctl("node", "drain", "n2", "--yes", *options.split()).code, node.asked) == (2, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("said", "meant"),
     [

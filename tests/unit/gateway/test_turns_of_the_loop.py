@@ -84,12 +84,14 @@ XML = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", XML)
 async def test_large_documents_are_refused_and_hold_nobody_up(running: Gateway, what: str) -> None:
     answer = await served_beside(running, "POST", "/bkt?delete", XML[what], {})
     assert (answer.status, b"MalformedXML" in answer.body) == (400, True)
 
 
+@pytest.mark.slow
 async def test_batch_of_a_thousand_keys_is_deleted_and_holds_nobody_up(running: Gateway) -> None:
     # A document cannot hold KEY, but an answer repeats each of these keys at five times its length.
     keys = "".join(f"<Object><Key>{'&amp;' * 1_020}{number:04}</Key></Object>" for number in range(1_000))

@@ -101,6 +101,7 @@ async def test_copy_is_fresh_while_confirmed_and_a_read_costs_no_wait(tmp_path: 
         await watched.freshness.ensure()
 
 
+@pytest.mark.slow
 async def test_what_was_deleted_is_honoured_no_longer_when_the_disk_is_full(tmp_path: Path) -> None:
     async with follower(tmp_path) as watched:
         freed = full(watched.applier)

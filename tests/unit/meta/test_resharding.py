@@ -204,6 +204,7 @@ def test_pages_of_versions_go_on_across_the_cut_while_both_sides_have_the_key(ru
     run(story)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
 @pytest.mark.parametrize("then", ["nothing", "trim", "merge", "split again"])
 def test_copy_keeps_its_bytes_when_its_source_goes_beyond_the_cut(run: Any, size: int, then: str) -> None:

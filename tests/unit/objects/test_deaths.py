@@ -111,6 +111,7 @@ async def collected(node: ObjectNode) -> State:
     return list((await versions(node)).values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("harm", [Harm.DIES_BEFORE, Harm.DIES_AFTER])
 @pytest.mark.parametrize(
     ("change", "steps", "after"),

@@ -26,6 +26,7 @@ async def put(node: ObjectNode) -> Any:
     )
 
 
+@pytest.mark.slow
 async def test_blocks_of_the_repetition_are_given_up_and_those_of_the_first_request_stay(
     node: ObjectNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
 
+import pytest
+
 from dwd.observability.metrics import Cumulative, Gauge, Instrument
 from dwd.observability.naming import UNIT_WORDS, family_name
 from tools.metrics import ROOT, declared
@@ -58,6 +60,7 @@ def test_each_metric_is_declared_once_and_as_soon_as_its_module_is_imported() ->
     assert len({family_name(one.name, one.unit) for one in ours()}) == len(ours()) > 150
 
 
+@pytest.mark.slow
 def test_daemon_knows_every_metric_from_its_start() -> None:
     """Otherwise `dwctl metrics` would deny a metric until something has loaded its module."""
     code = "import dwd.node.main, dwd.observability.metrics as m; print(*(one.name for one in m.instruments()))"

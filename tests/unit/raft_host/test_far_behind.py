@@ -6,6 +6,8 @@ import asyncio
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from dwd.base.errors import DwError
 from dwd.base.units import MIB
 from tests.twins.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
@@ -34,6 +36,7 @@ async def write_until(cluster: TestCluster, done: asyncio.Event) -> int:
     return written
 
 
+@pytest.mark.slow
 async def test_a_follower_catches_up_while_writes_go_on_when_it_was_away_for_long(tmp_path: Path) -> None:
     async with TestCluster(tmp_path, 3, options=OPTIONS, padding=2 * MIB) as cluster:
         await cluster.put("before", "1")

@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import pytest
+
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.units import KIB
 from dwd.raft.host.host import Host
@@ -104,6 +106,7 @@ async def test_the_log_stays_bounded_when_one_key_is_overwritten_for_ever(tmp_pa
         await until(lambda: bench.disks[BUSY].values["k"].startswith("5999"), "it to apply what is left")
 
 
+@pytest.mark.slow
 async def test_quiet_groups_are_compacted_to_what_they_applied_when_one_of_two_hundred_is_busy(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     groups = [GroupId(number) for number in range(1, 201)]

@@ -87,6 +87,7 @@ def test_disk_is_sound_again_when_nothing_was_written_for_long() -> None:
     assert case.changes == [True, False]
 
 
+@pytest.mark.slow
 async def test_leadership_goes_to_a_faster_disk_and_stays_there_when_the_leaders_is_slow(tmp_path: Path) -> None:
     async with TestCluster(tmp_path, 3, options=replace(FAST, slow_sync_seconds=0.2)) as cluster:
         leader = await cluster.leader()

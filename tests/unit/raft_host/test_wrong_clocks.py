@@ -64,6 +64,7 @@ async def test_nobody_with_a_wrong_clock_leads_when_the_leader_dies(tmp_path: Pa
         await cluster.put("a", "1")
 
 
+@pytest.mark.slow
 async def test_a_node_may_lead_again_when_its_clock_is_right_again(tmp_path: Path) -> None:
     async with TestCluster(tmp_path, 3) as cluster:
         node = await cluster.leader()

@@ -14,6 +14,7 @@ from dwd.runtime.importing import importing
 HEAVY = ("rich", "pygments", "reportlab", "celpy", "lark", "opentelemetry.sdk.trace", "opentelemetry.exporter.otlp")
 
 
+@pytest.mark.slow
 def test_heavy_libraries_stay_unloaded_when_a_daemon_starts() -> None:
     code = (
         "import sys; sys.argv = ['dwd', 'run', '--config', '/no/such/file']\n"

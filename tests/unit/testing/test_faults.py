@@ -82,6 +82,7 @@ async def test_clock_and_disk_obey_when_the_file_changes(tmp_path: Path) -> None
         file.write_at(6, [b"after"])
 
 
+@pytest.mark.slow
 def test_testing_daemon_is_refused_when_the_node_listens_beyond_loopback(tmp_path: Path) -> None:
     config, rules = tmp_path / "dwd.toml", tmp_path / "faults.json"
     config.write_text(f'[node]\ndata_dir = "{tmp_path}/data"\nidentity_dir = "{tmp_path}/identity"\n')

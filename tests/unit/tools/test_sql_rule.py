@@ -39,6 +39,7 @@ def found_in(body: str) -> list[str]:
     return breaches({**BESIDE, "dwd/planted.py": HEAD + indent(body, "    ")})
 
 
+@pytest.mark.slow
 def test_no_sql_of_the_product_is_built_from_values() -> None:
     assert breaches(product()) == []
 

@@ -23,6 +23,7 @@ from tests.twins.waiting import until
 from tests.unit.dr.upkeep.conftest import Keep
 
 
+@pytest.mark.slow
 async def test_promises_hold_when_a_prune_dies_after_each_change(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
     await keep.retain(continuous=True, point_in_time_days=1)
     stamps = [await step("a") for _ in range(3) for step in (keep.back_up, keep.ship)]
