@@ -96,8 +96,8 @@ def six(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
         running.append(made)
         afterwards.callback(running.remove, made)
         afterwards.callback(made.down)
-        long = any(mark.name in {"slow", "campaign"} for one in request.session.items for mark in one.iter_markers())
-        with forking(daemons=not long):  # daemons that are not forked have hash seeds of their own
+        thorough = request.config.getoption("thorough")
+        with forking(daemons=not thorough, but="/n1/dwd.toml"):  # a voter of every group has a hash seed of its own
             made.up()
         made.dwctl("settings", "set", *ANY_MACHINE_SQL, "--yes").good()
         yield made

@@ -4,7 +4,7 @@ Imports are most of the time that either needs to start, and the tests start the
 is a real process with its own pid, streams and environment. Every other command is left to `subprocess`.
 
 Hazard: forks of one server share its hash seed, so they cannot show that replicas depend on the order of a set.
-The shared cluster of `make slow` and all daemons of the campaign therefore start as users start them.
+The first node of the shared cluster, and all daemons of the campaign, therefore start as users start them.
 """
 
 from __future__ import annotations
@@ -42,9 +42,13 @@ _servers: list[subprocess.Popen[bytes]] = []
 
 
 @contextmanager
-def forking(*, daemons: bool) -> Iterator[None]:
-    """Forks dwctl and the short commands of dwd inside the block, and with `daemons` also `dwd run`."""
+def forking(*, daemons: bool, but: str = "") -> Iterator[None]:
+    """Forks dwctl and the short commands of dwd inside the block, and with `daemons` also `dwd run`.
+
+    A command line that holds `but` is not forked.
+    """
     chosen = {"owner": os.getpid(), "sockets": _sockets().name, "daemons": daemons, "env": _read_at_start(os.environ)}
+    chosen["but"] = but
     before = os.environ.get(ENV_FORKED, ""), processes.subprocess
     os.environ[ENV_FORKED], processes.subprocess = json.dumps(chosen), sys.modules[__name__]
     try:
@@ -140,6 +144,8 @@ def _server_for(command: Sequence[str], env: Mapping[str, str]) -> str | None:
         return None
     chosen = json.loads(env[ENV_FORKED])
     if chosen["env"] != _read_at_start(env) or command[2] not in PROGRAMS:
+        return None
+    if chosen["but"] and any(chosen["but"] in os.fspath(word) for word in command):
         return None
     if not chosen["daemons"] and PROGRAMS[command[2]] == "dwd" and command[3] not in SHORT_COMMANDS:
         return None

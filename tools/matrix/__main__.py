@@ -106,8 +106,8 @@ def _run_steps(result: Result, python: Path, logs: Path, console: Console) -> No
                 result.steps.append(name)
 
 
-def report(results: Sequence[Result], console: Console) -> int:
-    """Prints the table, and returns the exit code."""
+def report(results: Sequence[Result], console: Console, *, every_row: bool = False) -> int:
+    """Prints the table, and returns the exit code. With `every_row`, one that was not run is a failure."""
     table = Table("row", "Python", "result", "steps passed", "fast paths off", "seconds", box=box.SIMPLE_HEAD)
     for one in results:
         off = ", ".join(one.fallbacks)
@@ -118,7 +118,7 @@ def report(results: Sequence[Result], console: Console) -> int:
             console.print(f"{one.row.name}: {one.state}: {one.reason}", markup=False, soft_wrap=True)
     counts = Counter(one.state for one in results)
     console.print(f"{counts[PASSED]} passed, {counts[FAILED]} failed, {counts[NOT_RUN]} not run")
-    return 1 if counts[FAILED] or counts[NOT_RUN] == len(results) else 0
+    return 1 if counts[FAILED] or counts[NOT_RUN] >= (1 if every_row else len(results)) else 0
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -143,7 +143,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     for row in rows:
         results.append(run_row(row, environments, KEPT / "logs" / row.name, only_prepare=options.prepare))
         console.print(f"{row.name}: {results[-1].state}")
-    return report(results, console)
+    return report(results, console, every_row=bool(os.environ.get("CI")))
 
 
 if __name__ == "__main__":

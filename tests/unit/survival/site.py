@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from dataclasses import replace
 from functools import wraps
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
@@ -61,6 +62,7 @@ class Site:
         self.policies = {Policy(profile=stored): "photos"}
         self.full: set[NodeId] = set()
         self.refusing = False
+        self.electing_until = 0.0
         self.requests: dict[NodeId, int] = {}
         for version in range(OLDEST + 1, NEWEST + 1):
             self.apply(SetVersion(version=version))
@@ -123,6 +125,8 @@ class Site:
     # -- the ports Fleet, Leaderships and Traffic ----------------------------------------------------------------
 
     async def groups(self) -> tuple[GroupFacts, ...]:
+        if self.cluster.clock.monotonic() < self.electing_until:
+            return tuple(replace(group, leader=NodeId(0), working=frozenset()) for group in self._groups())
         return self._groups()
 
     async def spaces(self) -> Mapping[DeviceId, Space]:

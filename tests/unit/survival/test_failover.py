@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter
 from typing import Any
 
@@ -17,10 +18,11 @@ from dwd.meta.core.control.job_commands import AskJob
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses
+from dwd.survival.assessor import Assessor
 from dwd.survival.core.picture import Stock
 from tests.job_harness.harness import Scenario, survive
 from tests.twins.job_cluster import JobCluster
-from tests.unit.survival.site import HAND_OVER_SECONDS, THREE_ZONES, Site, kinds, site, site_of, virtual
+from tests.unit.survival.site import HAND_OVER_SECONDS, THREE_ZONES, Site, SiteSurvey, kinds, site, site_of, virtual
 
 OPEN, CLOSING, CLOSED = Admission
 
@@ -57,6 +59,24 @@ async def test_a_zone_hands_over_closes_and_returns_with_both_in_the_history() -
     )
     assert HAND_OVER_SECONDS <= away.longest_ms / 1000 < 2 * HAND_OVER_SECONDS
     assert (back.manner, back.targets) == ("return", ("n1", "n4"))
+
+
+@virtual
+async def test_a_plan_waits_for_an_election_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+    at = site()
+    at.electing_until = at.cluster.clock.monotonic() + 2
+    assert (await at.carry_out("failover.leader", group="1")).state is JobState.DONE
+
+    async def nothing_stored() -> tuple[Stock, set[int]]:
+        return at.stock, set()
+
+    assessor = Assessor(SiteSurvey(at.cluster.nodes[NodeId(3)]))
+    monkeypatch.setattr(assessor, "_stored", nothing_stored)
+    at.electing_until = at.cluster.clock.monotonic() + 2
+    assert all(group.working for group in (await assessor.picture()).groups)
+    at.electing_until = math.inf
+    with pytest.raises(DwError, match="has no leader now"):
+        await at.start("failover.leader", {"group": "1"})
 
 
 @virtual

@@ -66,3 +66,9 @@ def test_exit_code_follows_the_rows(states: list[str], code: int, summary: str) 
     results = [matrix.Result(row=row, state=state) for row, state in zip(matrix.ROWS, states, strict=False)]
     assert matrix.report(results, Console(file=(out := io.StringIO()))) == code
     assert out.getvalue().splitlines()[-1] == summary
+
+
+def test_a_row_that_was_not_run_fails_the_nightly_run() -> None:
+    row = next(iter(matrix.ROWS))
+    results = [matrix.Result(row=row, state=state) for state in (matrix.PASSED, matrix.NOT_RUN)]
+    assert matrix.report(results, Console(quiet=True), every_row=True) == 1
