@@ -32,9 +32,9 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.shared.commands import MergeRemote, StageRemote
+from dwd.meta.core.shard.shared.commands import MergeRemote, SettleDebts, StageRemote
 from dwd.meta.core.shard.shared.queries import FindEntries, GetArrived
-from dwd.meta.core.shard.shared.rows import SharedEntry, Slot
+from dwd.meta.core.shard.shared.rows import Debt, SharedEntry, Slot
 from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_more
 from dwd.objects.upload import Target, may_have_happened
@@ -89,6 +89,7 @@ class Receiver:
             one = offer.versions[place]
             here = held[one.slot].register if one.slot in held else None
             try:
+                await self._repeat_closing(sender, row, one, held.get(one.slot), deadline)
                 answers[place] = doubted.get(one.slot) or await self._take(sender, row, one, here, deadline)
             except InvariantViolation:
                 raise
@@ -187,6 +188,18 @@ class Receiver:
         if receipt.more:
             _CONFLICTS.add()
         return TAKEN
+
+    async def _repeat_closing(
+        self, sender: Region, row: BucketRow, one: Offered, held: SharedEntry | None, deadline: float
+    ) -> None:
+        """Owes the sender the tombstone of a conflict record that it has open. It may have collected that tombstone
+        while the winner was still on its way, and then made the record anew.
+        """
+        if held is not None and held.register.deleted and is_displaced(one.slot.name) and not one.register.deleted:
+            command = SettleDebts(
+                bucket=row.name, region=sender.number, owed=(Debt(slot=one.slot, changed=held.changed),)
+            )
+            await self._meta.shard(self._meta.view.group_of(row.name, one.slot.key), command, deadline=deadline)
 
     async def _propose(self, command: MergeRemote | StageRemote, deadline: float) -> Receipt:
         """Gives the command's block up where it is sure that nothing names it."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
 
 import pytest
 
@@ -14,13 +15,15 @@ from dwd.classification.classifying import Classifier
 from dwd.classification.core.changes import Selector
 from dwd.conflicts import inbox
 from dwd.conflicts.deciding import Case
+from dwd.geo import sender
+from dwd.geo.messages import Offer
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.shard.shared import conflict_commands
 from dwd.objects.context import fresh_bucket
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
 from tests.twins.meta_nodes import soon
-from tests.twins.regions import BUCKET, USER, World
+from tests.twins.regions import BUCKET, USER, World, federation
 from tests.twins.waiting import until
 from tests.unit.conflicts.conftest import call, clash, everywhere
 
@@ -122,3 +125,30 @@ async def test_deleted_bucket_returns_for_a_record_that_its_deleter_had_not_seen
     assert (await call(eu, "ShowConflict", key="k")).loser.preview == b"acknowledged"
     with pytest.raises(Conflict, match="writes that lost"):
         await eu.objects.delete_bucket(USER, BUCKET, deadline=soon())
+
+
+async def test_closed_record_stays_closed_when_the_winner_comes_after_its_tombstone_was_collected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def hold_the_winner(_source: str, target: str, request: object) -> object:
+        if target == "ap" and isinstance(request, Offer) and any(one.block for one in request.versions):
+            raise Unavailable("test.held", "held back")
+        return request
+
+    monkeypatch.setattr(sender, "BACKOFF_SECONDS_MAX", 0.1)
+    async with federation(tmp_path, "eu", "us", "ap") as world:
+        eu, us, ap = world.sites
+        world.wires.cut("us", "eu", "ap")
+        await ap.put("k", b"lost")
+        await world.eventually(lambda: eu.get("k"))
+        await us.put("k", bytes(100_000))
+        world.wires.meddle = hold_the_winner
+        world.wires.heal()
+        await until(lambda: ap.rows("SELECT 1 FROM displaced"))
+        await call(eu, "ResolveConflict", key="k", seen=(await call(eu, "ShowConflict", key="k")).seen, keep="current")
+        await world.eventually(ap.collect_tombstones)
+        assert await ap.get("k") == b"lost"
+        world.wires.meddle = lambda _source, _target, request: request
+        await world.converge()
+        assert await everywhere(world, "k") == bytes(100_000)
+        assert not any(site.rows("SELECT 1 FROM displaced") for site in world.sites)
