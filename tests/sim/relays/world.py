@@ -38,6 +38,7 @@ PAUSE_SECONDS_MAX = 0.6
 """Between two confirmations of one node. Control is written to five times as often."""
 CALM_SECONDS = 8.0
 """Longer than the silence after which a node is taken for dead."""
+SLOW_DISK_SECONDS_MAX = 60
 
 
 def relay_plan(seed: int, *, seconds: float) -> Plan:
@@ -85,12 +86,21 @@ class RelayWorld(World):
         tasks.append(self.loop.create_task(self._write()))
         await super().run()
         if not self.watch.violations:
+            await self._await_sound_disks()
             await asyncio.sleep(CALM_SECONDS)
             self._look_at_the_tree()
         for task in tasks:
             if task.done():
                 task.result()
             task.cancel()
+
+    async def _await_sound_disks(self) -> None:
+        """A relay feeds nobody while its disk counts as slow, which it does for a good while after it has healed."""
+        for _ in range(SLOW_DISK_SECONDS_MAX):
+            if not any(node.host is not None and node.host.disk().slow for node in self.nodes):
+                return
+            await asyncio.sleep(1)
+        self.watch.report("relays", "all is healed, and a disk still counts as slow")
 
     async def _write(self) -> None:
         while True:
