@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TypeVar
 
 import grpc
 
-from dwd.base.errors import DeadlineExceeded
+from dwd.base.errors import DeadlineExceeded, OutcomeUnknown, Unavailable
 from dwd.rpc.errors import translate
+
+OVERDUE_SECONDS = 0.25
+"""gRPC can keep a call beyond its deadline while its connection loses every packet, until that connection times out."""
 
 Answer = TypeVar("Answer")
 Question = TypeVar("Question")
@@ -30,9 +34,13 @@ async def call(
     if seconds <= 0:
         raise DeadlineExceeded("rpc.deadline", "no time was left to call another node")
     try:
-        return await method(request, timeout=seconds, metadata=metadata)
-    except grpc.RpcError as error:
-        raise translate(error, sent=mutation) from error
+        async with asyncio.timeout(seconds + OVERDUE_SECONDS):
+            with translated(sent=mutation):
+                return await method(request, timeout=seconds, metadata=metadata)
+    except TimeoutError:
+        if mutation:
+            raise OutcomeUnknown("rpc.outcome_unknown", "the call broke off: no answer in time") from None
+        raise DeadlineExceeded("rpc.deadline", "no answer in time") from None
 
 
 @contextmanager
@@ -42,3 +50,10 @@ def translated(*, sent: bool) -> Iterator[None]:
         yield
     except grpc.RpcError as error:
         raise translate(error, sent=sent) from error
+    except asyncio.CancelledError:
+        if (task := asyncio.current_task()) is None or task.cancelling():
+            raise
+        # gRPC cancels the calls of a channel that is closed, as one is when its node is reached by another route.
+        if sent:
+            raise OutcomeUnknown("rpc.outcome_unknown", "the call broke off: its connection was closed") from None
+        raise Unavailable("rpc.cancelled", "the call broke off: its connection was closed") from None
