@@ -36,6 +36,8 @@ LAYOUT_SECONDS = 5.0
 """How long a read waits for this node to learn of a layout that a row names."""
 LAYOUT_LOOK_SECONDS = 0.02
 PROBE_DEADLINE_SECONDS = 10.0
+KNOWN_DOWN = "known_down"
+"""A field of blocks.unreadable: control says that too many of the block's devices are down, so waiting is of no use."""
 
 _DEGRADED = metrics.counter(
     "dwd.blocks.reads.degraded",
@@ -351,12 +353,14 @@ class _Gathering:
     def _hopeless(self) -> DwError:
         kinds = {error.code for error in self._errors}
         lost = all(isinstance(error, (NotFound, Corrupt)) for error in self._errors) and self._errors
-        kind = Corrupt if lost else Unavailable
+        kind, views = Corrupt if lost else Unavailable, self.reader.topology.devices()
+        up = sum(device not in views or views[device].health is DeviceHealth.UP for device in self._where.values())
         return kind(
             "blocks.unreadable",
             f"block {self.block.block.hex()}: {len(self._got)} of {self.profile.data} fragments can be had "
             f"({', '.join(sorted(kinds)) or 'no device answers'})",
             block=self.block.block.hex(),
+            known_down=up < self.profile.data,
         )
 
 

@@ -4,8 +4,9 @@ Invariants: a reader holds at most two spans, each at most a block, and all read
 they hold (`dwd.objects.rooms`): the more there are, the narrower the span of each, and a reader that finds no room soon
 goes on in narrow spans, one at a time. Each step has a deadline of its own, the whole has none, so that slow clients
 can read large objects; within a step what may pass by itself (a node that fails over, a device that is busy) is tried
-again: half an answer cannot be taken back. A block that cannot be read is looked up anew: repair and changes of
-profile move blocks while they are read. A read that waits for a device that hangs lends its room to others.
+again: half an answer cannot be taken back. Only the first block fails at once when its nodes are known to be down.
+A block that cannot be read is looked up anew: repair and changes of profile move blocks while they are read. A read
+that waits for a device that hangs lends its room to others.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from dwd.base.ids import LogIndex
 from dwd.base.units import KIB
 from dwd.blocks.depots import AWAY
 from dwd.blocks.members import read_member
+from dwd.blocks.reading import KNOWN_DOWN
 from dwd.meta.core.shard.queries import GetBlocks, GetObject, GetPartBounds, HeadObject, ObjectAnswer, PartBounds
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
 from dwd.objects.at_rest import Unsealer, check_customer_key
@@ -345,11 +347,11 @@ class Reader:
                 if moved is not None:
                     placed = moved
                     continue
-                if (
-                    isinstance(error, Corrupt)
-                    or error.code == AWAY
-                    or self._context.clock.monotonic() + pause >= deadline
-                ):
+                is_first = placed.offset <= self._range.start
+                hopeless = (
+                    isinstance(error, Corrupt) or error.code == AWAY or (is_first and error.fields.get(KNOWN_DOWN))
+                )
+                if hopeless or self._context.clock.monotonic() + pause >= deadline:
                     raise
             await asyncio.sleep(pause)
             pause = min(2 * pause, AGAIN_SECONDS_MAX)

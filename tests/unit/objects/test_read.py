@@ -126,6 +126,30 @@ async def test_block_is_asked_for_again_when_its_nodes_are_busy_for_a_moment(
     assert not refusals
 
 
+async def test_only_the_first_block_fails_at_once_when_its_nodes_are_known_to_be_down(
+    node: ObjectNode, stored: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reading, seen, refused = type(node.shelf).read, [], set()
+
+    async def read(shelf: Any, block: Any, **named: Any) -> Any:
+        seen.append(block)
+        if block not in refused:
+            refused.add(block)
+            raise Unavailable("blocks.unreadable", "", known_down=True)
+        return await reading(shelf, block, **named)
+
+    async def whole() -> bytes:
+        reader = await node.service.open(ADMIN, "bkt", "k", deadline=soon())
+        return b"".join([bytes(piece) async for piece in reader.chunks()])
+
+    monkeypatch.setattr(type(node.shelf), "read", read)
+    with pytest.raises(Unavailable):
+        await whole()
+    refused.intersection_update(seen[:1])
+    assert await whole() == stored
+    assert len(refused) > 1
+
+
 async def test_reading_goes_on_when_the_deadline_of_opening_has_passed(
     node: ObjectNode, stored: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
