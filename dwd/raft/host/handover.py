@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from dwd.base.errors import DeadlineExceeded, DwError, NotFound, SafetyRefused
 from dwd.base.ids import GroupId, NodeId, ReplicaId
+from dwd.base.units import counted
 from dwd.raft.core.node import Node
 from dwd.raft.core.status import NodeStatus
 from dwd.raft.core.types import NO_REPLICA, Role
@@ -40,6 +41,7 @@ class Handover:
         self._group = group
         self._waiting: list[tuple[float, asyncio.Future[NodeId]]] = []
         self._wishes: list[_Wish] = []
+        self._target = NO_REPLICA
 
     def begin(self, core: Node, to: NodeId | None, deadline: float, future: asyncio.Future[NodeId]) -> None:
         """Raises what `Node.transfer_leadership` raises; `future` says SafetyRefused: nobody fit in PATIENCE_TICKS."""
@@ -58,6 +60,7 @@ class Handover:
             core.transfer_leadership(None)
         else:
             core.transfer_leadership(_replica_on(status, to))
+        self._target = core.transferring
 
     def leads(self, node: NodeId) -> None:
         """Another node leads now."""
@@ -95,7 +98,7 @@ class Handover:
         over = status.role is Role.LEADER and status.transferring == NO_REPLICA
         for deadline, future in self._waiting:
             if (over or deadline <= now) and not future.done():
-                future.set_exception(_late(self._group))
+                future.set_exception(_late(self._group, status, self._target))
         self._waiting = [waiting for waiting in self._waiting if not waiting[1].done()]
         if not self._waiting and status.role is Role.LEADER:
             core.transfer_leadership(status.replica)
@@ -113,7 +116,17 @@ def _replica_on(status: NodeStatus, node: NodeId) -> ReplicaId:
     return member.replica
 
 
-def _late(group: GroupId) -> DeadlineExceeded:
-    return DeadlineExceeded(
-        "raft.transfer_late", "nobody took leadership over in time", hint="try again, or to another node", group=group
-    )
+def _late(group: GroupId, status: NodeStatus, target: ReplicaId) -> DeadlineExceeded:
+    peer = next((one for one in status.peers if one.replica == target), None)
+    if peer is None:
+        why = "this node leads no more, and has heard of no new leader"
+    elif peer.reluctant:
+        why = "the chosen voter declines: its log disk is slow or full, its clock is wrong, or it is failed over"
+    elif not peer.answers:
+        why = "the chosen voter has stopped answering"
+    elif peer.match < status.last:
+        why = f"the chosen voter has not stored the last {counted(status.last - peer.match, 'command')} yet"
+    else:
+        why = "the chosen voter has the whole log, but did not stand for election; its node may be overloaded"
+    message, hint = f"nobody took leadership over in time: {why}", "see `dwctl why node/NAME`; or try another node"
+    return DeadlineExceeded("raft.transfer_late", message, hint=hint, group=group)

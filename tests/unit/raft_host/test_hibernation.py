@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from dwd.base.errors import Conflict
+from dwd.base.errors import Conflict, DeadlineExceeded
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.raft.transport import Beat, NapReply, Parcel
 from tests.twins.memory_transport import MemoryTransport
@@ -185,6 +185,16 @@ async def test_leadership_is_handed_over_when_the_group_rests(tmp_path: Path) ->
         leader = await cluster_at_rest(cluster)
         taker = next(node for node in cluster.nodes if node is not leader)
         assert await leader.host.transfer(GROUP, taker.id, deadline=soon()) == taker.id
+
+
+async def test_a_failed_handover_names_its_cause(tmp_path: Path) -> None:
+    async with TestCluster(tmp_path, 3) as cluster:
+        await cluster.put("a", "1")
+        leader, (taker, _) = await cluster.leader(), await cluster.followers()
+        await until(lambda: taker.value("a") == "1")
+        cluster.network.isolate(taker.id)
+        with pytest.raises(DeadlineExceeded, match="in time: the chosen voter has stopped answering"):
+            await leader.host.transfer(GROUP, taker.id, deadline=soon())
 
 
 async def test_a_lone_voter_rests_and_serves_again_when_it_is_used(tmp_path: Path) -> None:

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from dwd.base.errors import DeadlineExceeded
 from dwd.base.ids import NodeId
 from dwd.raft.host.disk_pace import LOOKS_TO_SLOW, LOOKS_TO_SOUND, DiskPace
-from tests.twins.raft_cluster import FAST, GROUP, TestCluster
+from tests.twins.raft_cluster import FAST, GROUP, TestCluster, soon
 from tests.twins.waiting import until
 
 LIMIT = 0.5
@@ -106,3 +107,10 @@ async def test_leadership_goes_to_a_faster_disk_and_stays_there_when_the_leaders
         await until(lambda: taker.host.status(GROUP).applied > applied + 50, "more to be written")
         assert not leader.host.leads(GROUP)
         writing.cancel()
+        leader.log.delay_seconds = 0
+        await cluster.put("a", "2")
+        await until(
+            lambda: leader.value("a") == "2" and leader.host.status(GROUP).applied == taker.host.status(GROUP).applied
+        )
+        with pytest.raises(DeadlineExceeded, match="the chosen voter declines: its log disk is slow"):
+            await taker.host.transfer(GROUP, leader.id, deadline=soon())
