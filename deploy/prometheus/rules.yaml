@@ -14,6 +14,17 @@ groups:
       description: The node has been silent for more than five seconds, and it is not in maintenance. Its copies and votes are missing, so the cluster survives one loss less.
       command: dwctl why node/{{ $labels.node }}
       runbook: docs/how-to/replace-a-dead-node.md
+  - alert: NodeLinkBroken
+    expr: max by (cluster, node, peer, route) (dwd_rpc_detour) > 0
+    for: 30s
+    keep_firing_for: 30s
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The link from {{ $labels.node }} to {{ $labels.peer }} is broken: {{ $labels.route }}'
+      description: The node reaches the other only through a third (indirect), or larger packets get lost on the way (small-packets). Requests go on, but slower. One more fault may cut the two apart.
+      command: dwctl node links
+      runbook: docs/design/routes.md
   - alert: NodeFull
     expr: max by (cluster, node) (dwd_node_full) > 0
     for: 10s

@@ -6,7 +6,21 @@ A verb that is not named here is taken to change the cluster, through `AdminClie
 from __future__ import annotations
 
 READING_WORDS = frozenset(
-    {"check", "compare", "explain", "get", "history", "lint", "list", "log", "report", "show", "stat", "status"}
+    {
+        "check",
+        "compare",
+        "explain",
+        "get",
+        "history",
+        "links",
+        "lint",
+        "list",
+        "log",
+        "report",
+        "show",
+        "stat",
+        "status",
+    }
 )
 """A verb that ends in one of these words changes nothing."""
 READING = frozenset(

@@ -16,7 +16,7 @@ from dwd.base.short_ids import chosen_id
 from dwd.base.units import format_bytes, format_duration, natural
 
 if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2
+    from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(node_maintenance.app)
@@ -77,6 +77,21 @@ def show(node: NodeArgument, context: ContextOption = None, as_json: JsonFlag = 
         "leads": [one.group for one in groups if one.leader == wanted],
     }
     output(as_json).value(document, "\n".join(_lines(shown, devices, groups)))
+
+
+@app.command(epilog="Example: dwctl node links")
+def links(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Test who reaches whom: directly, through a third node, only by small packets, or not at all."""
+    with admin(context) as client:
+        found = client.ask(client.diagnosis.ShowLinks, client.diagnosis_pb.ShowLinksRequest())
+
+    def those(node: diagnosis_pb2.NodeLinks, state: str) -> str:
+        names = (f"{one.to} via {one.via}" if one.via else one.to for one in node.links if one.state == state)
+        return ", ".join(names) or "-"
+
+    states = ("direct", "indirect", "small-packets", "unreachable")
+    rows = ((node.node, *(those(node, state) for state in states), node.error or "-") for node in found.nodes)
+    output(as_json).table(table("nodes", ("from", *states, "error"), rows), as_document(found))
 
 
 def _standing(node: admin_pb2.NodeInfo) -> str:

@@ -19,11 +19,7 @@ from dwd.meta.core.control.rows import Role
 SERVICES = "/dwd.admin."
 PREFIX = "/dwd.admin.v1."
 NODE_SERVICES = (
-    "/dwd.raft.",
-    "/dwd.meta.",
-    "/dwd.blocks.",
-    "/dwd.addresses.",
-    "/dwd.slots.",
+    *(f"/dwd.{package}." for package in ("raft", "meta", "blocks", "addresses", "rpc", "slots")),
     "/dwd.upgrade.v1.Migrating/",
 )
 """What nodes call among themselves, and nobody else."""
@@ -199,6 +195,8 @@ METHODS: Mapping[str, Access] = {
         "Devices/OrderScrub": _NODES,
         "Diagnosis/RunChecks": _LOOK,
         "Diagnosis/GetOverview": _LOOK,
+        "Diagnosis/ShowLinks": _LOOK,
+        "Diagnosis/GetLinks": Access(nodes=True, without_control=True),
         "Diagnosis/GetTraffic": Access(nodes=True, without_control=True),
         "Diagnosis/GetPiece": Access(roles=RUNNING, nodes=True, without_control=True),
         "Diagnosis/MeasurePart": Access(roles=RUNNING, nodes=True, without_control=True),
@@ -315,6 +313,7 @@ METHODS: Mapping[str, Access] = {
         "Runbooks/AnswerRunbookStep": _RUN,
         "Runbooks/ClaimRunbookScript": _RUN,
         "Runbooks/ReportRunbookScript": _RUN,
+        "Runbooks/AbandonRunbookScript": _RUN,
         "Shards/ListShards": _LOOK,
         "Shards/ShowShard": _READ,
         "Shards/ListHotKeys": _READ,

@@ -47,6 +47,7 @@ from dwd.placement.topology import Topology
 from dwd.raft.host.host import Host
 from dwd.raft.quorum_loss.execution import Execution
 from dwd.rpc.channels import Channels
+from dwd.rpc.routes.table import Routes
 from dwd.runtime.workers import WorkerRunner
 from dwd.security.keyring import Keyring
 from dwd.security.peers import Peer
@@ -219,6 +220,7 @@ class AdminContext:
     monitor: Monitor
     compliance: ComplianceParts
     channels: Channels
+    routes: Routes
     workers: WorkerRunner
     gateway_workers: Callable[[], Iterable[GatewayWorker]]
     keyring: Callable[[], Keyring]

@@ -29,6 +29,7 @@ class Membership:
         self._addresses = dict(peers)
         self._hints = Hints(own) if hints is None else hints
         self._hints.follow(self._addresses)
+        self._names: Mapping[NodeId, str] = {}
         self._members: frozenset[NodeId] | None = None
         self._removed: frozenset[NodeId] = frozenset()
         self._operators: Mapping[str, OperatorRow] | None = None
@@ -40,7 +41,7 @@ class Membership:
             return frozenset()
         members = frozenset(row.node for row in topology.nodes)
         gone = (self._members or frozenset(self._addresses)) - members
-        self._members = members
+        self._members, self._names = members, {row.node: row.name for row in topology.nodes}
         self._removed = frozenset(row.node for row in topology.removed)
         self._addresses = {row.node: row.addresses.grpc for row in topology.nodes}
         self._hints.follow(self._addresses)
@@ -72,6 +73,10 @@ class Membership:
         if found is None:
             raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")
         return found
+
+    def name_of(self, node_id: NodeId) -> str:
+        """Return the node's id where its name is not known here."""
+        return self._names.get(node_id) or hex_id(node_id)
 
     def admit_operators(self, answer: OperatorsAnswer) -> bool:
         """Take over who is an operator; whether something changed. A control of a version without operators knows

@@ -229,6 +229,7 @@ async def _admin_context(
         compliance=compliance,
         reviews=reviews,
         channels=network.channels,
+        routes=network.routes,
         workers=background.workers,
         gateway_workers=crew.status,
         keyring=lambda: essentials.keyring,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 
 import structlog
 
@@ -24,6 +25,8 @@ from dwd.rpc.bulk.dialer import BulkDialer
 from dwd.rpc.bulk.listener import BulkListener
 from dwd.rpc.bulk.tickets import BulkMode
 from dwd.rpc.channels import Channels, Directory
+from dwd.rpc.routes.service import RoutingService
+from dwd.rpc.routes.table import Route, Routes
 from dwd.rpc.server import RpcServer
 
 OPERATORS_LEFT = gauge(
@@ -31,6 +34,13 @@ OPERATORS_LEFT = gauge(
     "Until the certificate of an operator in force ends",
     "s",
     labels=("operator",),
+    needed_by=Audience.ON_CALL,
+)
+DETOURS = gauge(
+    "dwd.rpc.detour",
+    "1 for each node that this one does not reach directly, by route: indirect, small-packets",
+    "{route}",
+    labels=("peer", "route"),
     needed_by=Audience.ON_CALL,
 )
 _log = structlog.get_logger("dwd.node")
@@ -41,6 +51,7 @@ class Network:
     """The server is started by `Listeners`, once every service is registered."""
 
     membership: Membership
+    routes: Routes
     channels: Channels
     server: RpcServer
     bulk: BulkListener | None
@@ -58,15 +69,17 @@ class Network:
         async with essentials.ports.ways(own, membership) as ways:
             network = cls._over(ways, essentials, membership, whereabouts)
             unwatch = OPERATORS_LEFT.watch(lambda: _operators_left(membership, essentials.clock.unix_ms()))
+            unwatch_detours = DETOURS.watch(lambda: _detours(network.routes.detours(), membership))
             try:
                 yield network
             finally:
+                unwatch_detours()
                 unwatch()
                 network.certificate.stop()
                 await network.server.stop()
                 if network.bulk is not None:
                     await network.bulk.close()
-                await network.channels.close()
+                await network.routes.close()
 
     @classmethod
     def _over(
@@ -74,7 +87,10 @@ class Network:
     ) -> Network:
         """Put the parts together. `ways` says where to dial a node, `membership` who may call."""
         bounds = essentials.settings.limits
-        channels = Channels(essentials.identity.credential, ways)
+        routes = Routes(
+            whereabouts.node, essentials.identity.credential, ways, members=membership.committed, clock=essentials.clock
+        )
+        channels = routes.channels
         server = RpcServer(
             str(essentials.settings.listen.grpc),
             essentials.identity.credential,
@@ -88,6 +104,7 @@ class Network:
         )
         network = cls(
             membership=membership,
+            routes=routes,
             channels=channels,
             server=server,
             bulk=_bulk_listener(essentials),
@@ -99,6 +116,7 @@ class Network:
             telling=GrpcTelling(channels, whereabouts, essentials.clock),
         )
         network.telling.register(network.server)
+        RoutingService(ways, partial(routes.suspect, suddenly=True, tells=False)).register(server)
         return network
 
     async def require_alone(self) -> None:
@@ -158,3 +176,7 @@ def _operators_left(membership: Membership, now_ms: int) -> list[tuple[float, di
     """Returns how long each operator's certificate lasts, where its end is known."""
     rows = membership.operators_in_force()
     return [((row.expires_unix_ms - now_ms) / 1000, {"operator": row.name}) for row in rows if row.expires_unix_ms]
+
+
+def _detours(routes: Mapping[NodeId, Route], membership: Membership) -> list[tuple[float, dict[str, str | int]]]:
+    return [(1, {"peer": membership.name_of(node), "route": route.kind}) for node, route in routes.items()]

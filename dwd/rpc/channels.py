@@ -8,7 +8,7 @@ Invariants: the certificate at the other end names exactly the node that was ask
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from enum import Enum
@@ -26,6 +26,8 @@ from dwd.security.peers import NODE_DOMAIN, node_server_name
 
 CHANNELS_MAX = 10_000
 CLOSE_GRACE_SECONDS = 1.0
+TUNNEL = "unix-abstract:"
+"""How the address of a node begins while it is not reached directly (`dwd.rpc.routes`)."""
 
 _log = structlog.get_logger("dwd.rpc")
 
@@ -54,9 +56,16 @@ class _Kept:
 
 
 class Channels:
-    """Owned by one event loop."""
+    """Owned by one event loop. `on_silence` hears what `suspect` is told."""
 
-    def __init__(self, credential: Credential, directory: Directory) -> None:
+    def __init__(
+        self,
+        credential: Credential,
+        directory: Directory,
+        *,
+        on_silence: Callable[[NodeId, bool], None] = lambda *_: None,
+    ) -> None:
+        self._on_silence = on_silence
         self._credentials = channel_credentials(credential)
         self._directory = directory
         self._kept: dict[tuple[str, Lane], _Kept] = {}
@@ -70,6 +79,14 @@ class Channels:
     def to_address(self, address: str) -> grpc.aio.Channel:
         """The channel to whichever node of the cluster listens at `address`: for bootstrap."""
         return self._channel(NODE_DOMAIN, address, Lane.URGENT, key=f"any@{address}")
+
+    def suspect(self, node_id: NodeId, *, suddenly: bool = False) -> None:
+        """Says that a node does not answer, so that another route is looked for. Saying it often costs nothing."""
+        self._on_silence(node_id, suddenly)
+
+    def address(self, node_id: NodeId) -> str:
+        """Where `to` would call the node. Raises NotFound."""
+        return self._directory.address(node_id)
 
     def leads_to(self, node_id: NodeId) -> str | None:
         """Where `to` would call the node; None for one the directory does not know."""
@@ -92,12 +109,12 @@ class Channels:
         finally:
             await channel.close()
 
-    def forget(self, node_id: NodeId) -> None:
-        """Close the channels to a node that was removed."""
+    def forget(self, node_id: NodeId, *, leave_seconds: float = CLOSE_GRACE_SECONDS) -> None:
+        """Close the channels to a node that was removed, or is reached by another route now."""
         for lane in Lane:
             kept = self._kept.pop((node_server_name(node_id), lane), None)
             if kept is not None:
-                self._close_later(kept)
+                self._close_later(kept, leave_seconds)
 
     def renew(self, credential: Credential, *, leave_seconds: float = CLOSE_GRACE_SECONDS) -> None:
         """Use a new certificate for every connection from now on: all channels are replaced.

@@ -137,7 +137,12 @@ def test_diagnosis_goes_on_when_nodes_are_cut_off_hang_or_die(faulty: Faulty, tm
 
     n1, n2, n3 = (faulty.node(name)["id"] for name in faulty.names)
     faulty.obey(cut=[[n2, n3]])
-    until("the cut is found", lambda: "n2: it cannot call n3" in faults(faulty).get("unreachable-node", ""))
+    until("the cut is found", lambda: "n2: it reaches n3 only through n1" in faults(faulty).get("broken-link", ""))
+    links = {node["node"]: node["links"] for node in faulty.dwctl("node", "links").good().json["nodes"]}
+    assert [(one["to"], one["state"], one["via"]) for one in links["n2"]] == [
+        ("n1", "direct", ""),
+        ("n3", "indirect", "n1"),
+    ]
     faulty.obey(cut=[[n1, n3], [n2, n3], [n3, n1], [n3, n2]])
     until("n3 is missed", lambda: {"node-down", "survival-goal"} <= faults(faulty).keys())
     assert json.loads(bundle("cut")[1]["nodes/n3/machine.json"])["unreached"].keys() == {"n1", "n2"}

@@ -52,6 +52,22 @@ RULES = (
         ),
     ),
     Rule(
+        name="NodeLinkBroken",
+        condition=Threshold(flag("dwd.rpc.detour", NODE, "peer", "route"), says="It uses another route"),
+        severity=Severity.WARNING,
+        for_seconds=30,
+        clear_seconds=30,
+        summary="The link from {node} to {peer} is broken: {route}",
+        meaning="The node reaches the other only through a third (indirect), or larger packets get lost on the way "
+        "(small-packets).",
+        impact="Requests go on, but slower. One more fault may cut the two apart.",
+        diagnosis="See who reaches whom.",
+        command="dwctl node links",
+        mitigation="Mend the cable, route or firewall. For small-packets, give both nodes the MTU of the path. They "
+        "return to the direct link by themselves.",
+        runbook="docs/design/routes.md",
+    ),
+    Rule(
         name="NodeFull",
         condition=Threshold(flag("dwd.node.full", NODE), says="It cannot write its log or its databases"),
         severity=Severity.CRITICAL,

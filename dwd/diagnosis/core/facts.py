@@ -176,4 +176,6 @@ class Facts:
     backups: tuple[Backup, ...] = ()
     alerting: Alerting | None = None
     upgrade: Upgrade | None = None
+    regions: tuple[str, ...] = ()
+    """The members of the federation, witnesses among them."""
     missing: Mapping[Source, str] = field(default_factory=dict)

@@ -96,4 +96,6 @@ class Machine:
     """The settings of its file that checks look at, by `section.key`."""
     unreached: Mapping[str, str] = field(default_factory=dict)
     """The nodes that it called in vain, with the errors."""
+    detours: Mapping[str, str] = field(default_factory=dict)
+    """The nodes that it reaches only through another, which is named, or only by small packets."""
     fallbacks: tuple[str, ...] = ()

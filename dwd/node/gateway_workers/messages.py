@@ -83,6 +83,8 @@ class Findings(_Message):
     """What the worker's requests mean for the SLOs."""
     requests: bytes
     """Those that the worker has finished, for the daemon's observers."""
+    silent: frozenset[NodeId] = frozenset()
+    """The nodes that have not answered the worker."""
     more: bool
     """Not everything found room in this message."""
     active: int

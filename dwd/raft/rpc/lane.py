@@ -133,4 +133,5 @@ class PeerLane:
         _log.debug("stream broke", peer=hex_id(self._node), lane=self._name, error=repr(reason))
         if dropped:
             DROPPED.add(dropped, queue=self._name)
+        self._channels.suspect(self._node)
         self._on_broken(self._node)

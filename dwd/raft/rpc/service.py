@@ -15,6 +15,7 @@ from dwd.pb.raft.v1 import raft_pb2 as pb
 from dwd.pb.raft.v1 import raft_pb2_grpc as wire
 from dwd.raft.quorum_loss.epochs import Epochs, Verdict, epoch_name
 from dwd.raft.rpc import decode, encode
+from dwd.raft.rpc.hearing import Hearing
 from dwd.raft.telemetry import REFUSED
 from dwd.raft.transport import TransportHandler
 from dwd.rpc.exchange.grpc_carriers import GrpcServed
@@ -42,7 +43,9 @@ class RaftService:
         announce: Callable[[NodeId], None],
         introduce: Callable[[Mapping[NodeId, str]], None],
         versions: WireVersions,
+        hearing: Hearing,
     ) -> None:
+        self._hearing = hearing
         self._node = node
         self._epochs = epochs
         self._announce = announce
@@ -85,6 +88,7 @@ class RaftService:
         carrier: GrpcServed[bytes] = GrpcServed(context)
         while (encoded := await carrier.read()) is not None:
             handler = self.handler()
+            self._hearing.heard.add(caller)
             source, target, epoch, parcels = decode.frame(encoded)
             if source != caller:
                 raise PermissionDenied("raft.wrong_source", "a node speaks for another")

@@ -7,6 +7,7 @@ more than HTTP/2 interleaving does. They open when there is something to say and
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from functools import partial
 
 import structlog
 
@@ -17,6 +18,7 @@ from dwd.raft.core.messages import Append
 from dwd.raft.quorum_loss.epochs import Epochs
 from dwd.raft.rpc import decode, encode
 from dwd.raft.rpc.encode import Encoder
+from dwd.raft.rpc.hearing import Hearing
 from dwd.raft.rpc.lane import PeerLane
 from dwd.raft.rpc.service import RaftService
 from dwd.raft.transport import Parcel, SnapshotItem, SnapshotRequest, TransportHandler
@@ -49,7 +51,8 @@ class GrpcTransport:
         self._epochs = epochs
         self._versions = versions
         self._encoder = Encoder(node, lambda: epochs.current)
-        self._service = RaftService(node, epochs, self._announce, introduce, versions)
+        self._hearing = Hearing(partial(channels.suspect, suddenly=True))
+        self._service = RaftService(node, epochs, self._announce, introduce, versions, self._hearing)
         self._lanes: dict[NodeId, tuple[PeerLane, PeerLane]] = {}
         self._tasks = Tasks("raft.transport", _failed)
         self._handler: TransportHandler | None = None
@@ -60,6 +63,7 @@ class GrpcTransport:
     async def start(self, handler: TransportHandler) -> None:
         self._handler = handler
         self._service.open(handler)
+        _ = self._tasks.spawn(self._hearing.run(), name="hearing")
 
     def send(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
         lanes = self._lanes.get(node)

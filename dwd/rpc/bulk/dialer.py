@@ -17,7 +17,7 @@ from dwd.observability import metrics
 from dwd.observability.metrics import Audience
 from dwd.rpc.bulk.checksummed import Checksummed
 from dwd.rpc.bulk.tickets import LANES_MAX, OFFER, BulkMode
-from dwd.rpc.channels import Channels, Lane
+from dwd.rpc.channels import TUNNEL, Channels, Lane
 from dwd.rpc.exchange.carrier import Opened
 from dwd.rpc.exchange.grpc_carriers import GrpcStream
 from dwd.rpc.exchange.socket_carrier import SocketCarrier
@@ -82,7 +82,11 @@ class BulkDialer:
         return self._channels.to(node, Lane.BULK).stream_stream(method)()
 
     async def _ask_for_lane(self, node: NodeId, lane: str, ending: ExitStack) -> _Lane | None:
-        if self._mode is BulkMode.OFF or len(self._calls) >= LANES_MAX:
+        if (
+            self._mode is BulkMode.OFF
+            or len(self._calls) >= LANES_MAX
+            or self._channels.address(node).startswith(TUNNEL)
+        ):
             return None
         call = self._call(node, lane)
         self._calls.add(call)

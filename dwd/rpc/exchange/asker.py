@@ -59,6 +59,7 @@ class Asker(Generic[Q, A, T, Message]):
         self._sweep: asyncio.TimerHandle | None = None
         self._sweep_at = NEVER
         self._watch = StallWatch(stall_seconds, self.end)
+        self._silent_looks = 0
 
     @property
     def ended(self) -> bool:
@@ -97,6 +98,11 @@ class Asker(Generic[Q, A, T, Message]):
             self._sweep_later(deadline, now)
         self._wake_up()
         return future
+
+    def look(self) -> int:
+        """Returns how many calls in a row have found requests waiting, and no message since the call before."""
+        self._silent_looks = self._silent_looks + 1 if any(True for _ in self._core.waiting) else 0
+        return self._silent_looks
 
     def give_up(self, chosen: Callable[[Request[Q, T, A]], bool], why: DwError) -> None:
         """Fail the requests for which `chosen` holds."""
@@ -149,7 +155,7 @@ class Asker(Generic[Q, A, T, Message]):
             self.end(reason)
 
     def _deliver(self, message: Message) -> None:
-        core, heard = self._core, self._heard
+        core, heard, self._silent_looks = self._core, self._heard, 0
         for correlation, answer, size in self._codec.split(message):
             asked = core.answered(correlation, size)
             if heard is not None:

@@ -46,7 +46,8 @@ READ = """
     device list; device show; heal list; heal status; job list; job show; job watch; keyring list; keyring status;
     drill check; drill compare; drill list; drill report;
     geo conflict get; geo conflict list; geo conflict log; geo conflict show;
-    layout plan; layout show; lifecycle show; node list; node show; object get; object list; object stat;
+    layout plan; layout show; lifecycle show; node links; node list; node show;
+    object get; object list; object stat;
     operator list; operator show; profile explain; profile list; raft member list; raft status; remote list;
     runbook history; runbook lint; runbook list; runbook show; runbook status;
     scrub status; status; storage-class list; token list; token show; user list; user show; validate explain;

@@ -212,3 +212,28 @@ async def _relay(target: str, silent: asyncio.Event) -> AsyncIterator[str]:
             server.close()
             for task in pumps:
                 task.cancel()
+
+
+@pytest.mark.parametrize(("mutation", "kind"), [(False, DeadlineExceeded), (True, OutcomeUnknown)])
+async def test_a_call_ends_when_grpc_keeps_it_beyond_its_deadline(mutation: bool, kind: type[Exception]) -> None:
+    async def stuck(*_: object, **__: object) -> None:
+        await asyncio.Event().wait()
+
+    with pytest.raises(kind, match="no answer in time"):
+        await asyncio.wait_for(call(stuck, b"", seconds=0.01, mutation=mutation), SECONDS)
+
+
+@pytest.mark.parametrize(("mutation", "kind"), [(False, Unavailable), (True, OutcomeUnknown)])
+async def test_a_call_fails_and_its_task_lives_when_the_route_changes_under_it(world, handlers, mutation, kind) -> None:
+    await world.serve(1, handlers.methods())
+    channels = world.channels(world.node(2))
+    method = channels.to(NodeId(1)).unary_unary("/test.Service/Wait")
+
+    async def change_route() -> None:
+        await handlers.entered.wait()
+        channels.forget(NodeId(1), leave_seconds=0)
+
+    failure, _ = await asyncio.gather(
+        call(method, b"", seconds=SECONDS, mutation=mutation), change_route(), return_exceptions=True
+    )
+    assert isinstance(failure, kind)

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
 from dwd.admin.context import AdminContext
+from dwd.admin.rpc.diagnosis.links import name_of
 from dwd.admin.rpc.diagnosis.peers import neighbours, ping, stub_of
 from dwd.base.errors import DwError, NotFound, VersionRefused
 from dwd.base.ids import NodeId
@@ -50,7 +51,11 @@ async def _machine(context: AdminContext) -> bytes:
     )
     settings = {name: row.value for row in context.settings() if (name := f"{row.section}.{row.key}") in SETTINGS}
     unreached = {row.name: error for row, error in zip(peers, errors, strict=True) if error}
-    return to_json(replace(machine, settings=settings, unreached=unreached))
+    detours = {
+        name_of(context, node): "" if route.via is None else name_of(context, route.via)
+        for node, route in context.routes.detours().items()
+    }
+    return to_json(replace(machine, settings=settings, unreached=unreached, detours=detours))
 
 
 async def _why_unreached(context: AdminContext, row: NodeRow) -> str:

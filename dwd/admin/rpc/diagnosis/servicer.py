@@ -7,7 +7,7 @@ from typing import Any
 import grpc
 
 from dwd.admin.context import AdminContext
-from dwd.admin.rpc.diagnosis import doctor, overview, pieces
+from dwd.admin.rpc.diagnosis import doctor, links, overview, pieces
 from dwd.admin.rpc.diagnosis.measurer import Measurer
 from dwd.base.ids import NodeId, hex_id
 from dwd.meta.core.control.naming import node_named
@@ -42,6 +42,12 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
 
     async def MeasurePart(self, request: pb.MeasurePartRequest, context: Context) -> pb.MeasurePartReply:
         return await self._measurer.measure(self._node(request.node), request.part)
+
+    async def ShowLinks(self, request: pb.ShowLinksRequest, context: Context) -> pb.ShowLinksReply:
+        return await links.show_links(self._context)
+
+    async def GetLinks(self, request: pb.GetLinksRequest, context: Context) -> pb.NodeLinks:
+        return await links.links_here(self._context)
 
     async def Ping(self, request: pb.PingRequest, context: Context) -> pb.PingReply:
         return pb.PingReply()

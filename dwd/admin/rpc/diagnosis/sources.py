@@ -222,8 +222,11 @@ async def control(context: AdminContext) -> Addition:
     )
     staged = topology.staged_layout
     staged_ms = stamp_ms(staged.staged) if staged is not None and not AUTOMATIC_LAYOUT.of(topology) else 0
-    upgrade = _upgrade(context)
-    return lambda facts: replace(facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, upgrade=upgrade)
+    upgrade, federation = _upgrade(context), view.federation()
+    regions = () if federation is None else tuple(one.name for one in federation.charter.members())
+    return lambda facts: replace(
+        facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, upgrade=upgrade, regions=regions
+    )
 
 
 def _upgrade(context: AdminContext) -> Upgrade | None:

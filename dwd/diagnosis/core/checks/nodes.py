@@ -68,6 +68,34 @@ def unreachable_node(facts: Facts) -> Iterator[Finding]:
 
 
 @check(
+    "broken-link",
+    "A node reaches another only through a third",
+    "Their traffic is slower and loads the third node. Losing that one may cut them apart.",
+    Source.MACHINES,
+)
+def broken_link(facts: Facts) -> Iterator[Finding]:
+    for machine in facts.machines:
+        for peer, via in machine.detours.items():
+            if via:
+                yield warning(machine.node, f"it reaches {peer} only through {via}", "dwctl node links")
+
+
+@check(
+    "wrong-mtu",
+    "Large packets between two nodes get lost",
+    "The nodes send small packets instead, which is slower. Clients and other programs on that link hang.",
+    Source.MACHINES,
+)
+def wrong_mtu(facts: Facts) -> Iterator[Finding]:
+    hosts = {node.name: node.address.rpartition(":")[0].strip("[]") for node in facts.nodes}
+    for machine in facts.machines:
+        for peer, via in machine.detours.items():
+            if not via:
+                command = f"tracepath {hosts.get(peer, peer)} # on {machine.node}; lower its MTU to that of the path"
+                yield warning(machine.node, f"only small packets reach {peer} and come back", command)
+
+
+@check(
     "unreachable-port",
     "A port for clients takes no connection",
     "Clients, probes or scrapers that are sent there fail.",
@@ -162,6 +190,8 @@ CHECKS = (
     node_down,
     failed_over,
     unreachable_node,
+    broken_link,
+    wrong_mtu,
     unreachable_port,
     clock,
     version_mix,

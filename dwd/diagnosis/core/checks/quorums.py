@@ -107,4 +107,16 @@ def shared_machine(facts: Facts) -> Iterator[Finding]:
             yield found(first_few(nodes), "they share one kernel", command)
 
 
-CHECKS = (no_leader, few_voters, even_voters, one_zone, voters_in_one_zone, shared_machine)
+@check(
+    "no-witness",
+    "Two regions have no witness",
+    "Neither can know whether the other is lost or cut off. Both keep their clients, and a failover needs --force.",
+    Source.CONTROL,
+)
+def no_witness(facts: Facts) -> Iterator[Finding]:
+    if 1 < len(facts.regions) < SAFE_VOTERS:
+        evidence = f"its only regions are {' and '.join(facts.regions)}"
+        yield advice("federation", evidence, "dwctl region invite NAME --witness")
+
+
+CHECKS = (no_leader, few_voters, even_voters, one_zone, voters_in_one_zone, shared_machine, no_witness)

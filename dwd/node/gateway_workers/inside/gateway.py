@@ -39,7 +39,7 @@ from dwd.node.tls import tls_for
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.service import ObjectService
 from dwd.observability.increments import Tally
-from dwd.rpc.channels import Channels
+from dwd.rpc.channels import CLOSE_GRACE_SECONDS, TUNNEL, Channels
 from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
@@ -62,7 +62,8 @@ class Gateway:
     def __init__(self, basics: Basics, orders: Orders, line: Line, tasks: Tasks) -> None:
         self._basics, self._orders, self._line, self._tasks = basics, orders, line, tasks
         self._news = News(credential=basics.identity.credential, addresses={}, groups={})
-        self._channels = Channels(self._news.credential, self)
+        self._silent: set[NodeId] = set()
+        self._channels = Channels(self._news.credential, self, on_silence=lambda node, _: self._silent.add(node))
         self._databases = GuestDatabases(basics.paths.groups, OsFiles())
         self._daemon = DaemonPeer(line, BoardReader(orders.board), self._databases)
         host = Onlooker(basics.identity.node_id, self._daemon, self._databases, tasks)
@@ -139,6 +140,7 @@ class Gateway:
         meter = self._databases.meter
         traffic = meter.take(KEY_CHARACTERS_MAX)
         full = meter.has_more() or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX
+        silent, self._silent = frozenset(self._silent), set()
         return Findings(
             metrics=self._tally.take(),
             reports=store.reports.take(FINDINGS_MAX),
@@ -147,6 +149,7 @@ class Gateway:
             traffic=traffic,
             counts=self._server.meter.take(),
             requests=self._finished.take(),
+            silent=silent,
             more=bool(store.reports or store.leftovers or self._finished) or full,
             active=self._server.active,
             leaving=self._leaving,
@@ -156,8 +159,9 @@ class Gateway:
         before, self._news = self._news, news
         if news.credential != before.credential:
             self._channels.renew(news.credential, leave_seconds=CALL_SECONDS)
-        for node in before.addresses.keys() - news.addresses.keys():
-            self._channels.forget(node)
+        for node, _ in before.addresses.items() - news.addresses.items():
+            has_failed = news.addresses.get(node, "").startswith(TUNNEL)
+            self._channels.forget(node, leave_seconds=0 if has_failed else CLOSE_GRACE_SECONDS)
         self._passing_on.suspected = news.suspects
         self._databases.follow_all(news.groups)
         self._server.meter.follow(news.objectives)

@@ -67,6 +67,7 @@ class Crew:
                 seat = Seat(number, start, limits, changed, clock=essentials.clock, tasks=pulses)
                 self._seats[seat] = own
                 stack.callback(self._metadata.client.view.watch(seat.wake, frozenset({Part.TOPOLOGY})))
+                stack.callback(desk.watch_routes(seat.wake))
                 stack.callback(increments.before_export(seat.gather))
             runs = [tasks.spawn(seat.run(), name="seat") for seat in self._seats]
             try:

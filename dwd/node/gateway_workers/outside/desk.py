@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from dwd.base.errors import DwError, OutcomeUnknown, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.blocks.rpc.server import FragmentServer
@@ -48,6 +50,10 @@ class Desk:
             **PassedRequests(self._server, tasks).handlers(),
         }
 
+    def watch_routes(self, changed: Callable[[], None]) -> Callable[[], None]:
+        """Has `changed` called whenever a node is reached by another route. Returns what ends that."""
+        return self._network.routes.watch(changed)
+
     def news(self) -> News:
         network, databases = self._network, self._databases
         sound = filter(self._host.serves, self._host.groups())
@@ -68,6 +74,8 @@ class Desk:
             self._store.leftovers.add(device, FragmentKey(block, index))
         for bucket, line in found.log_lines:
             self._server.logs.keep_line(bucket, line)
+        for node in found.silent:
+            self._network.channels.suspect(node)
         self._databases.meter.absorb(found.traffic)
         self._server.meter.absorb(found.counts)
         for request in decode_finished(found.requests):

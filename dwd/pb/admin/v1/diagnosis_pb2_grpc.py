@@ -60,6 +60,16 @@ class DiagnosisStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.MeasurePartRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.MeasurePartReply.FromString,
                 _registered_method=True)
+        self.ShowLinks = channel.unary_unary(
+                '/dwd.admin.v1.Diagnosis/ShowLinks',
+                request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ShowLinksRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ShowLinksReply.FromString,
+                _registered_method=True)
+        self.GetLinks = channel.unary_unary(
+                '/dwd.admin.v1.Diagnosis/GetLinks',
+                request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.GetLinksRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.NodeLinks.FromString,
+                _registered_method=True)
         self.Ping = channel.unary_unary(
                 '/dwd.admin.v1.Diagnosis/Ping',
                 request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.PingRequest.SerializeToString,
@@ -106,6 +116,20 @@ class DiagnosisServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ShowLinks(self, request, context):
+        """Has every node test its routes to the others, with messages of many packets.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetLinks(self, request, context):
+        """Of the node that answers. Nodes ask each other.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Ping(self, request, context):
         """Answers at once, and drops what it is sent. Nodes ask each other.
         """
@@ -140,6 +164,16 @@ def add_DiagnosisServicer_to_server(servicer, server):
                     servicer.MeasurePart,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.MeasurePartRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.MeasurePartReply.SerializeToString,
+            ),
+            'ShowLinks': grpc.unary_unary_rpc_method_handler(
+                    servicer.ShowLinks,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ShowLinksRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ShowLinksReply.SerializeToString,
+            ),
+            'GetLinks': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetLinks,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.GetLinksRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.NodeLinks.SerializeToString,
             ),
             'Ping': grpc.unary_unary_rpc_method_handler(
                     servicer.Ping,
@@ -283,6 +317,60 @@ class Diagnosis:
             '/dwd.admin.v1.Diagnosis/MeasurePart',
             dwd_dot_admin_dot_v1_dot_diagnosis__pb2.MeasurePartRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_diagnosis__pb2.MeasurePartReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ShowLinks(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Diagnosis/ShowLinks',
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ShowLinksRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ShowLinksReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetLinks(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Diagnosis/GetLinks',
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.GetLinksRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.NodeLinks.FromString,
             options,
             channel_credentials,
             insecure,

@@ -43,6 +43,10 @@ class DiagnosisStub:
     """One file of a support bundle. Errors: NotFound (node, piece), Unavailable, DeadlineExceeded."""
     MeasurePart: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.MeasurePartRequest, _diagnosis_pb2.MeasurePartReply]
     """Measures one part on one node, for a few seconds. Errors: InvalidArgument, NotFound, Busy, Unavailable."""
+    ShowLinks: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.ShowLinksRequest, _diagnosis_pb2.ShowLinksReply]
+    """Has every node test its routes to the others, with messages of many packets."""
+    GetLinks: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.GetLinksRequest, _diagnosis_pb2.NodeLinks]
+    """Of the node that answers. Nodes ask each other."""
     Ping: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.PingRequest, _diagnosis_pb2.PingReply]
     """Answers at once, and drops what it is sent. Nodes ask each other."""
 
@@ -61,6 +65,10 @@ class DiagnosisAsyncStub(DiagnosisStub):
     """One file of a support bundle. Errors: NotFound (node, piece), Unavailable, DeadlineExceeded."""
     MeasurePart: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.MeasurePartRequest, _diagnosis_pb2.MeasurePartReply]  # type: ignore[assignment]
     """Measures one part on one node, for a few seconds. Errors: InvalidArgument, NotFound, Busy, Unavailable."""
+    ShowLinks: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.ShowLinksRequest, _diagnosis_pb2.ShowLinksReply]  # type: ignore[assignment]
+    """Has every node test its routes to the others, with messages of many packets."""
+    GetLinks: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.GetLinksRequest, _diagnosis_pb2.NodeLinks]  # type: ignore[assignment]
+    """Of the node that answers. Nodes ask each other."""
     Ping: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.PingRequest, _diagnosis_pb2.PingReply]  # type: ignore[assignment]
     """Answers at once, and drops what it is sent. Nodes ask each other."""
 
@@ -106,6 +114,22 @@ class DiagnosisServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_diagnosis_pb2.MeasurePartReply, _abc.Awaitable[_diagnosis_pb2.MeasurePartReply]]:
         """Measures one part on one node, for a few seconds. Errors: InvalidArgument, NotFound, Busy, Unavailable."""
+
+    @_abc_1.abstractmethod
+    def ShowLinks(
+        self,
+        request: _diagnosis_pb2.ShowLinksRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_diagnosis_pb2.ShowLinksReply, _abc.Awaitable[_diagnosis_pb2.ShowLinksReply]]:
+        """Has every node test its routes to the others, with messages of many packets."""
+
+    @_abc_1.abstractmethod
+    def GetLinks(
+        self,
+        request: _diagnosis_pb2.GetLinksRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_diagnosis_pb2.NodeLinks, _abc.Awaitable[_diagnosis_pb2.NodeLinks]]:
+        """Of the node that answers. Nodes ask each other."""
 
     @_abc_1.abstractmethod
     def Ping(

@@ -49,6 +49,7 @@ from dwd.node.block_reports import NodeBlockReports
 from dwd.node.devices import DeviceSet
 from dwd.node.directory import Membership
 from dwd.raft import telemetry as raft
+from dwd.rpc.routes.table import Route
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
@@ -335,6 +336,17 @@ async def test_operator_who_stays_away_is_named_until_revoked(alerts: Bench, tmp
         await alerts.fires("OperatorCertificateEnding")
         await meta.control(RevokeOperator(name="ann"), deadline=soon())
         await alerts.resolves("OperatorCertificateEnding")
+
+
+@proves("NodeLinkBroken")
+async def test_link_is_named_while_a_detour_is_in_use(alerts: Bench) -> None:
+    routes = {}
+    network.DETOURS.watch(lambda: network._detours(routes, Membership(NodeId(1), {})))
+    await alerts.is_quiet("NodeLinkBroken")
+    routes[NodeId(2)] = Route(via=NodeId(3))
+    await alerts.fires("NodeLinkBroken")
+    routes.clear()
+    await alerts.resolves("NodeLinkBroken")
 
 
 @proves("BackupUnverified")
