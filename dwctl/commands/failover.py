@@ -45,7 +45,7 @@ def region(
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Send the clients of a region to another. It refuses writes until that has them all, then opens as a secondary."""
+    """Send the clients of a region to another. It holds writes until that has them all, then opens as a secondary."""
     kind, arguments = "region.fence" if unplanned else "region.failover", given(region=name, to=to, reason=reason)
     with admin(context) as client:
         run_job(client, kind, arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
@@ -62,7 +62,7 @@ def back(
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Give a region its clients back. The region that has them refuses writes until all have arrived."""
+    """Give a region its clients back. The region that has them holds writes until all have arrived."""
     arguments = given(region=name, reason=reason)
     with admin(context) as client:
         run_job(client, "region.failback", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
@@ -155,12 +155,13 @@ def remove(
 
 
 def _row(one: failover_pb2.FailoverInfo) -> tuple[str, ...]:
-    known = one.HasField("rpo_seconds")
+    known, bound = one.HasField("rpo_seconds"), "at least " if one.at_least else ""
+    remark = " (returned)" if one.returned_unix_ms else ", not known yet" if one.at_least else ""
     return (
         *(when(one.began_unix_ms), one.manner, one.source, one.target or "-", one.outcome),
         format_duration(one.rto_seconds) if one.HasField("rto_seconds") else "-",
-        format_duration(one.rpo_seconds) if known else "-",
-        f"{one.changes_at_risk if known else '-'}{' (returned)' if one.returned_unix_ms else ''}",
+        bound + format_duration(one.rpo_seconds) if known else "-",
+        f"{bound}{one.changes_at_risk if known else '-'}{remark}",
         one.by,
         one.reason or "-",
     )

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from types import FrameType
 from typing import Annotated, Any
 
 import typer
@@ -24,6 +23,7 @@ from dwctl.dev.live import watch
 from dwctl.dev.restoring import founding_options, restored_lines, wait_restored
 from dwctl.dev.slots import supervision_of
 from dwctl.dev.tls import offer_tls
+from dwctl.interrupts import interruptible
 from dwctl.session import ContextOption, JsonFlag, output
 from dwctl.tables import Column, table
 from dwd.base.errors import Busy, DwError, InvalidArgument
@@ -180,21 +180,6 @@ def run(
         finally:
             stop_all(folder)
     sink.note(f"stopped; the data is kept in {folder.root}")
-
-
-@contextmanager
-def interruptible() -> Iterator[None]:
-    """SIGTERM and SIGHUP (the terminal went away) end a foreground cluster as Ctrl-C does."""
-    before = {number: signal.signal(number, _interrupt) for number in (signal.SIGTERM, signal.SIGHUP)}
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
-
-
-def _interrupt(_number: int, _frame: FrameType | None) -> None:
-    raise KeyboardInterrupt
 
 
 def stop_all(folder: DevFolder) -> tuple[list[str], list[str]]:

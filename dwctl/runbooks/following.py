@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from dwctl.interrupts import interruptible
 from dwctl.invocation import current
 from dwctl.jobs import AGAIN_SECONDS, SILENT_SECONDS_MAX
 from dwctl.output import Output
@@ -47,7 +48,7 @@ class Follower:
 
     def follow(self) -> None:
         """Raises as `conclude` does, and OutcomeUnknown when no node answers. An interrupt leaves the run going."""
-        see = f"see `dwctl runbook status {self._job} --follow`"
+        see = f"see `dwctl runbook status {self._job} --follow{' --allow-scripts' if self._scripts else ''}`"
         while True:
             try:
                 with admin(self._context) as client:
@@ -101,8 +102,16 @@ class Follower:
             given = client.change(client.runbooks.ClaimRunbookScript, word)
         except Conflict:  # another terminal of the starter was faster, or the run is paused
             return
+        word.attempt = given.attempt
         chosen = {CONTEXT_VARIABLE: self._context} if self._context else {}
-        if ended := run_script(given.script, {**chosen, **given.environment}, given.seconds):
+        try:
+            with interruptible():
+                ended = run_script(given.script, {**chosen, **given.environment}, given.seconds)
+        except KeyboardInterrupt:
+            with suppress(DwError):  # the step can be answered all the same
+                client.change(client.runbooks.AbandonRunbookScript, word)
+            raise
+        if ended:
             code, said = ended
             word.negative, word.text = bool(code), f"{said}\nexit code {code}" if code else said
             self._unreported = word

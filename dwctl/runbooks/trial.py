@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from dwctl.interrupts import interruptible
 from dwd.base.errors import DwError, InvalidArgument
 
 if TYPE_CHECKING:
@@ -54,8 +55,6 @@ class Trial:
 @contextmanager
 def trial(*, nodes: int, regions: str, answers: Mapping[str, str]) -> Iterator[Trial]:
     """Starts the cluster, and removes it however the block ends."""
-    from dwctl.dev.commands import interruptible
-
     with interruptible(), tempfile.TemporaryDirectory(prefix="dwd-runbook-") as root:
         made = Trial(Path(root), answers)
         try:

@@ -15,7 +15,6 @@ from dwd.conflicts.inbox import dot_of
 from dwd.conflicts.strategies import against_merging
 from dwd.meta.core.shard.shared.closing import changed
 from dwd.meta.core.shard.shared.conflict_commands import Keep
-from dwd.objects.context import require_open_region
 from dwd.objects.documents import keep_document
 
 KEEP_DAYS_MAX = 3_650
@@ -40,7 +39,7 @@ async def resolve(case: Case, federation: Federation, choice: Choice, webhooks: 
         raise InvalidArgument("geo.conflict_choice", "keep current, loser, both or merged; only both takes a suffix")
     if not _HOOK.fullmatch(choice.hook) or (choice.hook and keep is not Keep.MERGED):
         raise InvalidArgument("geo.conflict_choice", "only merged takes a hook, as REMOTE or REMOTE/PATH")
-    require_open_region(case.context)
+    case.context.gate.require_open()
     if keep is Keep.BOTH:
         suffix = choice.suffix or usual_suffix(case.record, federation.charter)
         await case.keep_both(suffix, deadline=deadline)

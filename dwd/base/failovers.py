@@ -30,12 +30,14 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Risk:
-    """What a lost region had acknowledged and not sent, when it last said so."""
+    """What a region had acknowledged and not sent when its clients were moved."""
 
     operations: int = 0
     bytes: int = 0
     rpo_ms: int = 0
-    """The age of the oldest of these changes."""
+    """From the oldest of these changes until the region was lost, or took the last of them."""
+    is_measured: bool = False
+    """The region has counted them on its return. Until then they are from its last report, and may be more."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,3 +61,9 @@ class Failover:
     """None: not known."""
     returned_unix_ms: int = 0
     """When a fenced source had delivered all that was at risk, by its own clock."""
+
+    @property
+    def is_risk_known(self) -> bool:
+        """Whether `risk` is what happened, and not only the least that may have."""
+        planned = self.manner not in {Manner.UNPLANNED, Manner.AUTOMATIC}
+        return self.risk is not None and (planned or self.risk.is_measured)

@@ -7,9 +7,11 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from dwd.base.errors import NotFound, Unavailable
-from dwd.base.failovers import Failover
+from dwd.base.failovers import Failover, Manner, Outcome
 from dwd.base.ids import RegionId
 from dwd.base.pacts import Pact
+
+REGION_CLOSED = "geo.region_closed"
 
 
 class RegionState(IntEnum):
@@ -136,6 +138,21 @@ class Federation:
         """Returns the other members that store objects."""
         return tuple(region for region in self.others() if not region.witness)
 
+    def uncounted_fence(self) -> Failover | None:
+        """Returns the failover that has fenced this region, until the region has counted what it had not sent."""
+        if self.own.state is not RegionState.FENCED:
+            return None
+        done = (one for one in reversed(self.charter.failovers) if one.outcome is Outcome.DONE)
+        last = next((one for one in done if one.source == self.own.number), None)
+        return None if last is None or last.is_risk_known else last
+
+    def is_switching(self) -> bool:
+        """Returns whether a planned failover or failback has closed this region, and will open it again."""
+        return self.own.state is RegionState.DRAINING and any(
+            one.source == self.own.number and one.outcome is Outcome.RUNNING and one.manner is not Manner.DRAIN
+            for one in self.charter.failovers
+        )
+
     def why_closed(self) -> str:
         """Returns why this region takes no writes, and where to write instead. Empty: it takes them."""
         if self.own.takes_writes:
@@ -147,7 +164,7 @@ class Federation:
 
 def region_closed(why: str) -> Unavailable:
     """Returns the refusal of a write. `why` comes from `Federation.why_closed`."""
-    return Unavailable("geo.region_closed", why, hint="`dwctl region health` shows which regions take writes")
+    return Unavailable(REGION_CLOSED, why, hint="`dwctl region health` shows which regions take writes")
 
 
 def _first(regions: Iterable[Region], wanted: str | int) -> Region:

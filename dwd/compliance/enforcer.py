@@ -27,7 +27,14 @@ TLS_VERSIONS = frozenset({"1.2", "1.3"})
 _WITH_SESSIONS = frozenset({Door.GRPC, Door.REST})
 """The console and PostgreSQL end their own sessions, a runbook goes on without its starter, and S3 has none."""
 _NEED_A_SESSION = frozenset({Effect.ADMIN, Effect.INSPECT, Effect.POLICY})
-_UNATTENDED = frozenset({"Operators/RenewOperator", "Runbooks/ClaimRunbookScript", "Runbooks/ReportRunbookScript"})
+_UNATTENDED = frozenset(
+    {
+        "Operators/RenewOperator",
+        "Runbooks/ClaimRunbookScript",
+        "Runbooks/ReportRunbookScript",
+        "Runbooks/AbandonRunbookScript",
+    }
+)
 """dwctl calls these by itself, so they are no sign of a person."""
 _LOOKS = frozenset({Effect.LIST, Effect.READ})
 _PRESENCE = "Admin/StatObject"

@@ -18,6 +18,7 @@ from dwd.geo.lag import backlogs
 from dwd.geo.sharing import readable_replication, shares_of
 from dwd.geo.throttle import Throttle
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.shared.accounts import LIVE
 from dwd.meta.core.control.shared.charter import encode_charter
 from dwd.meta.core.control.shared.commands import SumAccounts
 from dwd.meta.core.shard.shared.commands import SetWriteGate
@@ -26,7 +27,7 @@ from dwd.runtime.worker import Progress
 
 STANDING_SECONDS = 10.0
 SHARDS_AT_ONCE = 16
-STRANDED_MAX = 10
+BUCKETS_NAMED_MAX = 10
 
 
 class Gate:
@@ -100,9 +101,10 @@ class Gate:
             for one in await backlogs(self._meta, without_parked=request.without_parked, deadline=deadline)
             if one.region in request.towards and (not mark or one.oldest <= mark)
         ]
+        unsettled = (await self._meta.read(SumAccounts(), deadline=deadline)).unsettled
         if request.without_parked:
-            clashing = {one.name for one in (await self._meta.read(SumAccounts(), deadline=deadline)).unsettled}
-            owed = [one for one in owed if one.bucket not in clashing]
+            names = {one.name for one in unsettled}
+            owed = [one for one in owed if one.bucket not in names]
         compared = [] if request.without_accounts else towards
         equal = [await self._accounts.is_equal(region, deadline=deadline) for region in compared]
         view = self._meta.view
@@ -112,13 +114,13 @@ class Gate:
             for name, one in settings
             if one is None or (one.holds(federation.own) and not any(map(one.holds_all, towards)))
         ]
-        if stranded and asker.witness:
-            stranded = ["(a witness is not told their names)"]
+        clashing = sorted({one.name for one in unsettled if one.notes.values(LIVE) and view.shared_bucket(one.name)})
         return RegionStanding(
             mark=mark,
             arrears=arrears_of(owed, self._clock.unix_ms()),
             accounts_differ=not all(equal),
-            stranded=tuple(stranded[:STRANDED_MAX]),
+            stranded=_told(stranded, asker),
+            clashing=_told(clashing, asker),
             bytes_per_second=min(filter(None, map(self._throttle.limit, request.towards)), default=0),
         )
 
@@ -148,3 +150,7 @@ class Gate:
 
     def _soon(self) -> float:
         return self._clock.monotonic() + STANDING_SECONDS
+
+
+def _told(buckets: list[str], asker: Region) -> tuple[str, ...]:
+    return ("(a witness is not told their names)",) if buckets and asker.witness else tuple(buckets[:BUCKETS_NAMED_MAX])

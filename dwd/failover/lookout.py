@@ -16,16 +16,20 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Federation, Region, RegionState
+from dwd.failover import isolation
 from dwd.failover.core.phi import Detector
 from dwd.failover.core.reports import FRESH_MS, RENEW_MS, Arrears, Observation, Outlook, RegionReport, arrears_of
 from dwd.failover.core.verdicts import Matrix, Partition
 from dwd.failover.messages import Probe
+from dwd.federation.admission import admitted
+from dwd.federation.ports import Audience as Askers
 from dwd.federation.ports import Links
 from dwd.geo.anti_entropy import AntiEntropy
 from dwd.geo.lag_watch import REST_SECONDS_MAX, LagWatch
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import decode_value, encode_value
-from dwd.meta.core.control.shared.commands import GetOutlook, KeepOutlook
+from dwd.meta.core.control.shared.charter import federation_of
+from dwd.meta.core.control.shared.commands import GetCharter, GetOutlook, KeepOutlook
 from dwd.observability.metrics import Audience, Reading, gauge
 from dwd.runtime.abreast import abreast
 from dwd.runtime.worker import Progress
@@ -102,7 +106,8 @@ class Lookout:
         before, self.latest = self.latest, Matrix(federation, seen)
         if (kind := self.latest.partition()) is not (Partition.NONE if before is None else before.partition()):
             _log.warning("the partition of regions changed", kind=kind.value, out_of_reach=self.latest.out_of_reach())
-        if seen.gist() != self._kept.gist() or abs(seen.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS:
+        is_due = self._lease_ms(federation) or abs(seen.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS
+        if is_due or seen.gist() != self._kept.gist():
             await self._meta.control(KeepOutlook(outlook=encode_value(seen)), deadline=self._soon())
             self._kept = seen
         return Progress.IDLE
@@ -111,9 +116,11 @@ class Lookout:
         own, others = federation.own.number, federation.others()
         reports = {one.region: one for one in self._seen.reports}
         observations: dict[RegionId, Observation] = {}
+        began_unix_ms, lease_ms = self._clock.unix_ms(), self._lease_ms(federation)
+        request = Probe(missing=self._missing, epoch=federation.own.epoch if lease_ms else 0)
 
         async def probe(region: Region) -> None:
-            observations[region.number], told = await self._probe(region, self._detector(own, region.number))
+            observations[region.number], told = await self._probe(region, request, self._detector(own, region.number))
             for one in told:
                 known = reports.get(one.region)
                 if known is None or one.region == region.number or one.at_unix_ms > known.at_unix_ms:
@@ -129,14 +136,18 @@ class Lookout:
         mine = tuple(
             replace(observations[one.number], arrears=self._arrears(one), healing=healing(one.number)) for one in others
         )
-        reports[own] = RegionReport(region=own, at_unix_ms=now, observations=mine)
+        report = RegionReport(region=own, at_unix_ms=now, observations=mine, lease_ms=lease_ms)
+        before = None if report.has_majority() else self._seen.by(own)
+        reports[own] = replace(report, majority_unix_ms=(before and before.majority_unix_ms) or began_unix_ms)
         members = federation.charter.members()
         return Outlook(now_unix_ms=now, reports=tuple(reports[one.number] for one in members if one.number in reports))
 
-    async def _probe(self, region: Region, detector: Detector) -> tuple[Observation, tuple[RegionReport, ...]]:
+    async def _probe(
+        self, region: Region, request: Probe, detector: Detector
+    ) -> tuple[Observation, tuple[RegionReport, ...]]:
         began, began_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
         try:
-            told = await self._links.ask(region, Probe(missing=self._missing), deadline=self._soon())
+            told = await self._links.ask(region, request, deadline=self._soon())
         except DwError as error:
             now = self._clock.monotonic()
             silent_ms = int((now - detector.heard_at) * 1000)
@@ -145,6 +156,10 @@ class Lookout:
         # Dated by the question, so that a report which is passed back and forth never grows younger.
         reports = told.on_clock(began_unix_ms)
         return Observation(region=region.number, round_trip_ms=int((detector.heard_at - began) * 1000)), reports
+
+    def _lease_ms(self, federation: Federation) -> int:
+        refuses = isolation.when_cut_off(self._meta.view, federation) is isolation.WhenCutOff.REFUSE_WRITES
+        return isolation.LEASE_MS if refuses else 0
 
     def _detector(self, own: RegionId, region: RegionId) -> Detector:
         """A new leader goes on with the observed silence and healing. Time in which nobody probed does not count."""
@@ -162,7 +177,9 @@ class Lookout:
             return None
         return arrears_of((one for one in self._lag.backlogs if one.region == region.number), self._clock.unix_ms())
 
-    async def _answer(self, _asker: Region, probe: Probe) -> Outlook:
+    async def _answer(self, asker: Region, probe: Probe) -> Outlook:
+        if probe.epoch and (newest := federation_of(await self._meta.read(GetCharter(), deadline=self._soon()))):
+            admitted(newest.charter.numbered(asker.number), probe.epoch, Askers.MEMBERS)
         outlook, federation = await self.outlook(deadline=self._soon()), self._meta.view.federation()
         wanted = () if federation is None else (federation.own.number, *probe.missing)
         return replace(outlook, reports=tuple(one for one in outlook.reports if one.region in wanted))

@@ -16,6 +16,8 @@ class Probe(Ask[Outlook]):
 
     audience: ClassVar[Audience] = Audience.STALE
     missing: tuple[RegionId, ...] = ()
+    epoch: int = 0
+    """Unless 0, an answer renews the asker's lease. A region that knows of a later epoch of the asker gives none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,6 +32,8 @@ class RegionStanding:
     """Some buckets that it holds, and none of them does."""
     bytes_per_second: int = 0
     """The lowest limit of bandwidth towards them that holds now; 0: none."""
+    clashing: tuple[str, ...] = ()
+    """Some names that it and another region have each given to a bucket of their own."""
 
     @property
     def is_settled(self) -> bool:

@@ -19,6 +19,10 @@ from dwd.meta.core.control.job_queries import GetJob
 
 REGION, TO, REASON = "region", "to", "reason"
 REASON_CHARACTERS_MAX = 200
+STAYS_BEHIND = (
+    "these do not follow the clients: bucket notifications, API tokens, operators, compliance frameworks, settings, "
+    "backup policies"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

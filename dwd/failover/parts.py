@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -9,17 +10,20 @@ from dataclasses import dataclass
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DeadlineExceeded, Unavailable
+from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
 from dwd.base.failovers import Failover
-from dwd.base.regions import Charter
+from dwd.base.regions import Charter, Region
+from dwd.failover import isolation
 from dwd.failover.core import moves
+from dwd.failover.core.reports import is_majority
 from dwd.failover.core.verdicts import Matrix
 from dwd.failover.gate import Gate
 from dwd.failover.lookout import Lookout
-from dwd.federation.council import Council
+from dwd.federation.council import STEP_SECONDS, Council
 from dwd.geo.anti_entropy import AntiEntropy
 from dwd.meta.client import MetaClient
 from dwd.observability.metrics import Audience, histogram
+from dwd.runtime.abreast import abreast
 
 CHANGE_SECONDS = 20.0
 
@@ -75,3 +79,25 @@ class FailoverParts:
         _RTO.record((record.rto_ms or 0) / 1000, manner=record.manner.value)
         _log.warning("clients were moved", failover=name, source=source.name, target=target.name, by=record.by)
         return record
+
+    async def outlast_lease(self, fenced: Region, lease_ms: int) -> None:
+        """Returns once a fenced region acknowledges no write, whether or not it has heard of its fence.
+
+        Regions that know of the fence renew no lease. So the wait begins when the others are too few to renew it.
+        Raises Unavailable until then.
+        """
+        federation = await self.council.federation(deadline=self.soon())
+        unaware: list[str] = []
+
+        async def tell(region: Region) -> None:
+            try:
+                await self.council.greet(region, federation.charter, deadline=self.clock.monotonic() + STEP_SECONDS)
+            except DwError:
+                unaware.append(region.name)
+
+        others = [one for one in federation.others() if one.number != fenced.number]
+        await abreast(others, tell, at_once=len(others))
+        if is_majority(len(unaware), len(federation.others())):
+            message = f"these regions may still renew the lease of {fenced.name}: {', '.join(sorted(unaware))}"
+            raise Unavailable("failover.lease_renewable", message, hint="see `dwctl region health`")
+        await asyncio.sleep((lease_ms + isolation.CLOCKS_APART_MS) / 1000)

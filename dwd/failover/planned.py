@@ -49,6 +49,7 @@ class PlannedKind:
         except Unavailable as error:
             hint = "both ends must answer; for a lost region: `dwctl failover region NAME --unplanned`"
             raise SafetyRefused("failover.unreachable", error.message, hint=hint) from error
+        _refuse_clashes(found)
         if found.arrears.parked:
             message = f"{source.name} cannot deliver {orders.lacking(found)}"
             raise SafetyRefused("failover.dead_letters", message, hint="deal with those first: `dwctl geo status`")
@@ -56,11 +57,13 @@ class PlannedKind:
         if found.stranded:
             danger = f"{target.name} does not hold these buckets of {source.name}: {', '.join(found.stranded)}"
             warnings.append(orders.overridden("failover.only_region", danger, "replicate them there", force=force))
+        closed, seconds = "refuses" if self._manner is Manner.DRAIN else "holds", CLOSED_MS_MAX // 1000
         return JobPlan(
             steps=STEPS,
             lines=(
-                f"{source.name} refuses writes until {target.name} has them all, for {CLOSED_MS_MAX // 1000} s at most",
+                f"{source.name} {closed} writes until {target.name} has them all; after {seconds} s the job gives up",
                 f"then {self._afterwards(charter, record)}",
+                orders.STAYS_BEHIND,
             ),
             estimates=(f"to deliver now: {orders.lacking(found)}",),
             warnings=tuple(warnings),
@@ -103,6 +106,7 @@ class PlannedKind:
         mark = 0
         while True:
             found = await self._standing(await self._parts.charter(), record, mark)
+            _refuse_clashes(found)
             if found.arrears.age_ms <= CLOSE_BEHIND_MS and not found.accounts_differ:
                 return
             mark = found.mark
@@ -140,3 +144,13 @@ class PlannedKind:
     def _afterwards(self, charter: Charter, record: Failover) -> str:
         source, target = charter.numbered(record.source), charter.numbered(record.target)
         return _AFTERWARDS[self._manner].format(source=source.name, target=target.name)
+
+
+def _refuse_clashes(found: RegionStanding) -> None:
+    """Raises SafetyRefused. Such buckets never replicate, so lag would never reach zero."""
+    if found.clashing:
+        raise SafetyRefused(
+            "failover.bucket_names_clash",
+            f"two regions have each made a bucket of their own named {', '.join(found.clashing)}",
+            hint="`dwctl region accounts` shows both; copy the objects of one elsewhere, and delete it",
+        )

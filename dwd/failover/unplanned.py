@@ -1,6 +1,7 @@
 """The job that moves clients from a region without asking it.
 
-Hazard: a region that is only cut off takes writes until it hears of its fence. They are merged when it returns.
+Hazard: a region that is only cut off takes writes until it hears of its fence, unless it is set to refuse them
+(`dwd.failover.isolation`). They are merged when it returns.
 """
 
 from __future__ import annotations
@@ -9,9 +10,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from dwd.base.failovers import Manner, Risk
+from dwd.base.regions import Region
 from dwd.base.units import format_duration
-from dwd.failover import orders
+from dwd.failover import isolation, orders
 from dwd.failover.core import moves
+from dwd.failover.core.verdicts import Matrix
 from dwd.failover.orders import REASON, TO, Order
 from dwd.failover.parts import FailoverParts
 from dwd.jobs.kinds import JobPlan, RunningJob
@@ -43,7 +46,9 @@ class FenceKind:
             steps=("fence and switch traffic",),
             lines=(
                 f"{source.name} is fenced, and its clients go to {target.name}",
+                _while_cut_off(matrix, source),
                 f"when {source.name} returns it takes no writes until its unsent ones are merged and it has caught up",
+                orders.STAYS_BEHIND,
             ),
             estimates=(
                 f"{source.name} was last heard {format_duration(silent_ms / 1000)} ago"
@@ -67,9 +72,14 @@ class FenceKind:
     async def verify(self, job: RunningJob) -> None:
         name = (await orders.new_record(self._parts, job, Manner.UNPLANNED)).name
         record = await self._parts.finish(name, without=orders.order_of(job).without)
-        job.conclude(
-            f"{job.plan.lines[0]}; RTO {format_duration((record.rto_ms or 0) / 1000)}; {_at_risk(record.risk)}"
-        )
+        matrix = await self._parts.matrix()
+        source = matrix.federation.charter.numbered(record.source)
+        if lease_ms := matrix.lease_ms(source):
+            await job.report(blocker=f"the lease of {source.name} runs out", flush=True)
+            await self._parts.outlast_lease(source, lease_ms)
+        writes = "takes no writes, as it was set to" if lease_ms else "may take writes until it hears of that"
+        rto = format_duration((record.rto_ms or 0) / 1000)
+        job.conclude(f"{job.plan.lines[0]}; {source.name} {writes}; RTO {rto}; {_at_risk(record.risk)}")
 
     async def cancelled(self, job: RunningJob) -> None:
         """A fence that stands stays, until its region has caught up."""
@@ -77,8 +87,24 @@ class FenceKind:
         await self._parts.change(lambda charter: moves.cancel(charter, record), without=orders.order_of(job).without)
 
 
+def _while_cut_off(matrix: Matrix, source: Region) -> str:
+    if len(matrix.names) < isolation.MEMBERS_MIN:
+        return (
+            f"two regions cannot know whether {source.name} is lost or cut off: if it runs, it keeps taking writes and "
+            "its /health/region passes, so take it out of the load balancer yourself"
+        )
+    if lease_ms := matrix.lease_ms(source):
+        return f"if {source.name} still runs, it refuses writes after {lease_ms // 1000} s, and the job waits for that"
+    return (
+        f"if {source.name} still runs, it takes the writes that reach it; its /health/region fails after "
+        f"{isolation.LEASE_MS // 1000} s, unless {isolation.WHEN_CUT_OFF.name} is serve there"
+    )
+
+
 def _at_risk(risk: Risk | None) -> str:
     if risk is None:
-        return "at risk: not known, since it has not reported its lag"
+        return "at risk: not known yet, since it has not reported its lag"
     amount, rpo = orders.changes(risk.operations, risk.bytes), format_duration(risk.rpo_ms / 1000)
-    return f"at risk: {amount} and RPO {rpo} by its last report, and whatever it took since"
+    if risk.is_measured:
+        return f"at risk: {amount}; RPO {rpo}"
+    return f"at risk: at least {amount}; RPO at least {rpo}, not known yet"

@@ -9,6 +9,8 @@ from dwd.failover.core import moves
 from dwd.failover.core.verdicts import Matrix
 from dwd.failover.parts import FailoverParts
 from dwd.geo.anti_entropy import Proof
+from dwd.geo.courier import SENT_UNCOUNTED
+from dwd.meta.core.control.queries import GetTopology
 from dwd.runtime.worker import Progress
 
 _EXCHANGING = frozenset({RegionState.ACTIVE, RegionState.DRAINING})
@@ -33,6 +35,7 @@ class Warden:
         if federation is None or not parts.meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         if federation.own.state is RegionState.FENCED:
+            await self._count(federation)
             await self._come_back(federation)
         elif moves.may_fence_unasked(federation.charter, parts.clock.unix_ms()):
             matrix = await parts.matrix()
@@ -41,6 +44,17 @@ class Warden:
                 if lost and matrix.stand_in(region) == federation.own:
                     await self._take_over(matrix, region)
         return Progress.IDLE
+
+    async def _count(self, federation: Federation) -> None:
+        """Corrects the RPO of the failover. Once the senders have stopped waiting for that, it stays not known."""
+        parts, charter = self._parts, federation.charter
+        if (record := federation.uncounted_fence()) is None:
+            return
+        target = charter.numbered(record.target)
+        found = await parts.gate.standing(charter, federation.own, target, without_accounts=True)
+        risk = moves.risk_of(record, found.arrears, parts.clock.unix_ms())
+        if (await parts.meta.read(GetTopology(), deadline=parts.soon())).setting(SENT_UNCOUNTED) != record.name:
+            await parts.change(lambda newest: moves.corrected(newest, record.name, risk))
 
     async def _come_back(self, federation: Federation) -> None:
         """Opens this region once the books are settled and the trees agree: books miss what older disks have lost.

@@ -42,6 +42,7 @@ from dwd.gateway.errors import error_document, error_headers, s3_error
 from dwd.gateway.exchange import XML_TYPE, Exchange, Reply
 from dwd.gateway.main_server import MainServer
 from dwd.gateway.options import GatewayOptions
+from dwd.gateway.other_regions import OtherRegions
 from dwd.gateway.passage import answered, request_of
 from dwd.gateway.redirects import redirection
 from dwd.gateway.s3.table import HANDLERS
@@ -98,6 +99,7 @@ class S3Server:
         """While this is false each answer ends its connection, so that the client comes back to another process."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Says whether the node is failed over, or stopping."""
+        self.other_regions: OtherRegions | None = None
         self.meter = SloMeter()
         """Counts the requests against the SLOs."""
         self._http: HttpServer | None = None
@@ -232,7 +234,7 @@ class S3Server:
             raise Unavailable("s3.failed_over", "This node is out of service. Please try another one.")
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
-        """Answer a request that a worker process has admitted. That process sends, counts and logs the answer."""
+        """Answer a request that a worker process or another region has admitted. That one sends and logs the answer."""
         try:
             return await self._handle(target, headers, body, record)
         except DwError as error:
@@ -281,6 +283,8 @@ class S3Server:
         check_offered(head.headers)
         if operation is not Operation.POST_OBJECT:  # only the form says who sends what
             await self._seam.admit(request)
+        if self.other_regions is not None and (home := self.other_regions.home_of(head)):
+            return await self.other_regions.forward(home, head, body, record)
         exchange = Exchange(
             head=head,
             operation=operation,

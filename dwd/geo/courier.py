@@ -8,7 +8,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import accumulate
 
-from dwd.base.errors import Corrupt, DwError, InvariantViolation
+from dwd.base.errors import Corrupt, DwError, InvariantViolation, Unavailable
+from dwd.base.failovers import Failover
 from dwd.base.ids import Stamp, stamp_of
 from dwd.base.regions import Region
 from dwd.federation.ports import Links
@@ -30,6 +31,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.meta.core.shard.shared.queries import GetParcel
 from dwd.meta.core.shard.shared.rows import Content, Parcel, Slot
+from dwd.meta.view import ControlView
 from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_more
 from dwd.observability.metrics import Audience, counter, histogram
@@ -43,6 +45,8 @@ ASK_SECONDS = 30.0
 BYTES_PER_SECOND_MIN = 60_000
 """The slowest link that is waited for: half a megabit."""
 OFFERS_AT_ONCE = 4
+SENT_UNCOUNTED = "geo.sent_uncounted"
+"""The key under which control keeps the name of the failover whose count a sender has stopped waiting for."""
 
 _SENT = counter(
     "dwd.geo.sent", "Bytes of objects that were sent, by region", "By", labels=("region",), needed_by=Audience.PLANNERS
@@ -138,7 +142,7 @@ class Courier:
                     piece=piece,
                 )
                 await self.throttle.admit(self.region.number, len(piece.data))
-                with self._measured():
+                with self._asking():
                     answer = await self.links.ask(self.region, request, deadline=self._patience())
             _SENT.add(len(piece.data), region=self.region.name)
             if answer != TAKEN:
@@ -149,7 +153,7 @@ class Courier:
         offer = Offer(bucket=self.row.name, identity=self.identity, versions=tuple(versions))
         sent = sum(len(piece.data) for one in versions if (piece := one.inline or one.block))
         await self.throttle.admit(self.region.number, sent)
-        with self._measured():
+        with self._asking():
             answers = (await self.links.ask(self.region, offer, deadline=self._patience())).acknowledgements
         if len(answers) != len(versions):
             raise Corrupt("geo.malformed", f"region {self.region.name} did not answer for each version")
@@ -157,7 +161,10 @@ class Courier:
         return answers
 
     @contextmanager
-    def _measured(self) -> Iterator[None]:
+    def _asking(self) -> Iterator[None]:
+        """Wraps each request. A turn that began before the region knew of its fence must not deliver after it."""
+        if awaited_count(self.context.meta.view) is not None:
+            raise Unavailable("geo.counting", "this region was fenced, and first counts what it had not sent")
         began = self.context.clock.monotonic()
         try:
             yield
@@ -197,3 +204,9 @@ class Courier:
 
     def _patience(self) -> float:
         return self.context.clock.monotonic() + ASK_SECONDS + self.room.limit / BYTES_PER_SECOND_MIN
+
+
+def awaited_count(view: ControlView) -> Failover | None:
+    """Returns the failover whose RPO this region has to correct before it sends anything."""
+    fence = None if (federation := view.federation()) is None else federation.uncounted_fence()
+    return None if fence is None or view.topology().setting(SENT_UNCOUNTED) == fence.name else fence

@@ -125,4 +125,5 @@ def _added(one: Backlog, other: Backlog) -> Backlog:
         bytes=one.bytes + other.bytes,
         oldest=min(one.oldest, other.oldest),
         parked=one.parked + other.parked,
+        newest=max(one.newest, other.newest),
     )

@@ -21,9 +21,10 @@ from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import MIB
 from dwd.federation.ports import Links
 from dwd.geo import lanes, sharing
-from dwd.geo.courier import LOCAL_SECONDS, Courier
+from dwd.geo.courier import LOCAL_SECONDS, SENT_UNCOUNTED, Courier, awaited_count
 from dwd.geo.lanes import Lane
 from dwd.geo.throttle import Throttle
+from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.shared.commands import ShareBucket
@@ -44,6 +45,8 @@ TURNS_MAX = 4
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.1, 5.0
 QUIET_FAILURES = 5
 """So many failures in a row are usual while a new bucket reaches the other regions."""
+COUNT_SECONDS = 30.0
+"""A region that learns of its fence sends nothing for so long, or until it has counted what it had not sent."""
 _HALTED = frozenset({RegionState.PAUSED, RegionState.REMOVED})
 
 _log = structlog.get_logger("dwd.geo")
@@ -90,6 +93,7 @@ class Sender:
         self._rooms: dict[RegionId, ByteBudget] = {}
         self._quiet: tuple[dict[GroupId, LogIndex], float] = ({}, 0.0)
         """Where the shards stood when there was nothing to do, and when to look all the same."""
+        self._fence = ("", 0.0)
 
     def control_changed(self) -> None:
         """Has buckets and regions looked at anew."""
@@ -129,10 +133,19 @@ class Sender:
         changed = await self._bring_up_to_date()
         waiting = dict(self._waiting())
         self._turns = {route: self._turns.get(route, _Turns()) for route in waiting}
-        if federation.own.state not in _HALTED:
+        if federation.own.state not in _HALTED and not await self._awaits_count():
             self._begin_turns(federation, waiting)
         self._quiet = (led, 0.0 if changed or waiting else self._clock.monotonic() + QUIET_SECONDS)
         return Progress.BUSY if changed else Progress.IDLE
+
+    async def _awaits_count(self) -> bool:
+        if (fence := awaited_count(self._meta.view)) is None:
+            return False
+        if self._fence[0] != fence.name:
+            self._fence = (fence.name, self._clock.monotonic() + COUNT_SECONDS)
+        if self._clock.monotonic() >= self._fence[1]:
+            await self._meta.control(SetSetting(name=SENT_UNCOUNTED, value=fence.name), deadline=self._soon())
+        return True
 
     async def _read(self, group: GroupId) -> tuple[LogIndex, dict[str, Share]]:
         position, known = self._meta.position(group), self._shares.get(group)

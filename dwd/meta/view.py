@@ -35,7 +35,7 @@ from dwd.meta.store.databases import Readable
 
 A = TypeVar("A")
 
-WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS}
+WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS, Part.OUTLOOK}
 """What a watcher is told of unless it says otherwise: jobs change each second while one runs."""
 CACHED_MAX = 10_000
 """Buckets, users and keys remembered, each; past it the cache starts anew."""
@@ -58,6 +58,7 @@ class ControlView:
         self._remotes: tuple[int, dict[str, RemoteRow]] | None = None
         self._named_keys: tuple[int, dict[str, NamedKeyRow]] | None = None
         self._federation: tuple[int, Federation | None] | None = None
+        self._outlook = _Cache[bytes]()
         self._record_kinds = _Cache[bool]()
         self._records = _Cache[tuple[RecordRow, ...]]()
         self._identities = _Cache[int]()
@@ -124,6 +125,10 @@ class ControlView:
         if self._federation is None or self._federation[0] != version:
             self._federation = (version, charter.federation_of(self._read(charter.charter_row)))
         return self._federation[1]
+
+    def outlook(self) -> bytes:
+        """Returns the regions' reports as `dwd.failover` has stored them; the same object until they change."""
+        return self._outlook.get("", self._versions[Part.OUTLOOK], lambda: self._read(charter.outlook))
 
     def shared_bucket(self, name: str) -> int:
         """What all regions know this region's bucket of that name by; 0 where it is not shared."""

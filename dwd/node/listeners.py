@@ -145,6 +145,8 @@ def _s3_server(background: Background, context: AdminContext, options: GatewayOp
     essentials, meta = background.essentials, context.meta
     credentials = ControlCredentials(meta.view, meta.freshness, essentials.keyring, context.compliance.canary.keys)
     server = S3Server(background.objects, credentials, essentials.clock, options, seam=essentials.seam)
+    forwarding = background.regions.forwarding
+    server.other_regions, forwarding.carry_out = forwarding, server.carry_out
     background.workers.add(server.logs)
     return server
 

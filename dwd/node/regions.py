@@ -19,6 +19,7 @@ from dwd.base.regions import Federation
 from dwd.conflicts.worker import OPEN, Resolver
 from dwd.custody.anchors.region import hold_roots_of_others
 from dwd.failover.gate import Gate
+from dwd.failover.isolation import Isolation
 from dwd.failover.lookout import Lookout
 from dwd.failover.parts import FailoverParts
 from dwd.failover.warden import Warden
@@ -27,6 +28,7 @@ from dwd.federation.enrolment import Enrolment
 from dwd.federation.herald import Herald
 from dwd.federation.ports import Links
 from dwd.federation.rpc.links import GrpcLinks
+from dwd.gateway.rpc.forwarding import Forwarding
 from dwd.geo.anti_entropy import AntiEntropy
 from dwd.geo.borrowing import Borrower
 from dwd.geo.census import Census
@@ -52,6 +54,9 @@ from dwd.security.keyring import Keyring
 
 class NodeRegions:
     """Everything is built before the listener starts, since each part registers what it answers."""
+
+    forwarding: Forwarding
+    """Made by `open`."""
 
     def __init__(
         self,
@@ -104,6 +109,7 @@ class NodeRegions:
         self._settler = AccountReceiver(meta=meta, links=links, ring=ring, clock=clock)
         self._seeded = SeedWatch(meta=meta, links=links, clock=clock)
         objects.regions.lenders = Borrower(objects, links)
+        objects.regions.lease = Isolation(meta.view, clock)
         census = Census(meta=meta, links=links, clock=clock)
         objects.quotas.abroad, objects.regions.copies = census.abroad, census
         Lender(objects, self.parts.sender.courier).serve(links)
@@ -137,6 +143,7 @@ class NodeRegions:
                 workers=workers,
             )
             stack.callback(OPEN.watch(lambda: regions._resolver.open_records))
+            regions.forwarding = Forwarding(links, view.federation)
             links.serve_applications(regions.parts.enrolment.admit)
             network.certificate.also_show(links)
             stack.callback(view.watch(links.charter_changed, frozenset({Part.REGIONS})))
@@ -181,6 +188,7 @@ class NodeRegions:
         self._workers.add(self._seeded, pace=PACE_FULL)
         view.watch(self._seeded.control_changed, frozenset({Part.BUCKETS, Part.REGIONS}))
         view.watch(partial(self._workers.wake, Gate.name), frozenset({Part.REGIONS}))
+        view.watch(partial(self._workers.wake, Warden.name), frozenset({Part.REGIONS}))
         view.watch(parts.accounts.accounts_changed, frozenset({Part.ACCOUNTS, Part.REGIONS}))
         view.watch(self._resolver.control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.REMOTES}))
         view.watch(partial(self._workers.wake, self._settler.name), frozenset({Part.ACCOUNTS}))

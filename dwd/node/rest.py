@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from dwd.base.version import VERSION
 from dwd.config.values import Address
+from dwd.failover.isolation import Isolation
 from dwd.node.essentials import Essentials
 from dwd.node.metadata import Metadata
 from dwd.node.tls import ReloadingTls
@@ -39,7 +40,10 @@ def rest_server(
     view = metadata.client.view
     weight = Weight(metadata.client, essentials.clock)
     region = region_probes(
-        health, lambda: None if view.topology_or_none() is None else view.federation(), weight.percent
+        health,
+        lambda: None if view.topology_or_none() is None else view.federation(),
+        weight.percent,
+        Isolation(view, essentials.clock).why_diverted,
     )
     authenticator = Authenticator(ControlTokens(view, metadata.client.freshness), essentials.clock)
     sql = sql_endpoints(queries, authenticator, Pages())

@@ -17,7 +17,7 @@ from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import AtRest
 from dwd.objects.at_rest import at_rest_of, encryption_of
 from dwd.objects.authorisation import bucket_for
-from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket, require_member, require_open_region
+from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket, require_member
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.documents import keep_document
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
@@ -47,7 +47,7 @@ async def create_bucket(
     """
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "sign the request to create buckets")
-    require_open_region(context)
+    await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
     documents = await access_documents(context, caller.user, ownership, acl, deadline=deadline)
     if policy.profile not in {"", AUTO}:
@@ -121,7 +121,7 @@ def _words(at_rest: AtRest) -> str:
 async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadline: float) -> None:
     """Raises NotFound objects.no_such_bucket, Conflict objects.bucket_not_empty, PermissionDenied."""
     row = await bucket_for(context, caller, Action.DELETE_BUCKET, bucket, deadline=deadline)
-    require_open_region(context)
+    await context.gate.await_open(deadline=deadline)
     if context.meta.view.pact(row.name):
         raise not_offered(row.name, "deleting the bucket")
     await context.meta.delete_bucket(row.name, deadline=deadline)

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Executor
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.ids import stamp_ms
 from dwd.base.policy import Policy
-from dwd.base.regions import RegionState, region_closed
+from dwd.base.regions import RegionState
 from dwd.base.versions import Lock
 from dwd.base.work import Item, collect
 from dwd.blocks.ports import BlockStore
@@ -41,6 +42,7 @@ from dwd.objects.core.version_names import version_name
 from dwd.objects.judges import Judges
 from dwd.objects.keeping import keeping_of, retained
 from dwd.objects.quotas import Quotas
+from dwd.objects.region_gate import RegionGate
 from dwd.objects.regions_port import Change, RegionsSocket, plugged
 from dwd.objects.restores_port import RestoresSocket
 from dwd.objects.rooms import Rooms
@@ -85,6 +87,10 @@ class Context:
     regions: RegionsSocket = field(default_factory=RegionsSocket)
     restores: RestoresSocket = field(default_factory=RestoresSocket)
 
+    @property
+    def gate(self) -> RegionGate:
+        return RegionGate(self.meta.view, self.clock, self.regions.lease)
+
 
 async def bucket_row(context: Context, bucket: str, *, deadline: float) -> BucketRow:
     """The bucket's row, whoever asks. Raises NotFound objects.no_such_bucket.
@@ -104,13 +110,6 @@ async def fresh_bucket(context: Context, bucket: str, *, deadline: float) -> Buc
     if answer.bucket is None or answer.bucket.state is not BucketState.ACTIVE:
         raise NotFound("objects.no_such_bucket", f"no bucket {bucket!r}", hint="create it first", bucket=bucket)
     return answer.bucket
-
-
-def require_open_region(context: Context) -> None:
-    """Raises Unavailable geo.region_closed. That spares storing a body in vain; the shards have the last word."""
-    federation = context.meta.view.federation()
-    if federation is not None and not federation.own.takes_writes:
-        raise region_closed(federation.why_closed())
 
 
 def require_member(context: Context) -> None:
@@ -143,10 +142,9 @@ async def propose(
             room = await context.quotas.room_for(row, command.key, deadline=deadline)
             command = command if room is None else replace(command, room=room)
         try:
-            if (pact := context.meta.view.pact(row.name)) and isinstance(command, Change):
-                writes = plugged(context.regions.strong_writes)
-                return await writes.write(pact, row, command, once=once, deadline=deadline)
-            return await context.meta.keyed(command, deadline=deadline, once=once)
+            if context.meta.view.federation() is None or isinstance(command, RestoreVersion):
+                return await _commit(context, row, command, once, deadline)
+            return await context.gate.write(partial(_commit, context, row, command, once, deadline), deadline=deadline)
         except PermissionDenied:
             if shard == context.meta.view.group_of(row.name, command.key):
                 raise  # else the room was that of a shard which has been merged since
@@ -159,10 +157,16 @@ async def propose(
     raise Unavailable("objects.bucket_changing", f"bucket {row.name} keeps changing", hint="try again")
 
 
+def _commit(
+    context: Context, row: BucketRow, command: KeyedCommand, once: Once | None, deadline: float
+) -> Awaitable[Receipt]:
+    if (pact := context.meta.view.pact(row.name)) and isinstance(command, Change):
+        return plugged(context.regions.strong_writes).write(pact, row, command, once=once, deadline=deadline)
+    return context.meta.keyed(command, deadline=deadline, once=once)
+
+
 def _for_policy(context: Context, command: KeyedCommand, row: BucketRow, written_under: BucketRow) -> KeyedCommand:
-    """Returns the command with blocks that say what they should be. Raises as `require_open_region` does."""
-    if not isinstance(command, RestoreVersion):
-        require_open_region(context)
+    """Returns the command with blocks that say what they should be."""
     changed = row is not written_under and row.policy != written_under.policy
     if changed and isinstance(command, (PutObject, PutPart, StageBlocks)):
         policy = policy_for(context, row, command.storage_class)

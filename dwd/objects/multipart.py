@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from dwd.access.actions import Action
 from dwd.access.wishes import AclWish
+from dwd.base import upload_ids
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import stamp_ms
 from dwd.base.versions import CURRENT, is_draft
@@ -20,7 +21,7 @@ from dwd.objects.at_rest import Unsealer, check_customer_key, object_encryption,
 from dwd.objects.authorisation import bucket_for, visit
 from dwd.objects.completion import complete
 from dwd.objects.consistency import begin_write, end_write, require_served
-from dwd.objects.context import Context, lock_for, propose, require_open_region
+from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import checksum_text, parse_checksum, wanted_text
 from dwd.objects.core.etags import composite_etag
 from dwd.objects.core.headers import decode_headers
@@ -79,7 +80,8 @@ async def create_upload(
     if judge is not None:
         judge.admit_upload(key, headers, encryption)
     is_screened(context, bucket, key, headers)
-    upload = f"{context.meta.random_id():016x}{context.meta.random_id():016x}"
+    digits = f"{context.meta.random_id():016x}{context.meta.random_id():016x}"
+    upload = upload_ids.upload_id(digits, context.meta.view.federation())
     protection = protect(context.keys, row, key, encryption, headers)
     sealing = protection.sealing()
     encoded = kept_headers(context, headers, initiator=at.initiator(headers))
@@ -170,7 +172,7 @@ async def upload_for_part(
 ) -> tuple[BucketRow, UploadRow]:
     """Returns the bucket and the upload, if the caller may give it a part of that number."""
     _check_part_number(number)
-    require_open_region(context)
+    context.gate.require_open()
     row = await bucket_for(context, caller, Action.PUT_OBJECT, bucket, key, deadline=deadline)
     require_served(context, caller, row)
     begun, _, _ = await _part_page(
@@ -265,6 +267,7 @@ async def _completed_before(
         await writes.resume(pact, row, key, found.version, shard_precondition(precondition), deadline=deadline)
         found = replace(found, version=CURRENT)
     await end_write(majority, found.version)
+    context.gate.require_lease()
     return ObjectInfo(
         bucket=bucket,
         key=key,

@@ -10,7 +10,7 @@ from dwd.meta.core.shard import classes, commands, versions
 from dwd.objects.at_rest import Protection, protect
 from dwd.objects.authorisation import visit
 from dwd.objects.consistency import begin_write, end_write
-from dwd.objects.context import Context, lock_for, propose, require_open_region
+from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import checksum_text
 from dwd.objects.core.headers import encode_headers, needs_version
 from dwd.objects.core.names import NEW_KEY
@@ -110,7 +110,7 @@ async def _admitted(
 ) -> tuple[BucketRow, ObjectHeaders]:
     """Returns the bucket and the headers to keep, if the caller may write that key."""
     NEW_KEY.check(key)
-    require_open_region(context)
+    context.gate.require_open()
     at = await visit(context, caller, bucket, deadline=deadline)
     return at.row, await admit(context, at, key, headers, acl, deadline=deadline)
 

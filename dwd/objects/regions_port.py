@@ -130,6 +130,14 @@ class StrongWrites(Protocol):
         ...
 
 
+class Lease(Protocol):
+    """This region's right to acknowledge writes while it may have been failed over."""
+
+    def why_lapsed(self, federation: Federation) -> str:
+        """Returns why no write may be acknowledged now, if none may."""
+        ...
+
+
 @dataclass(slots=True)
 class RegionsSocket:
     """Holds the ports, which are built on the object API and therefore after it."""
@@ -139,6 +147,7 @@ class RegionsSocket:
     copies: Copies | None = None
     strong_reads: StrongReads | None = None
     strong_writes: StrongWrites | None = None
+    lease: Lease | None = None
 
 
 def plugged(port: P | None) -> P:

@@ -52,7 +52,10 @@ def probes(health: Health) -> tuple[Endpoint, ...]:
 
 
 def region_probes(
-    health: Health, federation: Callable[[], Federation | None], weight: Callable[[], Awaitable[int]]
+    health: Health,
+    federation: Callable[[], Federation | None],
+    weight: Callable[[], Awaitable[int]],
+    why_cut_off: Callable[[Federation], str],
 ) -> tuple[Endpoint, ...]:
     """Returns the probes for load balancers in front of several regions. `weight` is in percent.
 
@@ -61,7 +64,7 @@ def region_probes(
 
     async def takes_clients(_exchange: Exchange) -> Reply:
         percent, known = await weight(), federation()
-        elsewhere = "" if known is None else known.why_closed() or _why_elsewhere(known)
+        elsewhere = "" if known is None else known.why_closed() or why_cut_off(known) or _why_elsewhere(known)
         region = CheckResult(name="region", reason=elsewhere or ("" if percent else _UPGRADED))
         return _reply(HealthReport(results=(*health.ready().results, region)))
 

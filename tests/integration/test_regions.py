@@ -63,6 +63,28 @@ def test_a_drained_region_names_another_until_it_is_failed_back(world: Federatio
     assert [(one["manner"], bool(one["by"])) for one in records] == [("back", True), ("drain", True)]
 
 
+def test_a_multipart_upload_goes_on_through_any_region(world: Federation) -> None:
+    eu, us, named = world.s3["eu"], world.s3["us"], {"Bucket": BUCKET, "Key": "spread ü"}
+    us.put_object(Bucket=BUCKET, Key="last part", Body=b"copied")
+    until("eu has it", lambda: world.read("eu", BUCKET, "last part"))
+    upload = named | {"UploadId": eu.create_multipart_upload(**named)["UploadId"]}
+    bodies = [content(str(number), 5 * MIB) for number in (1, 2)]
+    tags = [s3.upload_part(**upload, PartNumber=at, Body=bodies[at - 1])["ETag"] for at, s3 in ((1, eu), (2, us))]
+    tags += [us.upload_part_copy(**upload, PartNumber=3, CopySource=f"{BUCKET}/last part")["CopyPartResult"]["ETag"]]
+    with pytest.raises(ClientError, match="BadDigest"):
+        us.upload_part(**upload, PartNumber=2, Body=bodies[0], ContentMD5="1B2M2Y8AsgTpgAmY7PhCfg==")
+    assert [part["ETag"] for part in us.list_parts(**upload)["Parts"]] == tags
+    parts = [{"PartNumber": number, "ETag": tag} for number, tag in enumerate(tags, 1)]
+    us.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+    assert world.read("eu", BUCKET, named["Key"]) == b"".join(bodies) + b"copied"
+
+    upload = named | {"UploadId": us.create_multipart_upload(**named)["UploadId"]}
+    eu.abort_multipart_upload(**upload)
+    for s3 in (eu, us):
+        with pytest.raises(ClientError, match="NoSuchUpload"):
+            s3.upload_part(**upload, PartNumber=1, Body=bodies[0])
+
+
 @both_ways
 def test_objects_of_each_kind_arrive_as_they_were_written(world: Federation, here: str, there: str) -> None:
     s3, written = world.s3[here], {}

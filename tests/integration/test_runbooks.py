@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
@@ -138,13 +142,31 @@ def test_own_runbook_is_tried_with_its_script(tmp_path: Path) -> None:
     assert (seen.read_text(), ran.json["steps"][1]["output"]) == ("me hunter2\n", {"output": "me ***"})
 
 
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP])
+def test_run_goes_on_when_its_dwctl_was_interrupted_in_a_script(
+    make_cluster: Callable[..., Cluster], tmp_path: Path, number: int
+) -> None:
+    cluster, book, begun = make_cluster(1), tmp_path / "dns.yaml", tmp_path / "begun"
+    script = f"test -e {begun} || {{ touch {begun}; sleep 3600; }}"
+    book.write_text(f"name: dns\nsteps:\n- run: '{script}'\n  idempotent: true\n")
+    words = (sys.executable, "-m", "dwctl.main", "runbook", "run", str(book), "--allow-scripts", "--yes")
+    with subprocess.Popen(words, env={**os.environ, **cluster.env}, stdout=subprocess.DEVNULL) as dwctl:
+        try:
+            until("the script runs", begun.exists)
+        finally:
+            dwctl.send_signal(number)
+    assert dwctl.returncode == 130
+    job = cluster.dwctl("runbook", "history", "-q", json_out=False).good().out.split()[0]
+    assert cluster.dwctl("runbook", "status", job, "--follow", "--allow-scripts").good().json["state"] == "done"
+
+
 def test_region_is_failed_over_and_back(tmp_path: Path) -> None:
     with federation(tmp_path / "world", "eu,us,ap", witness="ap") as world:
         eu = world.clusters["eu"]
         shown = until(
             "it can", lambda: eu.dwctl("runbook", "run", "region-failover", "--dry-run", json_out=False).good()
         )
-        assert "eu refuses writes until us has them all" in shown.out
+        assert "eu holds writes until us has them all" in shown.out
         assert not eu.dwctl("failover", "history").good().json["failovers"]
         executed(eu, "region-failover", ALONE)
         executed(eu, "region-failback", ALONE)

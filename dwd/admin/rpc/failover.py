@@ -100,6 +100,7 @@ def _info(charter: Charter, record: Failover) -> pb.FailoverInfo:
         rpo_seconds=None if risk is None else risk.rpo_ms / 1000,
         changes_at_risk=0 if risk is None else risk.operations,
         bytes_at_risk=0 if risk is None else risk.bytes,
+        at_least=risk is not None and not record.is_risk_known,
         returned_unix_ms=record.returned_unix_ms,
     )
 

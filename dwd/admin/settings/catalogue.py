@@ -8,6 +8,7 @@ from dwd.classification.core.class_settings import ALLOWED_NUMBERS, DETECT_PERCE
 from dwd.compliance.settings import LOGOFF
 from dwd.custody.settings import SETTINGS as CUSTODY_SETTINGS
 from dwd.devices.core.scrubbing import PERIOD_DAYS
+from dwd.failover.isolation import WHEN_CUT_OFF
 from dwd.geo.schedule import BANDWIDTH
 from dwd.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
 from dwd.lifecycle.core.days import DAY
@@ -53,6 +54,7 @@ _DECLARED: tuple[AnySetting, ...] = (
     TIER,
     TIME_ZONE,
     VERSION_MAX,
+    WHEN_CUT_OFF,
 )
 CATALOGUE = {setting.name: setting for setting in sorted(_DECLARED, key=lambda setting: setting.name)}
 PORTABLE = frozenset(name for name, setting in CATALOGUE.items() if setting.portable)

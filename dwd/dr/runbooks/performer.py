@@ -23,7 +23,7 @@ from dwd.dr.core.admin_port import Actor
 from dwd.dr.parts import DrParts
 from dwd.dr.runbooks.aside import aside
 from dwd.dr.runbooks.calls import Webhooks, call, told, webhook_of
-from dwd.dr.runbooks.core.interpreter import Task, failed
+from dwd.dr.runbooks.core.interpreter import Task, failed, in_doubt
 from dwd.dr.runbooks.core.language import ATTEMPTS_MAX
 from dwd.dr.runbooks.core.model import JOB_KIND, OPEN, Action, Entry, State
 from dwd.dr.runbooks.core.replies import settled
@@ -69,14 +69,14 @@ class Performer:
         elif task.stop:
             entry = await self._record(await self._stopped(task, entry))
         elif entry.state is State.RUNNING and not self._repeatable(task):
-            entry = await self._record(_in_doubt(entry, "its runner was interrupted"))
+            entry = await self._record(in_doubt(entry, "its runner was interrupted"))
         elif entry.state is State.RUNNING and task.step.action is Action.NOTIFY:
             entry = await self._record(self._anew(entry, "its runner was interrupted, so it may arrive twice"))
         while entry.state in OPEN:
             if entry.state in {State.WAITING, State.DOUBTFUL}:
                 entry = await self._heard(task, entry)
             elif entry.state is State.RETRYING:
-                await self._rest_until(self._now() + (0 if entry.replies and task.step.verb else task.step.pause_ms))
+                await self._rest_until(self._now() + (task.step.pause_ms if _has_failed(entry) else 0))
                 entry = await self._record(self._anew(entry, entry.error))
             else:
                 entry = await self._record(_or_again(task, await self._attempt(task, entry)))
@@ -102,7 +102,7 @@ class Performer:
             if error.code == FENCED:
                 raise
             forgotten = entry.job and isinstance(error, NotFound)  # control keeps only the latest jobs that are over
-            return (_in_doubt if forgotten else failed)(entry, told(error, self._secrets))
+            return (in_doubt if forgotten else failed)(entry, told(error, self._secrets))
         except Exception as error:  # noqa: BLE001 - a defect in one step must not keep the run from being undone
             _log.exception("a runbook step met a defect", job=job_name(self._job.id), step=entry.path)
             return failed(entry, f"it met a defect: {type(error).__name__}")
@@ -117,7 +117,7 @@ class Performer:
                 raise
             owes_undo = bool(task.step.undo) and len(entry.earlier) + 1 >= task.step.attempts
             unknown = isinstance(error, OutcomeUnknown | DeadlineExceeded) and (owes_undo or not self._repeatable(task))
-            return (_in_doubt if unknown else failed)(entry, told(error, self._secrets))
+            return (in_doubt if unknown else failed)(entry, told(error, self._secrets))
         self._secrets |= secrets
         self._unsealed[task.path] = packed(secrets)
         return await aside(task.judged, entry, result)
@@ -202,11 +202,13 @@ class Performer:
             if found.state is not waiting:
                 return found
             after = settled(found)
+            if after is None and waiting is State.DOUBTFUL and found.claimed and task.step.idempotent:
+                return replace(found, state=State.RETRYING, error="its script was interrupted")
             if waiting is State.DOUBTFUL:
                 return self._stamped(after or found)
             if after is None and self._now() >= until:
                 unknown = found.claimed and not task.step.idempotent
-                after = (_in_doubt if unknown else failed)(found, "nobody answered in time")
+                after = (in_doubt if unknown else failed)(found, "nobody answered in time")
             return self._stamped(_or_again(task, after or found))
 
         while entry.state is waiting:
@@ -295,8 +297,11 @@ def _cut_short(entry: Entry) -> Entry:
     return entry if entry.state is State.DONE else replace(entry, state=State.CANCELLED)
 
 
-def _in_doubt(entry: Entry, why: str) -> Entry:
-    return replace(failed(entry, f"nobody knows whether it took effect: {why}"), state=State.DOUBTFUL)
+def _has_failed(entry: Entry) -> bool:
+    """Returns whether a step is repeated because it failed, and not because it was in doubt."""
+    if entry.action is Action.RUN:  # the report of a script is a reply without a text
+        return not entry.claimed or any(not one.text for one in entry.replies)
+    return not (entry.replies and entry.verb)
 
 
 def _or_again(task: Task, entry: Entry) -> Entry:

@@ -16,6 +16,7 @@ from dataclasses import replace
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused
 from dwd.base.failovers import Failover, Manner, Outcome, Risk
 from dwd.base.regions import Charter, Region, RegionState
+from dwd.failover.core.reports import Arrears
 
 RECORDS_MAX = 50
 AUTOMATIC_EVERY_MS = 3_600_000
@@ -112,6 +113,19 @@ def measured(charter: Charter, name: str, now_unix_ms: int) -> Charter:
     if record.rto_ms is not None:
         return charter
     return _noted(charter, replace(record, rto_ms=record.silent_ms + max(0, now_unix_ms - record.began_unix_ms)))
+
+
+def risk_of(record: Failover, unsent: Arrears, now_unix_ms: int) -> Risk:
+    """Returns what a fenced region had not sent. It may have taken writes long after it was last heard."""
+    until_lost_ms = record.began_unix_ms - record.silent_ms - (now_unix_ms - unsent.age_ms)
+    rpo_ms = max(until_lost_ms, unsent.span_ms, 1) if unsent.operations else 0
+    return Risk(operations=unsent.operations, bytes=unsent.bytes, rpo_ms=rpo_ms, is_measured=True)
+
+
+def corrected(charter: Charter, name: str, risk: Risk) -> Charter:
+    """Replaces the estimate of a failover with the first count of its source."""
+    record = record_of(charter, name)
+    return charter if record is None or record.is_risk_known else _noted(charter, replace(record, risk=risk))
 
 
 def readmit(charter: Charter, proven: Region, now_unix_ms: int) -> Charter:

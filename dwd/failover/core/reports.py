@@ -23,6 +23,8 @@ class Arrears:
     bytes: int = 0
     age_ms: int = 0
     parked: int = 0
+    span_ms: int = 0
+    """From the oldest of these changes to the newest."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,6 +53,14 @@ class RegionReport:
     region: RegionId
     at_unix_ms: int
     observations: tuple[Observation, ...]
+    majority_unix_ms: int = 0
+    """When it last asked and a majority of the regions answered. This stays by the reporter's own clock."""
+    lease_ms: int = 0
+    """So long after that it stops acknowledging writes; 0: never."""
+
+    def has_majority(self) -> bool:
+        """Returns whether the reporter and those that answered it are a majority."""
+        return is_majority(sum(not one.trouble for one in self.observations), len(self.observations))
 
     def of(self, region: int) -> Observation | None:
         """Returns what it says of that region."""
@@ -75,10 +85,15 @@ class Outlook:
     def gist(self) -> object:
         """Returns what is worth storing at once when it changes."""
         return {
-            (report.region, one.region): (one.trouble, one.hears, one.arrears, one.healing)
+            (report.region, one.region): (one.trouble, one.hears, one.arrears, one.healing, report.lease_ms)
             for report in self.reports
             for one in report.observations
         }
+
+
+def is_majority(answering: int, others: int) -> bool:
+    """Returns whether a region and so many of the others are more than half of all."""
+    return 2 * (answering + 1) > others + 1
 
 
 def arrears_of(backlogs: Iterable[Backlog], now_unix_ms: int) -> Arrears:
@@ -89,4 +104,7 @@ def arrears_of(backlogs: Iterable[Backlog], now_unix_ms: int) -> Arrears:
         bytes=sum(one.bytes for one in found),
         age_ms=max([0, *(now_unix_ms - stamp_ms(one.oldest) for one in found)]),
         parked=sum(one.parked for one in found),
+        span_ms=max(0, stamp_ms(max(one.newest for one in found)) - stamp_ms(min(one.oldest for one in found)))
+        if found
+        else 0,
     )

@@ -108,6 +108,11 @@ class Matrix:
             return None
         return Risk(operations=seen.arrears.operations, bytes=seen.arrears.bytes, rpo_ms=seen.arrears.age_ms)
 
+    def lease_ms(self, region: Region) -> int:
+        """Returns for how long the region takes writes without a majority, by its last report; 0: for ever."""
+        report = self._outlook.by(region.number)
+        return 0 if report is None else report.lease_ms
+
     def is_lost(self, region: Region, seconds: int) -> bool:
         """Returns whether a majority of all regions has missed it for so long, and nobody hears it."""
         seen = self.observations(region).values()

@@ -7,7 +7,8 @@ operators may do is served here. A channel to a region trusts that region's auth
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -21,11 +22,13 @@ from dwd.base.regions import Federation, Region
 from dwd.connections.outgoing import ANYWHERE, permitted_addresses
 from dwd.federation.admission import APPLY, SERVICE, RegionAdmission
 from dwd.federation.messages import Application, CharterNews, Greeting
-from dwd.federation.ports import UNKNOWN_METHOD, A, Ask, R
+from dwd.federation.ports import UNKNOWN_METHOD, A, Ask, Audience, R
 from dwd.meta.codec import answer_of, decode_value, encode_value
 from dwd.rpc.admission import Limits
 from dwd.rpc.calls import call
 from dwd.rpc.channels import channel_credentials
+from dwd.rpc.exchange.carrier import Carrier
+from dwd.rpc.exchange.grpc_carriers import GrpcOneWay, GrpcServed, GrpcStream
 from dwd.rpc.guard import peer_of
 from dwd.rpc.options import channel_options
 from dwd.rpc.server import RpcServer
@@ -115,11 +118,41 @@ class GrpcLinks:
 
     def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         async def answer(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
-            epoch = next((str(value) for name, value in context.invocation_metadata() or () if name == EPOCH), "")
-            region = self._admission.region_of(peer_of(context), parse_number(epoch) or 0, kind.audience)
-            return encode_value(await handler(region, decode_value(kind, request)))
+            return encode_value(await handler(self._asker(context, kind.audience), decode_value(kind, request)))
 
         self._add(kind.__name__, answer)
+
+    def serve_stream(self, name: str, handler: Callable[[Region, Carrier[bytes]], Awaitable[None]]) -> None:
+        """Has `handler` take the streams of that name. It is told which member has opened one."""
+
+        async def answer(_requests: object, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+            await handler(self._asker(context, Audience.MEMBERS), GrpcServed(context))
+
+        if self._server is not None:
+            self._server.add_generic(SERVICE, {name: grpc.stream_stream_rpc_method_handler(answer)})
+
+    @asynccontextmanager
+    async def stream(self, region: Region, name: str) -> AsyncIterator[Carrier[bytes]]:
+        """Opens a stream to one node of the region, for the time of the block. Raises Unavailable."""
+        trouble = ""
+        for address in self._in_turn(self._addresses(region)):
+            way = _Way(region.authorities, address, bulk=True)
+            why = "" if way in self._channels else await _hindrance(address, KNOCK_SECONDS)
+            if not why:
+                opened: Any = self._channel(way).stream_stream(f"/{SERVICE}/{name}")(metadata=self._metadata())
+                try:
+                    await GrpcOneWay[bytes](opened).connected(KNOCK_SECONDS)
+                except DwError as error:
+                    why = error.code.removeprefix("rpc.")
+                else:
+                    try:
+                        yield GrpcStream(opened)
+                    finally:
+                        opened.cancel()
+                    return
+            self._shunned[address] = self._clock.monotonic() + SHUNNED_SECONDS
+            trouble = trouble or f"{address}: {why}"
+        raise _unreachable(region, trouble)
 
     def serve_applications(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
         """Has `handler` answer those who hold a token of this region. It is told the token's id."""
@@ -130,8 +163,7 @@ class GrpcLinks:
         self._add(Application.__name__, answer)
 
     async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
-        federation, encoded = self._federation(), encode_value(request)
-        metadata = ((EPOCH, str(0 if federation is None else federation.own.epoch)),)
+        encoded, metadata = encode_value(request), self._metadata()
         trouble, too_old = "", None
         for address in self._in_turn(self._addresses(region)):
             way, had_seconds = _Way(region.authorities, address, request.bulk), deadline - self._clock.monotonic()
@@ -156,11 +188,7 @@ class GrpcLinks:
             trouble = trouble or f"{address}: {why}"
         if too_old is not None and not trouble:
             raise too_old
-        raise Unavailable(
-            "federation.unreachable",
-            f"region {region.name} does not answer ({trouble})",
-            hint="see that its nodes run, that their certificates are valid, and that its endpoints can be reached",
-        )
+        raise _unreachable(region, trouble)
 
     async def knock(self, address: str) -> str:
         """Returns why the address does not lead to a listener for regions of this very cluster. Empty: it does.
@@ -181,6 +209,14 @@ class GrpcLinks:
         return (
             "nothing answers there" if code in {"rpc.unreachable", "rpc.deadline"} else "something else answers there"
         )
+
+    def _metadata(self) -> tuple[tuple[str, str], ...]:
+        federation = self._federation()
+        return ((EPOCH, str(0 if federation is None else federation.own.epoch)),)
+
+    def _asker(self, context: grpc.aio.ServicerContext[Any, Any], audience: Audience) -> Region:
+        epoch = next((str(value) for name, value in context.invocation_metadata() or () if name == EPOCH), "")
+        return self._admission.region_of(peer_of(context), parse_number(epoch) or 0, audience)
 
     def _add(self, method: str, answer: Callable[..., Awaitable[bytes]]) -> None:
         if self._server is not None:
@@ -251,3 +287,11 @@ async def _hindrance(address: str, seconds: float) -> str:
 def _dial(address: str, credential: Credential) -> grpc.aio.Channel:
     options = channel_options(NODE_DOMAIN, wide_area=True)
     return grpc.aio.secure_channel(address, channel_credentials(credential), options=options)
+
+
+def _unreachable(region: Region, trouble: str) -> Unavailable:
+    return Unavailable(
+        "federation.unreachable",
+        f"region {region.name} does not answer ({trouble})",
+        hint="see that its nodes run, that their certificates are valid, and that its endpoints can be reached",
+    )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from functools import partial
@@ -10,24 +11,29 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, OutcomeUnknown, SafetyRefused, Unavailable
 from dwd.base.failovers import Manner, Outcome
 from dwd.base.regions import Charter, Region, RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
-from dwd.failover import lookout, planned, removal
+from dwd.base.versions import NULL_VERSION
+from dwd.failover import isolation, lookout, planned, removal
 from dwd.failover.core.verdicts import Partition
 from dwd.failover.gate import Gate
 from dwd.failover.kinds import failover_kinds
+from dwd.failover.messages import Probe
 from dwd.failover.warden import Warden
 from dwd.geo import lag_watch, sender
 from dwd.geo.messages import Offer
+from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
+from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.shard.shared.commands import SetWriteGate
-from dwd.objects import context, put
+from dwd.meta.core.shard.shared.rows import Slot
+from dwd.objects import region_gate
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
 from tests.twins.meta_group import SHARD
-from tests.twins.meta_nodes import soon
+from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.regions import BUCKET, USER, Site, World, federation
 from tests.twins.solo_job import SoloJob
 from tests.twins.waiting import until
@@ -118,14 +124,14 @@ async def test_no_write_commits_behind_the_proof_when_a_node_has_not_heard(
 ) -> None:
     eu, us = two.sites
     eu.workers.pause(Gate.name)
-    for module in (context, put):
-        monkeypatch.setattr(module, "require_open_region", lambda _: None)
+    monkeypatch.setattr(region_gate, "HOLD_SECONDS_MAX", 0)
     run = await Run(us, "failover", region="eu", reason="works").plan()
     await eu.put("last", bytes(100_000))
     await run.steps(planned.STOP, planned.DELIVER)
     assert await us.get("last") == bytes(100_000)
     await eu.meta.shard(SHARD, SetWriteGate(revision=1, refusal=""), deadline=soon())
-    for write in (eu.put("late", b"x"), eu.delete("last"), eu.objects.create_bucket(USER, "new", deadline=soon())):
+    unaware = eu.meta.keyed(DeleteObject(bucket=BUCKET, key="last", bucket_epoch=2**62), deadline=soon())
+    for write in (unaware, eu.put("late", b"x"), eu.objects.create_bucket(USER, "new", deadline=soon())):
         with pytest.raises(Unavailable, match=r"^region eu is draining and takes no writes; write to region us"):
             await write
     await us.put("inward", b"y")
@@ -138,6 +144,29 @@ async def test_no_write_commits_behind_the_proof_when_a_node_has_not_heard(
     await Run(us, "failback", region="eu").whole()
     assert [(one.successor, one.takes_writes) for one in charter(us).regions] == [(0, True)] * 2
     assert [(one.reason, one.rto_ms is not None) for one in charter(us).failovers] == [("works", True), ("", True)]
+
+
+async def test_writes_wait_for_a_planned_switch_and_not_for_a_drain(two: World) -> None:
+    eu, us = two.sites
+    run = await Run(us, "failover", region="eu").plan()
+    await run.steps(planned.STOP, planned.DELIVER)
+    eu.workers.pause(Gate.name)
+    async with asyncio.TaskGroup() as group:
+        put = group.create_task(eu.put("held", bytes(100_000)))
+        made = group.create_task(eu.objects.create_bucket(USER, "new", deadline=soon()))
+        await us.put("meanwhile", b"x")
+        await two.eventually(lambda: eu.get("meanwhile"))
+        assert not put.done()
+        assert not made.done()
+        await run.steps(planned.SWITCH)
+        await made
+        assert not put.done(), "its shard is still closed"
+        await run.kind.verify(run.job)
+    assert await eu.get("held") == bytes(100_000)
+    await two.converge()
+    await (await Run(us, "drain", region="eu").plan()).steps(planned.STOP, planned.DELIVER)
+    with pytest.raises(Unavailable, match="eu is draining"):
+        await asyncio.wait_for(eu.put("late", b"x"), region_gate.HOLD_SECONDS_MAX / 2)
 
 
 async def test_the_source_opens_when_lag_stays_or_the_job_is_cancelled(
@@ -175,7 +204,7 @@ async def test_a_fenced_region_opens_only_when_it_has_caught_up_both_ways(three:
 
     await three.eventually(reported)
     three.wires.cut("eu", "us", "ap")
-    assert "at risk: 1 change (5 B)" in await Run(us, "fence", region="eu").whole()
+    assert "at risk: at least 1 change (5 B); RPO at least" in await Run(us, "fence", region="eu").whole()
     await us.put("meanwhile", b"y")
     hold_objects(three, slow)
     three.wires.heal()
@@ -261,6 +290,138 @@ async def test_a_fenced_region_opens_although_both_sides_made_a_bucket_of_one_na
     two.wires.heal()
     await until(lambda: own(eu).epoch == 2)
     await opens(eu)
+    with pytest.raises(SafetyRefused, match="a bucket of their own named today"):
+        await Run(us, "failback", region="eu").plan()
+
+
+async def when_cut_off(site: Site, chosen: str) -> None:
+    await site.meta.control(SetSetting(name=isolation.WHEN_CUT_OFF.name, value=chosen), deadline=soon())
+
+
+def diverted(site: Site) -> str:
+    return isolation.Isolation(site.meta.view, CLOCK).why_diverted(site.meta.view.federation())
+
+
+async def test_a_region_lets_go_of_its_clients_only_without_a_majority(
+    three: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us, _ = three.sites
+    monkeypatch.setattr(isolation, "LEASE_MS", 0)
+    three.wires.cut("eu", "us")
+    await sees(three, eu, Partition.SINGLE_LINK)
+    assert not diverted(eu)
+    three.wires.cut("eu", "ap")
+    await until(lambda: "eu has reached no majority" in diverted(eu))
+    assert not diverted(us)
+    await eu.put("taken", b"x")
+    await when_cut_off(eu, "serve")
+    assert not diverted(eu)
+    await when_cut_off(eu, "divert")
+    monkeypatch.setattr(isolation, "LEASE_MS", 3_600_000)
+    assert not diverted(eu)
+    monkeypatch.setattr(isolation, "LEASE_MS", 0)
+    three.wires.heal()
+    await until(lambda: not diverted(eu))
+
+
+async def test_one_of_two_keeps_its_clients_and_the_plan_says_so(two: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    eu, us = two.sites
+    monkeypatch.setattr(isolation, "LEASE_MS", 0)
+    await when_cut_off(eu, "refuse-writes")
+    two.wires.cut("eu", "us")
+    await sees(two, eu, Partition.SPLIT)
+    await eu.put("taken", b"x")
+    assert not diverted(eu)
+    assert "two regions cannot know" in (await Run(us, "fence", region="eu").plan(force=True)).job.plan.lines[1]
+
+
+async def leasing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    eu, us, _ = world.sites
+    monkeypatch.setattr(isolation, "LEASE_MS", 1_500)
+    monkeypatch.setattr(isolation, "CLOCKS_APART_MS", 0)
+    await when_cut_off(eu, "refuse-writes")
+
+    async def reported() -> bool:
+        return bool((await us.parts.failover.matrix()).lease_ms(eu.region))
+
+    await world.eventually(reported)
+
+
+async def test_no_write_is_taken_once_the_failover_of_a_leasing_region_is_done(
+    three: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Eu still probes the witness, and hears of nothing else."""
+    eu, us, _ = three.sites
+    await leasing(three, monkeypatch)
+
+    def meddle(source: str, target: str, request: Any) -> Any:
+        if "eu" in {source, target} and not (isinstance(request, Probe) and target == "ap"):
+            raise Unavailable("test.cut", "cut")
+        return request
+
+    three.wires.meddle = meddle
+    assert "eu takes no writes" in await Run(us, "fence", region="eu").whole()
+    assert own(eu).state is RegionState.ACTIVE
+    with pytest.raises(Unavailable, match="eu has reached no majority"):
+        await eu.put("late", b"x")
+    hold_objects(three)
+    await until(lambda: own(eu).epoch == 2)
+    await opens(eu)
+    await until(lambda: not diverted(eu))
+
+
+async def test_a_write_is_not_acknowledged_when_the_lease_ends_under_it(
+    three: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu = three.sites[0]
+    monkeypatch.setattr(isolation, "LEASE_MS", 3_600_000)
+    await when_cut_off(eu, "refuse-writes")
+    await until(eu.meta.view.outlook)
+
+    async def write() -> None:
+        monkeypatch.setattr(isolation, "LEASE_MS", 0)
+
+    with pytest.raises(OutcomeUnknown, match="no majority"):
+        await eu.node.context.gate.write(write, deadline=soon())
+
+
+async def test_the_rpo_is_corrected_by_what_the_region_took_while_it_was_cut_off(three: World) -> None:
+    eu, us, _ = three.sites
+    three.wires.cut("eu", "us", "ap")
+    assert "not known yet" in await Run(us, "fence", region="eu").whole()
+    assert not charter(us).failovers[0].is_risk_known
+    first = await eu.put("a", b"12")
+    await eu.put("b", bytes(100_000))
+    last = await eu.put("c", b"345")
+    eu.workers.pause(Warden.name)
+    three.wires.heal()
+    await us.put("meanwhile", b"y")
+    await three.eventually(lambda: eu.get("meanwhile"))
+    await until(lambda: own(eu).epoch == 2)
+    await eu.parts.sender.work()
+    with pytest.raises(Unavailable, match="first counts"):
+        await eu.parts.sender.courier(us.region, eu.meta.view.bucket(BUCKET)).carry(Slot(key="a", name=NULL_VERSION))
+    eu.workers.resume(Warden.name)
+    await opens(eu)
+    record = charter(eu).failovers[0]
+    assert (record.is_risk_known, record.risk.operations, record.risk.bytes) == (True, 3, 100_005)
+    assert record.risk.rpo_ms == last.modified_unix_ms - first.modified_unix_ms
+
+
+async def test_the_rpo_stays_not_known_when_the_region_has_sent_before_it_could_count(
+    three: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us, _ = three.sites
+    monkeypatch.setattr(sender, "COUNT_SECONDS", 0)
+    three.wires.cut("eu", "us", "ap")
+    await Run(us, "fence", region="eu").whole()
+    await eu.put("unsent", b"x")
+    eu.workers.pause(Warden.name)
+    three.wires.heal()
+    await three.eventually(lambda: us.get("unsent"))
+    eu.workers.resume(Warden.name)
+    await opens(eu)
+    assert not charter(eu).failovers[0].is_risk_known
 
 
 async def test_a_dead_letter_does_not_make_later_writes_count_against_a_return(two: World) -> None:

@@ -263,7 +263,9 @@ async def test_lag_counts_from_the_first_write_when_a_key_is_written_again(world
     await eu.put("k", b"1")
     (first,) = await backlogs(eu.meta, deadline=soon())
     await eu.put("k", b"123")
-    assert await backlogs(eu.meta, deadline=soon()) == (replace(first, operations=1, bytes=3),)
+    (second,) = await backlogs(eu.meta, deadline=soon())
+    assert second == replace(first, operations=1, bytes=3, newest=second.newest)
+    assert second.newest > first.newest
 
 
 async def test_what_a_cluster_held_before_it_joined_travels(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -40,7 +40,7 @@ async def test_weight_stands_in_the_status_line_and_the_region_fails_when_it_is_
     async def weight() -> int:
         return percent
 
-    async with rest(more=region_probes(Health(), lambda: None, weight)) as running:
+    async with rest(more=region_probes(Health(), lambda: None, weight, lambda _: "")) as running:
         async with running.session.get(f"http://127.0.0.1:{running.port}/health/weight") as answer:
             assert (answer.status, answer.reason, await answer.json()) == (200, f"{percent}%", {"percent": percent})
         assert (await running.call("GET", "/health/region", token="")).status == region

@@ -125,12 +125,16 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         secrets = await Journal(self._context.dr).secrets(parse_job_name(request.job))
         return pb.RunbookScript(
             script=entry.text,
+            attempt=entry.tried_unix_ms,
             environment={name: as_text(value) for name, value in revealed(entry.input, secrets).items()},
             seconds=(entry.tried_unix_ms + entry.timeout_ms - self._context.clock.unix_ms()) / 1000,
         )
 
     async def ReportRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
         return _step(await self._say(request, context, replies.SCRIPT, replies.reported), request.job)
+
+    async def AbandonRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
+        return _step(await self._say(request, context, replies.SCRIPT, replies.abandoned), request.job)
 
     async def _ordered(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
         source, now = chosen_source(request.runbook), self._context.clock.unix_ms()
@@ -144,7 +148,10 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         journal, row = Journal(parts), await self._row(job)
         if (kept := await journal.runs.find(key_of(job))) is None:
             raise _no_run(job)
-        paths = [one.path for one in await journal.entries(job) if replies.wanted(one) == want]
+        entries = await journal.entries(job)
+        paths = [one.path for one in entries if replies.wanted(one) == want]
+        if not paths and want == replies.ANSWER:
+            paths = [one.path for one in entries if replies.is_handed_out(one)]
         if row is None or row.over or (not word.step and len(paths) != 1):
             message = f"say with --step which of {', '.join(paths)}" if paths[1:] else f"{word.job} waits for no {want}"
             raise Conflict("runbook.not_waiting", message, hint=f"see `dwctl runbook status {word.job}`")
@@ -155,7 +162,9 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         text = scrubbed(word.text, await journal.secrets(job)) if of_script else word.text
         now, starter = parts.clock.unix_ms(), kept.value.starter
         reply = Reply(by=actor.name, person=actor.person, unix_ms=now, agrees=not word.negative, text=text)
-        entry = await journal.amend(job, word.step or paths[0], lambda one: rule(one, starter, actor, reply))
+        entry = await journal.amend(
+            job, word.step or paths[0], lambda one: rule(replies.of_attempt(one, word.attempt), starter, actor, reply)
+        )
         _log.info("runbook step answered", job=word.job, step=entry.path, what=want, by=actor.name, agrees=reply.agrees)
         return entry
 
@@ -225,7 +234,7 @@ def _step(entry: Entry, job: str) -> pb.RunbookStep:
             for one in entry.replies
         ],
         job=job_name(entry.job) if entry.job else "",
-        wants=move and replies.wanted(entry),
+        wants=replies.wanted(entry) if move and not replies.is_handed_out(entry) else "",
         next=move,
         choices=replies.choices(entry) if move else (),
     )

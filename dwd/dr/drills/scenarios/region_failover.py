@@ -86,7 +86,7 @@ class PlannedMove:
             raise SafetyRefused("drill.no_canaries", "canaries are off", hint="run `dwctl drill canary on` first")
         plan, _ = await self._parts.jobs().plan("region.failover", {"region": order.region, "to": own}, force=False)
         does = f"the REAL clients of {order.region} are moved to {own} by a planned failover, and back"
-        return Outline(scope=(does, *plan.lines, f"for the failback {own} refuses writes likewise"))
+        return Outline(scope=(does, *plan.lines, f"for the failback {own} holds writes likewise"))
 
     async def play(self, drill: Rehearsal, scratch: ScratchCluster) -> None:
         del scratch

@@ -108,6 +108,10 @@ def failed(entry: Entry, why: str) -> Entry:
     return replace(entry, state=State.FAILED, error=clipped(why, ERROR_BYTES_MAX))
 
 
+def in_doubt(entry: Entry, why: str) -> Entry:
+    return replace(failed(entry, f"nobody knows whether it took effect: {why}"), state=State.DOUBTFUL)
+
+
 class Interpreter:
     """Interprets one run. It remembers the values of expressions, which never change."""
 

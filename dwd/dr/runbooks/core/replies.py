@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
 from dwd.dr.core.admin_port import Actor
-from dwd.dr.runbooks.core.interpreter import TEXT_BYTES_MAX, failed
+from dwd.dr.runbooks.core.interpreter import TEXT_BYTES_MAX, failed, in_doubt
 from dwd.dr.runbooks.core.model import Action, Entry, Reply, State, clipped
 from dwd.dr.runbooks.core.secrecy import require_placed
 from dwd.dr.runbooks.core.templates import as_text
@@ -27,6 +27,11 @@ def wanted(entry: Entry) -> str:
     return APPROVAL if entry.action is Action.APPROVE else SCRIPT
 
 
+def is_handed_out(entry: Entry) -> bool:
+    """Returns whether a dwctl has taken the step's script, and has not said yet how it ended."""
+    return entry.claimed and wanted(entry) == SCRIPT
+
+
 def choices(entry: Entry) -> tuple[str, ...]:
     if entry.state is State.DOUBTFUL:
         return VERDICTS
@@ -41,7 +46,9 @@ def next_move(entry: Entry, job: str) -> str:
         return f"{missing} more of the role {entry.input['role']} must approve: dwctl runbook approve {job} {place}"
     if want == ANSWER:
         return f"answer with: dwctl runbook answer {job} {'|'.join(choices(entry)) or 'TEXT'} {place}"
-    if want == SCRIPT and not entry.claimed:
+    if is_handed_out(entry):
+        return f"the starter's dwctl runs the script; if that died: dwctl runbook answer {job} done|again|fail {place}"
+    if want == SCRIPT:
         return f"the starter runs the script: dwctl runbook status {job} --follow --allow-scripts"
     return ""
 
@@ -64,7 +71,12 @@ def approved(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
 
 
 def answered(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
-    """Adds an answer. That steers what is done with the starter's rights, so it takes the starter's role."""
+    """Adds an answer. That steers what is done with the starter's rights, so it takes the starter's role.
+
+    A script that was handed out takes an answer too: only a person can know that its dwctl has died.
+    """
+    if is_handed_out(entry):
+        entry = in_doubt(entry, "its script did not report")
     _require(entry, ANSWER)
     if actor.role < starter.role:
         message = f"this run takes answers from the role {starter.role.name.lower()}"
@@ -89,10 +101,21 @@ def claimed(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
 
 def reported(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     """Adds how the script ended."""
-    _require_script(entry, starter, actor)
-    if not entry.claimed:
-        raise Conflict("runbook.not_claimed", f"the script of {entry.path} was not handed out")
+    _require_claim(entry, starter, actor)
     return replace(entry, replies=(replace(reply, text=""),), output={"output": clipped(reply.text, TEXT_BYTES_MAX)})
+
+
+def abandoned(entry: Entry, starter: Actor, actor: Actor, _reply: Reply) -> Entry:
+    """Notes that the script was stopped before its end."""
+    _require_claim(entry, starter, actor)
+    return in_doubt(entry, "its script was interrupted")
+
+
+def of_attempt(entry: Entry, attempt: int) -> Entry:
+    """Returns the step. Raises Conflict where a dwctl speaks of a script that has been handed out again since."""
+    if attempt not in {0, entry.tried_unix_ms}:
+        raise Conflict("runbook.not_waiting", f"{entry.path} was begun again", hint="see `dwctl runbook status`")
+    return entry
 
 
 def settled(entry: Entry) -> Entry | None:
@@ -124,6 +147,12 @@ def _require_script(entry: Entry, starter: Actor, actor: Actor) -> None:
     if actor.name != starter.name or actor.role < starter.role:
         raise PermissionDenied("runbook.not_starter", f"only {starter.name} runs the scripts of this run")
     _require(entry, SCRIPT)
+
+
+def _require_claim(entry: Entry, starter: Actor, actor: Actor) -> None:
+    _require_script(entry, starter, actor)
+    if not entry.claimed:
+        raise Conflict("runbook.not_claimed", f"the script of {entry.path} was not handed out")
 
 
 def _require(entry: Entry, want: str) -> None:

@@ -27,6 +27,7 @@ class Part(StrEnum):
     ACCOUNTS = "accounts"
     RECORDS = "records"
     EVENTS = "events"
+    OUTLOOK = "outlook"
 
 
 class Control:

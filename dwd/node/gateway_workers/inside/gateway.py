@@ -13,6 +13,7 @@ from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.fragments import FragmentRouter
 from dwd.devices.service import LocalFragments
 from dwd.doors.seam import Seam
+from dwd.failover.isolation import Isolation
 from dwd.failover.local.door import Door
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.routing import Operation
@@ -98,7 +99,7 @@ class Gateway:
         self._store = block_store(basics, meta, ControlTopology(basics.identity.node_id, meta.view), router, depots)
         stack.push_async_callback(self._store.close)
         context = await stack.enter_async_context(open_objects(basics, meta, self._store))
-        context.restores.port = self._triage
+        context.restores.port, context.regions.lease = self._triage, Isolation(meta.view, basics.clock)
         upkeep = WorkerRunner(self._tasks, basics.clock, basics.rng)
         upkeep.add(TrimWorker())
         if tls := tls_for("s3", settings.tls.s3_certificate, settings.tls.s3_key):

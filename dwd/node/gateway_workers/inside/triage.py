@@ -12,6 +12,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, RpoGuard
+from dwd.base.upload_ids import other_home
 from dwd.doors.request import Audit, Effect
 from dwd.dr.restore.core.wish import KIND as RESTORE
 from dwd.gateway.core.head import RequestHead
@@ -61,6 +62,8 @@ class Triage:
             if self._is_audited(row.name, operation) or is_guarded(self._view, row.name):
                 return False
             federation = self._view.federation()
+            if federation is not None and other_home(head.query.get("uploadId", ""), federation):
+                return False
             return federation is None or (HEADER not in head.headers and self._is_regional(federation, row))
         except DwError:
             return False

@@ -194,6 +194,7 @@ class FailoverInfo(_message.Message):
     BYTES_AT_RISK_FIELD_NUMBER: _builtins.int
     RETURNED_UNIX_MS_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
+    AT_LEAST_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """its job, after the region that ran it if it moved a region's clients"""
     manner: _builtins.str
@@ -208,13 +209,15 @@ class FailoverInfo(_message.Message):
     rto_seconds: _builtins.float
     """from the source's last writes until the switch was in force"""
     rpo_seconds: _builtins.float
-    """the age of the oldest unsent change in its last report; absent: not known"""
+    """the span of time whose writes the target lacked; absent: not known"""
     changes_at_risk: _builtins.int
     bytes_at_risk: _builtins.int
     returned_unix_ms: _builtins.int
     """when a fenced source had caught up; 0: not yet"""
     groups: _builtins.int
     """inside a region: the groups handed over; rto_seconds is then the longest interruption of one"""
+    at_least: _builtins.bool
+    """The RPO and what was at risk are from the source's last report, not known yet. Its return corrects them."""
     def __init__(
         self,
         *,
@@ -232,10 +235,11 @@ class FailoverInfo(_message.Message):
         bytes_at_risk: _builtins.int = ...,
         returned_unix_ms: _builtins.int = ...,
         groups: _builtins.int = ...,
+        at_least: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "began_unix_ms", b"began_unix_ms", "by", b"by", "bytes_at_risk", b"bytes_at_risk", "changes_at_risk", b"changes_at_risk", "groups", b"groups", "manner", b"manner", "name", b"name", "outcome", b"outcome", "reason", b"reason", "returned_unix_ms", b"returned_unix_ms", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds", "source", b"source", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "at_least", b"at_least", "began_unix_ms", b"began_unix_ms", "by", b"by", "bytes_at_risk", b"bytes_at_risk", "changes_at_risk", b"changes_at_risk", "groups", b"groups", "manner", b"manner", "name", b"name", "outcome", b"outcome", "reason", b"reason", "returned_unix_ms", b"returned_unix_ms", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds", "source", b"source", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rpo_seconds: _TypeAlias = _typing.Literal["rpo_seconds"]  # noqa: Y015
     _WhichOneofArgType__rpo_seconds: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds"]  # noqa: Y015

@@ -511,6 +511,7 @@ class RunbookWord(_message.Message):
     STEP_FIELD_NUMBER: _builtins.int
     TEXT_FIELD_NUMBER: _builtins.int
     NEGATIVE_FIELD_NUMBER: _builtins.int
+    ATTEMPT_FIELD_NUMBER: _builtins.int
     job: _builtins.str
     step: _builtins.str
     """empty: the only one that waits for this"""
@@ -518,6 +519,8 @@ class RunbookWord(_message.Message):
     """a comment, the answer, or the output of the script"""
     negative: _builtins.bool
     """the approval is refused, or the script failed"""
+    attempt: _builtins.int
+    """of a script, as it was handed out; 0: whichever is under way"""
     def __init__(
         self,
         *,
@@ -525,10 +528,11 @@ class RunbookWord(_message.Message):
         step: _builtins.str = ...,
         text: _builtins.str = ...,
         negative: _builtins.bool = ...,
+        attempt: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "negative", b"negative", "step", b"step", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "job", b"job", "negative", b"negative", "step", b"step", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -561,9 +565,12 @@ class RunbookScript(_message.Message):
     SCRIPT_FIELD_NUMBER: _builtins.int
     ENVIRONMENT_FIELD_NUMBER: _builtins.int
     SECONDS_FIELD_NUMBER: _builtins.int
+    ATTEMPT_FIELD_NUMBER: _builtins.int
     script: _builtins.str
     seconds: _builtins.float
     """how long it may take"""
+    attempt: _builtins.int
+    """to be named when its end is reported"""
     @_builtins.property
     def environment(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """may hold secrets"""
@@ -574,10 +581,11 @@ class RunbookScript(_message.Message):
         script: _builtins.str = ...,
         environment: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         seconds: _builtins.float = ...,
+        attempt: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["environment", b"environment", "script", b"script", "seconds", b"seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "environment", b"environment", "script", b"script", "seconds", b"seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

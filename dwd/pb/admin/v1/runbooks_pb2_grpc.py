@@ -85,6 +85,11 @@ class RunbooksStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookWord.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookStep.FromString,
                 _registered_method=True)
+        self.AbandonRunbookScript = channel.unary_unary(
+                '/dwd.admin.v1.Runbooks/AbandonRunbookScript',
+                request_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookWord.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookStep.FromString,
+                _registered_method=True)
 
 
 class RunbooksServicer:
@@ -161,6 +166,14 @@ class RunbooksServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AbandonRunbookScript(self, request, context):
+        """Says that a script was stopped before its end. An idempotent one is handed out again, any other is in doubt.
+        Errors: NotFound, Conflict, PermissionDenied (not the starter).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_RunbooksServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -211,6 +224,11 @@ def add_RunbooksServicer_to_server(servicer, server):
             ),
             'ReportRunbookScript': grpc.unary_unary_rpc_method_handler(
                     servicer.ReportRunbookScript,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookWord.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookStep.SerializeToString,
+            ),
+            'AbandonRunbookScript': grpc.unary_unary_rpc_method_handler(
+                    servicer.AbandonRunbookScript,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookWord.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookStep.SerializeToString,
             ),
@@ -484,6 +502,33 @@ class Runbooks:
             request,
             target,
             '/dwd.admin.v1.Runbooks/ReportRunbookScript',
+            dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookWord.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookStep.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AbandonRunbookScript(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Runbooks/AbandonRunbookScript',
             dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookWord.SerializeToString,
             dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookStep.FromString,
             options,

@@ -53,6 +53,10 @@ class RunbooksStub:
     """Hands the script of a step to the starter, once. Errors: NotFound, Conflict, PermissionDenied."""
     ReportRunbookScript: _grpc.UnaryUnaryMultiCallable[_runbooks_pb2.RunbookWord, _runbooks_pb2.RunbookStep]
     """Takes how a script ended. Errors: NotFound, Conflict, PermissionDenied."""
+    AbandonRunbookScript: _grpc.UnaryUnaryMultiCallable[_runbooks_pb2.RunbookWord, _runbooks_pb2.RunbookStep]
+    """Says that a script was stopped before its end. An idempotent one is handed out again, any other is in doubt.
+    Errors: NotFound, Conflict, PermissionDenied (not the starter).
+    """
 
 @_typing.type_check_only
 class RunbooksAsyncStub(RunbooksStub):
@@ -79,6 +83,10 @@ class RunbooksAsyncStub(RunbooksStub):
     """Hands the script of a step to the starter, once. Errors: NotFound, Conflict, PermissionDenied."""
     ReportRunbookScript: _aio.UnaryUnaryMultiCallable[_runbooks_pb2.RunbookWord, _runbooks_pb2.RunbookStep]  # type: ignore[assignment]
     """Takes how a script ended. Errors: NotFound, Conflict, PermissionDenied."""
+    AbandonRunbookScript: _aio.UnaryUnaryMultiCallable[_runbooks_pb2.RunbookWord, _runbooks_pb2.RunbookStep]  # type: ignore[assignment]
+    """Says that a script was stopped before its end. An idempotent one is handed out again, any other is in doubt.
+    Errors: NotFound, Conflict, PermissionDenied (not the starter).
+    """
 
 class RunbooksServicer(metaclass=_abc_1.ABCMeta):
     """A run is a job of the kind runbook.run, and is paused and cancelled as one."""
@@ -162,5 +170,15 @@ class RunbooksServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_runbooks_pb2.RunbookStep, _abc.Awaitable[_runbooks_pb2.RunbookStep]]:
         """Takes how a script ended. Errors: NotFound, Conflict, PermissionDenied."""
+
+    @_abc_1.abstractmethod
+    def AbandonRunbookScript(
+        self,
+        request: _runbooks_pb2.RunbookWord,
+        context: _ServicerContext,
+    ) -> _typing.Union[_runbooks_pb2.RunbookStep, _abc.Awaitable[_runbooks_pb2.RunbookStep]]:
+        """Says that a script was stopped before its end. An idempotent one is handed out again, any other is in doubt.
+        Errors: NotFound, Conflict, PermissionDenied (not the starter).
+        """
 
 def add_RunbooksServicer_to_server(servicer: RunbooksServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

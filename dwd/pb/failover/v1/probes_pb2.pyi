@@ -26,10 +26,12 @@ class Arrears(_message.Message):
     BYTES_FIELD_NUMBER: _builtins.int
     AGE_MS_FIELD_NUMBER: _builtins.int
     PARKED_FIELD_NUMBER: _builtins.int
+    SPAN_MS_FIELD_NUMBER: _builtins.int
     operations: _builtins.int
     bytes: _builtins.int
     age_ms: _builtins.int
     parked: _builtins.int
+    span_ms: _builtins.int
     def __init__(
         self,
         *,
@@ -37,10 +39,11 @@ class Arrears(_message.Message):
         bytes: _builtins.int = ...,
         age_ms: _builtins.int = ...,
         parked: _builtins.int = ...,
+        span_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "bytes", b"bytes", "operations", b"operations", "parked", b"parked"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "bytes", b"bytes", "operations", b"operations", "parked", b"parked", "span_ms", b"span_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -91,8 +94,12 @@ class RegionReport(_message.Message):
     REGION_FIELD_NUMBER: _builtins.int
     AT_UNIX_MS_FIELD_NUMBER: _builtins.int
     OBSERVATIONS_FIELD_NUMBER: _builtins.int
+    MAJORITY_UNIX_MS_FIELD_NUMBER: _builtins.int
+    LEASE_MS_FIELD_NUMBER: _builtins.int
     region: _builtins.int
     at_unix_ms: _builtins.int
+    majority_unix_ms: _builtins.int
+    lease_ms: _builtins.int
     @_builtins.property
     def observations(self) -> _containers.RepeatedCompositeFieldContainer[Global___Observation]: ...
     def __init__(
@@ -101,10 +108,12 @@ class RegionReport(_message.Message):
         region: _builtins.int = ...,
         at_unix_ms: _builtins.int = ...,
         observations: _abc.Iterable[Global___Observation] | None = ...,
+        majority_unix_ms: _builtins.int = ...,
+        lease_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_unix_ms", b"at_unix_ms", "observations", b"observations", "region", b"region"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_unix_ms", b"at_unix_ms", "lease_ms", b"lease_ms", "majority_unix_ms", b"majority_unix_ms", "observations", b"observations", "region", b"region"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -138,16 +147,19 @@ class Probe(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     MISSING_FIELD_NUMBER: _builtins.int
+    EPOCH_FIELD_NUMBER: _builtins.int
+    epoch: _builtins.int
     @_builtins.property
     def missing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
         *,
         missing: _abc.Iterable[_builtins.int] | None = ...,
+        epoch: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["missing", b"missing"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "missing", b"missing"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -162,6 +174,7 @@ class RegionStanding(_message.Message):
     ACCOUNTS_DIFFER_FIELD_NUMBER: _builtins.int
     STRANDED_FIELD_NUMBER: _builtins.int
     BYTES_PER_SECOND_FIELD_NUMBER: _builtins.int
+    CLASHING_FIELD_NUMBER: _builtins.int
     mark: _builtins.int
     accounts_differ: _builtins.bool
     bytes_per_second: _builtins.int
@@ -169,6 +182,8 @@ class RegionStanding(_message.Message):
     def arrears(self) -> Global___Arrears: ...
     @_builtins.property
     def stranded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def clashing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -177,10 +192,11 @@ class RegionStanding(_message.Message):
         accounts_differ: _builtins.bool = ...,
         stranded: _abc.Iterable[_builtins.str] | None = ...,
         bytes_per_second: _builtins.int = ...,
+        clashing: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["arrears", b"arrears"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accounts_differ", b"accounts_differ", "arrears", b"arrears", "bytes_per_second", b"bytes_per_second", "mark", b"mark", "stranded", b"stranded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accounts_differ", b"accounts_differ", "arrears", b"arrears", "bytes_per_second", b"bytes_per_second", "clashing", b"clashing", "mark", b"mark", "stranded", b"stranded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -440,12 +440,14 @@ class Backlog(_message.Message):
     BYTES_FIELD_NUMBER: _builtins.int
     OLDEST_FIELD_NUMBER: _builtins.int
     PARKED_FIELD_NUMBER: _builtins.int
+    NEWEST_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     region: _builtins.int
     operations: _builtins.int
     bytes: _builtins.int
     oldest: _builtins.int
     parked: _builtins.int
+    newest: _builtins.int
     def __init__(
         self,
         *,
@@ -455,10 +457,11 @@ class Backlog(_message.Message):
         bytes: _builtins.int = ...,
         oldest: _builtins.int = ...,
         parked: _builtins.int = ...,
+        newest: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bytes", b"bytes", "oldest", b"oldest", "operations", b"operations", "parked", b"parked", "region", b"region"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bytes", b"bytes", "newest", b"newest", "oldest", b"oldest", "operations", b"operations", "parked", b"parked", "region", b"region"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

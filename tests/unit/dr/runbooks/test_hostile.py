@@ -85,6 +85,57 @@ async def test_output_of_a_failed_script_is_for_the_starters_role(desk: Desk) ->
     assert "bob earns" not in repr((row, await desk.until(job, bool, by="ida")))
 
 
+async def test_idempotent_script_is_handed_out_again_at_once_when_it_was_interrupted(desk: Desk) -> None:
+    job = await desk.start("[{run: switch-dns, idempotent: true, retry: {attempts: 2, pause: 1h}}]", allow_scripts=True)
+    await desk.halted(job)
+    await desk.say("ann", CLAIM, job)
+    await desk.say("ann", "AbandonRunbookScript", job)
+    await desk.until(job, lambda run: run.steps[0].wants == "script")
+    assert (await desk.say("ann", CLAIM, job)).script == "switch-dns"
+    await desk.say("ann", "ReportRunbookScript", job)
+    run = await desk.ended(job)
+    assert (run.state, list(run.steps[0].earlier)) == ("done", ["its script was interrupted"])
+
+
+async def test_other_script_is_in_doubt_at_once_when_it_was_interrupted(desk: Desk) -> None:
+    job = await desk.start("[run: reboot]", allow_scripts=True)
+    await desk.halted(job)
+    await desk.say("ann", CLAIM, job)
+    with pytest.raises(PermissionDenied):
+        await desk.say("bob", "AbandonRunbookScript", job)
+    await desk.say("ann", "AbandonRunbookScript", job)
+    assert (await desk.halted(job)).steps[0].wants == "answer"
+    await desk.say("ann", "AnswerRunbookStep", job, text="done")
+    assert (await desk.ended(job)).state == "done"
+
+
+@pytest.mark.parametrize(("answer", "state"), [("done", "done"), ("fail", "failed"), ("again", "running")])
+async def test_script_takes_an_answer_when_its_dwctl_was_killed(desk: Desk, answer: str, state: str) -> None:
+    job = await desk.start("[run: reboot]", allow_scripts=True)
+    await desk.halted(job)
+    with pytest.raises(Conflict):
+        await desk.say("ann", "AnswerRunbookStep", job, text=answer)
+    await desk.say("ann", CLAIM, job)
+    assert f"runbook answer {job}" in (await desk.until(job, bool)).steps[0].next
+    with pytest.raises(PermissionDenied):
+        await desk.say("ida", "AnswerRunbookStep", job, text=answer)
+    await desk.say("ann", "AnswerRunbookStep", job, text=answer)
+    assert (await desk.halted(job)).state == state
+
+
+async def test_end_of_an_earlier_attempt_does_not_count_for_the_next(desk: Desk) -> None:
+    job = await desk.start("[run: reboot]", allow_scripts=True)
+    await desk.halted(job)
+    first = await desk.say("ann", CLAIM, job)
+    await desk.say("ann", "AnswerRunbookStep", job, text="again")
+    await desk.until(job, lambda run: run.steps[0].wants == "script")
+    second = await desk.say("ann", CLAIM, job)
+    with pytest.raises(Conflict, match="begun again"):
+        await desk.say("ann", "ReportRunbookScript", job, attempt=first.attempt, negative=True)
+    await desk.say("ann", "ReportRunbookScript", job, attempt=second.attempt)
+    assert (await desk.ended(job)).state == "done"
+
+
 async def test_script_is_not_handed_out_when_the_run_is_paused(desk: Desk) -> None:
     job = await desk.start("[run: reboot]", allow_scripts=True)
     await desk.halted(job)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import assert_never
 
 from dwd.base.errors import Conflict
-from dwd.meta.core.control.shared import accounts, charter, commands, merge, schema, tracking
-from dwd.meta.core.control.state import Control, check_blob
+from dwd.meta.core.control.shared import accounts, charter, commands, merge, tracking
+from dwd.meta.core.control.state import Control, Part, check_blob
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader
 
@@ -22,6 +22,7 @@ def apply(control: Control, command: commands.FederationCommand, at: At) -> Rece
         case commands.KeepOutlook():
             check_blob(command.outlook)
             control.tx.run("INSERT OR REPLACE INTO outlook VALUES (1, ?)", (command.outlook,))
+            control.touched.add(Part.OUTLOOK)
         case _ if not accounts.are_shared(control.tx):
             raise Conflict("federation.no_accounts", "this cluster shares no users, keys or buckets")
         case commands.MergeAccount():
@@ -41,8 +42,7 @@ def answer(reader: Reader, query: commands.FederationQuery) -> object:
         case commands.GetCharter():
             return charter.charter_row(reader)
         case commands.GetOutlook():
-            row = reader.row("SELECT outlook FROM outlook") if schema.are_kept(reader) else None
-            return commands.OutlookRow(outlook=b"" if row is None else row[0])
+            return commands.OutlookRow(outlook=charter.outlook(reader))
         case commands.ListAccounts():
             return accounts.page(reader, query)
         case commands.SumAccounts():

@@ -53,6 +53,12 @@ def charter_row(reader: Reader) -> CharterRow:
     return CharterRow(own=row[0], revision=row[1], charter=row[2], promised=row[3], accepted=row[4], proposal=row[5])
 
 
+def outlook(reader: Reader) -> bytes:
+    """Returns what KeepOutlook kept last."""
+    row = reader.row("SELECT outlook FROM outlook") if schema.are_kept(reader) else None
+    return b"" if row is None else bytes(row[0])
+
+
 def federation_of(row: CharterRow) -> Federation | None:
     """Returns None for a cluster that is no region."""
     if not row.revision:

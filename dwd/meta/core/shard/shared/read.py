@@ -50,10 +50,11 @@ SELECT region, cursor, filters,
 FROM feeds WHERE bucket = ?1 ORDER BY region
 """
 _BACKLOG = """
-SELECT count(*), sum(size), min(since), sum(parked) FROM (
-    SELECT size, max(since, ?3) AS since, 0 AS parked FROM entries WHERE bucket = ?1 AND changed > ?3 AND source != ?2
-        AND {own}
-    UNION ALL SELECT size, since, parked FROM debts WHERE bucket = ?1 AND region = ?2 AND NOT (parked AND ?4) AND {own}
+SELECT count(*), sum(size), min(since), sum(parked), max(changed) FROM (
+    SELECT size, max(since, ?3) AS since, 0 AS parked, changed FROM entries
+        WHERE bucket = ?1 AND changed > ?3 AND source != ?2 AND {own}
+    UNION ALL SELECT size, since, parked, changed FROM debts
+        WHERE bucket = ?1 AND region = ?2 AND NOT (parked AND ?4) AND {own}
 )
 """
 
@@ -221,9 +222,19 @@ def _backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queries.B
     backlog = _BACKLOG.format(own=bounds.own_rows(reader))
     return queries.BacklogsAnswer(
         backlogs=tuple(
-            Backlog(bucket=bucket, region=RegionId(region), operations=count, bytes=size, oldest=oldest, parked=parked)
+            Backlog(
+                bucket=bucket,
+                region=RegionId(region),
+                operations=count,
+                bytes=size,
+                oldest=oldest,
+                parked=parked,
+                newest=newest,
+            )
             for region, cursor in feeds
-            for count, size, oldest, parked in reader.rows(backlog, (bucket, region, cursor, int(without_parked)))
+            for count, size, oldest, parked, newest in reader.rows(
+                backlog, (bucket, region, cursor, int(without_parked))
+            )
             if count
         )
     )

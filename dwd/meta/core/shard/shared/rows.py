@@ -134,3 +134,5 @@ class Backlog:
     bytes: int
     oldest: Stamp
     parked: int = 0
+    newest: Stamp = Stamp(0)  # noqa: RUF009 - a number
+    """The time of the last such change; 0: not known."""

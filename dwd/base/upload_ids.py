@@ -1,0 +1,32 @@
+"""The id of a multipart upload names the region that keeps its parts.
+
+    [22 random hex digits][MARK][number of the region, 2 hex digits]
+
+Outside of a federation, and up to release 1.1, all 32 digits are random.
+"""
+
+from __future__ import annotations
+
+import re
+
+from dwd.base.regions import Federation, Region
+
+MARK = "d3d0fede"
+_MARKED = re.compile(rf"[0-9a-f]{{22}}{MARK}([0-9a-f]{{2}})")
+
+
+def upload_id(random_digits: str, federation: Federation | None) -> str:
+    """Returns the id of an upload that begins here, made of 32 random hex digits."""
+    return random_digits if federation is None else f"{random_digits[:22]}{MARK}{federation.own.number:02x}"
+
+
+def other_home(upload: str, federation: Federation | None) -> Region | None:
+    """Returns the other region in which the upload began, while that takes writes or will in a moment."""
+    if federation is None or (marked := _MARKED.fullmatch(upload)) is None:
+        return None
+    home = next((one for one in federation.peers() if one.number == int(marked[1], 16)), None)
+    return (
+        home
+        if home and (home.takes_writes or Federation(own=home, charter=federation.charter).is_switching())
+        else None
+    )

@@ -1,0 +1,1 @@
+"""The parts of the gateway that speak gRPC."""
