@@ -1,7 +1,7 @@
 # The one way to do things here. Works on a fresh clone with Python 3.11 or newer and make.
 #
 #   users        setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test
-#   developers   proto fmt lint type analyse audit unit integration slow s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
+#   developers   proto fmt lint type analyse audit unit integration slow s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions partitions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -33,7 +33,7 @@ DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl -
 BY_CLUSTER = $(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder
 WITH_DAEMONS = @$(BY_CLUSTER) -m "integration and not ($(LEFT_OUT))" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test slow proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test slow proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards partitions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -221,6 +221,9 @@ ROUNDS ?= 20
 SEED ?= 1
 power-loss: $(READY) ## cut the power of a real cluster ROUNDS times, from SEED on
 	$(PY) -m tests.power_loss.campaign --rounds $(ROUNDS) --seed $(SEED)
+
+partitions: $(READY) ## hosts in network namespaces under cut, lossy and narrow links; each fault's gap at the client (ONLY="ring,regions")
+	$(PY) -m tests.partitions.run --only "$(ONLY)"
 
 MINUTES ?= 10
 history: $(READY) ## clients against real daemons under faults for MINUTES, from SEED if given; checks linearizability

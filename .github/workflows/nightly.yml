@@ -65,6 +65,7 @@ jobs:
       matrix:
         targets:
           - s3
+          - partitions
           - sim mutants
           - sim-regions mutants-regions
           - sim-bundles mutants-bundles
@@ -76,4 +77,8 @@ jobs:
           persist-credentials: false
       - if: matrix.targets == 's3'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends rclone restic
+      - if: matrix.targets == 'partitions'
+        run: |
+          sudo apt-get update && sudo apt-get install --yes --no-install-recommends haproxy nftables
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: make --keep-going ${{ matrix.targets }}

@@ -125,10 +125,14 @@ class Client:
 
     async def run(self, stopping: Callable[[], bool]) -> None:
         while not stopping():
-            operation = await self._one()
-            self._take(operation)
-            if operation.outcome in {Outcome.REFUSED, Outcome.UNKNOWN}:
-                await asyncio.sleep(self._rng.uniform(REST_SECONDS, 4 * REST_SECONDS))
+            await self.step()
+
+    async def step(self) -> None:
+        """One operation of any kind, written down."""
+        operation = await self._one()
+        self._take(operation)
+        if operation.outcome in {Outcome.REFUSED, Outcome.UNKNOWN}:
+            await asyncio.sleep(self._rng.uniform(REST_SECONDS, 4 * REST_SECONDS))
 
     async def read(self, key: str, *, nodes: Sequence[str] = ()) -> Operation:
         """One get, written down."""

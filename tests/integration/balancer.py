@@ -1,10 +1,11 @@
-"""A real HAProxy in front of daemons, set up as docs/how-to/put-behind-a-load-balancer.md says, and clients for it."""
+"""A real HAProxy in front of daemons, set up by the files of deploy/haproxy, and clients for it."""
 
 from __future__ import annotations
 
 import csv
 import io
 import itertools
+import re
 import shutil
 import socket
 import subprocess
@@ -17,9 +18,9 @@ from typing import Any
 import pytest
 
 from tests.integration.clients import client_at, content
-from tests.integration.harness import until
+from tests.integration.harness import clock, until
 
-PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "put-behind-a-load-balancer.md"
+FILES = Path(__file__).parents[2] / "deploy" / "haproxy"
 PAUSE_SECONDS = 0.05
 
 
@@ -43,39 +44,37 @@ class Balancer:
 
 
 @contextmanager
-def balancing(root: Path, backend: str, nodes: Mapping[str, Mapping[str, Any]]) -> Iterator[Balancer]:
-    """Runs the page's defaults and its backend of that name, with these nodes as servers. Skips without HAProxy."""
+def balancing(root: Path, file: str, nodes: Mapping[str, Mapping[str, Any]]) -> Iterator[Balancer]:
+    """Runs that file with these nodes as its servers, and without TLS. Skips without HAProxy."""
     if (program := shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")) is None:
         pytest.skip("haproxy is not installed")
     with socket.create_server(("127.0.0.1", 0)) as front, socket.create_server(("127.0.0.1", 0)) as stats:
-        lines = [
-            *("global", f"    stats socket fd@{stats.fileno()}", "    maxconn 256", "    nbthread 1"),
-            *_section("defaults"),
-            *("frontend s3", f"    bind fd@{front.fileno()}", f"    default_backend {backend}"),
-            *_section(f"backend {backend}"),
-        ]
-        for name, node in nodes.items():
-            port = node["admin"].rpartition(":")[2]
-            lines.append(f"    server {name} {node['s3']} port {port} agent-port {port}")
-        (root / "haproxy.cfg").write_text("\n".join(lines) + "\n")
+        ports = {name: node["admin"].rpartition(":")[2] for name, node in nodes.items()}
+        servers = "".join(
+            f"    server {name} {nodes[name]['s3']} port {at} agent-port {at}\n" for name, at in ports.items()
+        )
+        text = re.sub(r"(    server .*\n)+", servers, (FILES / f"{file}.cfg").read_text())
+        text = re.sub(r"bind .*", f"bind fd@{front.fileno()}", text)
+        head = f"global\n    stats socket fd@{stats.fileno()}\n    maxconn 256\n    nbthread 1\n"
+        (root / "haproxy.cfg").write_text(head + text)
         command = [program, "-db", "-f", str(root / "haproxy.cfg")]
-        with subprocess.Popen(command, pass_fds=(front.fileno(), stats.fileno())) as process:
+        with (
+            (root / "haproxy.log").open("w") as log,
+            subprocess.Popen(command, pass_fds=(front.fileno(), stats.fileno()), stderr=log) as process,
+        ):
             try:
                 yield Balancer(front.getsockname()[1], stats.getsockname()[1])
             finally:
                 process.terminate()
 
 
-def _section(title: str) -> list[str]:
-    lines = PAGE.read_text().splitlines()
-    body = itertools.takewhile(lambda line: line.startswith(" "), lines[lines.index(title) + 1 :])
-    return [title, *(line for line in body if not line.startswith("    server "))]
-
-
 class Writers:
     """Clients that keep their connections and never try again. They work for the time of a `with` block."""
 
-    def __init__(self, s3: dict[str, Any], url: str, bucket: str, *, sizes: tuple[int, ...] = (100, 200_000)) -> None:
+    def __init__(
+        self, s3: dict[str, Any], url: str, bucket: str, *, sizes: tuple[int, ...] = (100, 200_000), prefix: str = ""
+    ) -> None:
+        self._prefix, self._last_at, self.longest_gap_seconds = prefix, clock.monotonic(), 0.0
         self.written: dict[str, int] = {}
         """The size of each acknowledged object."""
         self.failed: list[str] = []
@@ -101,12 +100,13 @@ class Writers:
 
     def _write(self, client: Any, bucket: str, size: int) -> None:
         for number in itertools.count():
-            key = f"{size}/{number}"
+            key = f"{self._prefix}{size}/{number}"
             try:
                 client.put_object(Bucket=bucket, Key=key, Body=content(key, size))
             except Exception as error:  # noqa: BLE001 - told by the test, whatever it was
                 self.failed.append(repr(error))
             else:
-                self.written[key] = size
+                self.written[key], before, self._last_at = size, self._last_at, clock.monotonic()
+                self.longest_gap_seconds = max(self.longest_gap_seconds, self._last_at - before)
             if self._enough.wait(PAUSE_SECONDS):
                 return

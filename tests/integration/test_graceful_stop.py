@@ -69,7 +69,7 @@ def test_no_request_fails_behind_a_balancer_when_every_node_is_restarted(
 ) -> None:
     cluster = make_cluster(3)
     nodes = {name: cluster.node(name) for name in cluster.names}
-    with bucket(cluster, "restarts") as name, balancing(tmp_path, "dwd", nodes) as balancer:
+    with bucket(cluster, "restarts") as name, balancing(tmp_path, "cluster", nodes) as balancer:
         with Writers(cluster.document["s3"], balancer.url, name) as writers:
             for node in cluster.names:
                 writers.await_more(30)

@@ -1,0 +1,161 @@
+"""Five nodes under faults of their links, with a client at each. The history of all clients must be linearizable."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from itertools import pairwise
+from pathlib import Path
+
+from tests.history.clients import BUCKET, S3, Client, Keys
+from tests.history.record import History, Outcome, is_acknowledged
+from tests.history.verdict import judge
+from tests.history.world import CLOCK
+from tests.integration.harness import until
+from tests.partitions.hosts import Host, sent_by
+from tests.partitions.results import Result
+
+GAP_SECONDS_MAX = 3.0
+HEAL_SECONDS = 10.0
+PAUSE_SECONDS = 0.1
+"""Between two requests of a client. Five daemons share the machine with the clients."""
+
+
+@dataclass
+class Plan:
+    """What each host drops. `apart` have no path to a majority. `found` is what the doctor must name."""
+
+    drops: dict[Host, list[str]] = field(default_factory=dict)
+    apart: tuple[Host, ...] = ()
+    found: str = ""
+
+    def between(self, one: Host, others: list[Host], which: str = "") -> Plan:
+        self.drops.setdefault(one, []).append(f"{sent_by(*others)} {which}")
+        for other in others:
+            self.drops.setdefault(other, []).append(f"{sent_by(one)} {which}")
+        return self
+
+
+def ring(hosts):
+    plan = Plan(found="broken-link")
+    for place, host in enumerate(hosts):
+        plan.between(host, [hosts[(place + 2) % 5]])
+    return plan
+
+
+def line(hosts):
+    return ring(hosts).between(hosts[0], [hosts[4]])
+
+
+FAULTS = {
+    "none": lambda _: Plan(),
+    "leader cut off": lambda h: Plan(apart=(h[0],)).between(h[0], h[1:]),
+    "one link cut": lambda h: Plan(found="broken-link").between(h[0], [h[1]]),
+    "one port barred": lambda h: Plan({h[0]: [f"{sent_by(h[1])} tcp dport 7400"]}, found="broken-link"),
+    "ring": ring,
+    "line": line,
+    "mtu 1400": lambda h: Plan(found="wrong-mtu").between(h[0], h[1:], "meta length > 1400"),
+    "15 % loss": lambda h: Plan().between(h[0], h[1:], "numgen random mod 100 < 15"),
+}
+"""Each is given the hosts, with the leader of the shard first."""
+
+
+def play(root: Path, only: list[str], seconds: float) -> Iterator[Result]:
+    if not (faults := [name for name in FAULTS if not only or name in only]):
+        return
+    with ExitStack() as stack, asyncio.Runner() as runner:
+        hosts = _cluster(root, stack)
+        history, keys, began = History(), Keys(), CLOCK.monotonic()
+        for name in faults:
+            yield runner.run(_hold(name, hosts, history, keys, began, seconds))
+        verdict = judge(history)
+        wrong = () if verdict.good else (str(verdict),)
+        yield Result(fault="the history of all these", seen=f"{len(history.operations)} operations", wrong=wrong)
+
+
+def _cluster(root: Path, stack: ExitStack) -> list[Host]:
+    """The second node serves S3 by a gateway worker."""
+    extras = {2: "[gateway]\nworkers = 1\n"}
+    hosts = [Host(root, f"n{at}", f"10.77.0.{at}", stack, extra=extras.get(at, "")) for at in range(1, 6)]
+    first, *others = hosts
+    first.init()
+    first.start()
+    until("the first node serves", first.ready, seconds=120)
+    for host in others:
+        host.join(first)
+        host.start()
+
+    def settled():
+        status = first.dwctl("cluster", "status").good().json
+        return status["health"] == "healthy" and [one["state"] for one in status["devices"]] == ["active"] * 5
+
+    until("five nodes serve", lambda: settled() and all(host.passes("ready") for host in hosts), seconds=180)
+    until("the layout has five devices", lambda: first.dwctl("bucket", "create", BUCKET, "--profile", "rs-3-2").good())
+    return hosts
+
+
+async def _hold(name: str, hosts: list[Host], history: History, keys: Keys, began: float, seconds: float) -> Result:
+    plan = FAULTS[name](await asyncio.to_thread(_leader_first, hosts))
+    doors = [S3(hosts[0].s3_settings(), {host.name: f"http://{host.s3}"}) for host in hosts]
+    stop, first = asyncio.Event(), 10 * list(FAULTS).index(name)
+
+    async def work(client: Client) -> None:
+        while not stop.is_set():
+            await client.step()
+            await asyncio.sleep(PAUSE_SECONDS)
+
+    async with asyncio.TaskGroup() as group:
+        for number, door in enumerate(doors, first):
+            group.create_task(work(Client(number, 1, door, keys, history, began)))
+        await asyncio.sleep(2)
+        start = CLOCK.monotonic() - began
+        await asyncio.gather(*(asyncio.to_thread(host.drop, *rules) for host, rules in plan.drops.items()))
+        await asyncio.sleep(seconds)
+        end = CLOCK.monotonic() - began
+        wrong = await asyncio.to_thread(_what_is_told, plan, hosts)
+        await asyncio.gather(*(asyncio.to_thread(host.drop) for host in plan.drops))
+        await asyncio.sleep(HEAL_SECONDS)
+        stop.set()
+    for door in doors:
+        await door.close()
+    served = [host.name for host in hosts if host not in plan.apart]
+    gap, where = max((_gap(history, node, start, end), node) for node in served)
+    during = [one for one in history.operations if one.node in served and start <= one.end <= end]
+    failed = sum(one.outcome in {Outcome.REFUSED, Outcome.UNKNOWN} for one in during)
+    if gap > GAP_SECONDS_MAX:
+        wrong.append(f"{where} completed nothing for more than {GAP_SECONDS_MAX:.0f} s")
+    wrong += [
+        f"{node} wrote nothing"
+        for node in served
+        if not any(one.node == node and is_acknowledged(one) for one in during)
+    ]
+    return Result(fault=name, gap_seconds=gap, seen=f"{failed} of {len(during)} requests failed", wrong=tuple(wrong))
+
+
+def _leader_first(hosts: list[Host]) -> list[Host]:
+    def direct():
+        nodes = hosts[0].dwctl("node", "links").good().json["nodes"]
+        return [link["state"] for node in nodes for link in node["links"]] == ["direct"] * 20
+
+    until("all links are direct", direct)
+    status = hosts[0].dwctl("cluster", "status").good().json
+    leader = next(group["leader"] for group in status["groups"] if group["group"] == 1)
+    name = next(node["name"] for node in status["nodes"] if node["id"] == leader)
+    return sorted(hosts, key=lambda host: host.name != name)
+
+
+def _what_is_told(plan: Plan, hosts: list[Host]) -> list[str]:
+    wrong = [f"/health/ready of {one.name} is wrong" for one in hosts if one.passes("ready") == (one in plan.apart)]
+    if plan.found:
+        checks = hosts[0].dwctl("doctor").json["checks"]
+        if not next(check for check in checks if check["name"] == plan.found)["findings"]:
+            wrong.append(f"the doctor does not find {plan.found}")
+    return wrong
+
+
+def _gap(history: History, node: str, start: float, end: float) -> float:
+    """Returns the longest time in which the node's client completed no request."""
+    done = (one.end for one in history.operations if one.node == node and one.outcome in {Outcome.OK, Outcome.FAILED})
+    return max(later - earlier for earlier, later in pairwise([start, *(at for at in done if start < at < end), end]))
