@@ -66,7 +66,7 @@ demo-recovery: $(READY) ## a cluster is deleted under its clients, restored from
 demo-attack: $(READY) ## an intruder guesses, sprays, probes and deletes, and is stopped at each step
 	$(PY) -m perf.demo_attack
 
-demo-upgrade: $(READY) ## v1.0.0 to this tree, back, again and finalised, under clients; writes docs/tour-upgrade.md
+demo-upgrade: $(READY) ## the last release to this tree, back, again and finalised, under clients; writes docs/tour-upgrade.md
 	$(PY) -m perf.tour.upgrade
 
 OBJECTS ?= 100000

@@ -2,7 +2,6 @@
 
     python -m perf.bench_upgrade [--nodes 6] [--rate 50] [--only first|second]
 
-The first upgrade stops daemons of 1.0, which do not drain. The second shows what every later upgrade is like.
 Aims: 6 min without a soak, no failed request, p99 at most 3 times that before, and 2 s from a node's stop to serving.
 """
 
@@ -38,9 +37,6 @@ def measure(source: str, target: str, *, nodes: int, rate: float) -> bool:
     with tempfile.TemporaryDirectory() as folder, founded(Path(folder), slots, source, nodes=nodes) as lab:
         with lab.traffic(rate) as traffic:
             calm, began = calm_p99_ms(traffic), time.monotonic()
-            if source == TAGGED:
-                lab.activate("n1", target)
-                lab.await_whole()
             lab.ask("upgrade", "start", target, "--soak", "0s", "--waive", "backups", "--yes")
             ended = time.monotonic()
         objects = traffic.read_back()

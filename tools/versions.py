@@ -46,6 +46,8 @@ In these cases a binary says why it cannot go on, and changes nothing:
 | it lacks a migration that the node has applied | `migration.unknown` |
 | it has such a migration in another form | `migration.checksum_changed` |
 
+The node that admits a newcomer compares their series. Nodes of 1.0 do not, so join them only with 1.0 or 1.1.
+
 `dwctl` works with the daemons of other series. It warns, and it says so when a node lacks one of its verbs.
 """
 

@@ -21,7 +21,7 @@ SLOTS = Path("/opt/dwd/slots")
 
 app = typer.Typer(name="slot", help="Keep releases side by side, and switch between them.", no_args_is_help=True)
 SlotsOption = Annotated[Path, typer.Option("--slots", help="The directory of slots.")]
-ReleaseArgument = Annotated[str, typer.Argument(help="Like 1.1.0.")]
+ReleaseArgument = Annotated[str, typer.Argument(help="Like 1.2.0.")]
 
 
 @app.command(epilog="Example: dwd slot keygen release.key")
@@ -38,7 +38,7 @@ def keygen(
     say(json.dumps({"public_key": key, "file": str(public)}) if as_json else said)
 
 
-@app.command(epilog="Example: dwd slot pack wheels --key release.key --out dwd-1.1.0.slot")
+@app.command(epilog="Example: dwd slot pack wheels --key release.key --out dwd-1.2.0.slot")
 def pack(
     wheels: Annotated[list[Path], typer.Argument(help="The wheels of dwd and its dependencies, or their directories.")],
     key: Annotated[Path, typer.Option(help="The private key to sign with.")],
@@ -70,7 +70,7 @@ def trust(
     say(json.dumps({"key": file.stem, "changed": changed}) if as_json else said)
 
 
-@app.command(epilog="Example: dwd slot install dwd-1.1.0.slot")
+@app.command(epilog="Example: dwd slot install dwd-1.2.0.slot")
 def install(
     artefact: Annotated[Path, typer.Argument(help="From `dwd slot pack`, and signed by a trusted key.")],
     slots: SlotsOption = SLOTS,
@@ -116,7 +116,7 @@ def list_slots(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json:
     say(json.dumps(listing.document()) if as_json else listing.text())
 
 
-@app.command(epilog="Example: dwd slot activate 1.1.0 --config /etc/dwd/dwd.toml")
+@app.command(epilog="Example: dwd slot activate 1.2.0 --config /etc/dwd/dwd.toml")
 def activate(
     release: ReleaseArgument,
     config: ConfigOption = None,
@@ -145,7 +145,7 @@ def activate(
     say(json.dumps({"active": str(wanted), "serves": serves}) if as_json else said)
 
 
-@app.command(epilog="Example: dwd slot remove 1.0.0 --config /etc/dwd/dwd.toml")
+@app.command(epilog="Example: dwd slot remove 1.1.0 --config /etc/dwd/dwd.toml")
 def remove(
     release: ReleaseArgument,
     config: ConfigOption = None,

@@ -44,10 +44,7 @@ class Tour:
     def forth(self) -> None:
         record = self._record
         record.say(f"## From {TAGGED} to {THIS}")
-        record.say(f"Release {TAGGED} knows no upgrades, so one node is switched by hand. It is the canary.")
         with self._act("upgrade", ends_at=THIS):
-            record.show(self._activate("n1", THIS))
-            record.show("dwctl wait cluster=healthy heal=done")
             record.say("The checks find that this cluster has no backup. A real one should not waive that.")
             expect(record.show(f"dwctl upgrade plan {THIS}", code=4), "backups")
             record.show(f"dwctl upgrade start {THIS} --soak 20s {ORDER}")
@@ -63,8 +60,6 @@ class Tour:
         record = self._record
         record.say("## Again, and for good")
         with self._act("again", ends_at=THIS):
-            record.show(self._activate("n1", THIS))
-            record.show("dwctl wait cluster=healthy heal=done")
             record.show(f"dwctl upgrade start {THIS} --soak 0s {ORDER} --yes --no-wait")
             record.show("dwctl wait upgrade=upgraded")
             record.show("dwctl upgrade finalize")
@@ -118,9 +113,6 @@ class Tour:
         if set((releases := self._lab.releases()).values()) != {ends_at}:
             sys.exit(f"after the {name}, the nodes run {releases}")
 
-    def _activate(self, name: str, release: str) -> str:
-        return f"dwd slot activate {release} -c {LAB}/{name}/dwd.toml --slots slots"
-
 
 def take(record: Record, *, nodes: int, rate: float) -> None:
     record.say("# A tour of an upgrade")
@@ -154,7 +146,7 @@ def take(record: Record, *, nodes: int, rate: float) -> None:
 def _install(record: Record) -> None:
     record.say("## Releases side by side")
     record.say(
-        f"""The wheel of {TAGGED} is built from its tag, and that of {THIS} from this tree. Each is signed, and
+        f"""The wheel of {TAGGED} is built from its commit, and that of {THIS} from this tree. Each is signed, and
         installed into a slot. Here the slots borrow the libraries of the environment in `$ENV`."""
     )
     record.do(f"ENV={shlex.quote(sys.prefix)}")

@@ -1,4 +1,4 @@
-"""Builds the wheels that upgrades are proved with: the tagged release, this tree, and patched copies of this tree.
+"""Builds the wheels that upgrades are proved with: past releases, this tree, and patched copies of this tree.
 
     python -m perf.upgrade.wheels [RELEASE ...]
 
@@ -23,7 +23,12 @@ CACHE = ROOT / "dist" / "proof"
 PATCHES = Path(__file__).with_name("patches")
 PACKED = ("dwd", "dwctl", "pyproject.toml", "README.md", "LICENSE")
 
-TAGGED, TAGGED_COMMIT = "1.0.0", "7b550ad2"
+COMMITS = {"1.0.0": "7b550ad2", "1.1.0": "3fa7dffb"}
+"""One release of each earlier series, the oldest first."""
+FIRST, SECOND = "1.0.0", "1.1.0"
+"""The first knows no upgrades, so the step to the second is unlike all later ones."""
+TAGGED = list(COMMITS)[-1]
+"""It is of the series before this tree's, so a rolling upgrade begins there."""
 THIS = str(THIS_RELEASE)
 NEXT = "2.0.0"
 SLOW, LEAKING, CRASHING, FAILING = (f"{THIS_RELEASE.series}.{THIS_RELEASE.patch + step}" for step in range(1, 5))
@@ -39,8 +44,8 @@ class NotBuilt(Exception):
 
 def wheel(release: str) -> Path:
     """Returns the wheel of a release that this module names. Raises NotBuilt."""
-    if release == TAGGED:
-        commit = tagged_commit()
+    if release in COMMITS:
+        commit = tagged_commit(release)
         return _cached(release, commit, partial(export_commit, commit))
     names = _files_of_tree()
     digest = hashlib.sha256()
@@ -53,9 +58,9 @@ def patch_of(release: str) -> Path:
     return PATCHES / f"{PATCHED[release]}.patch"
 
 
-def tagged_commit() -> str:
-    """Returns the commit of the tag. A clone may have come without tags. Raises NotBuilt in a shallow one."""
-    for name in (f"v{TAGGED}", TAGGED_COMMIT):
+def tagged_commit(release: str = TAGGED) -> str:
+    """Returns the commit of a past release. A clone may have come without tags. Raises NotBuilt in a shallow one."""
+    for name in (f"v{release}", COMMITS[release]):
         found = subprocess.run(
             ["git", "rev-parse", "--verify", "--quiet", f"{name}^{{commit}}"],
             cwd=ROOT,
@@ -64,7 +69,7 @@ def tagged_commit() -> str:
         )
         if found.returncode == 0:
             return found.stdout.decode().strip()
-    raise NotBuilt(f"this clone lacks v{TAGGED}; fetch it: git fetch --unshallow --tags")
+    raise NotBuilt(f"this clone lacks v{release}; fetch it: git fetch --unshallow --tags")
 
 
 def export_commit(commit: str, target: Path) -> None:
@@ -122,5 +127,5 @@ def _run(*command: str, cwd: Path, stdin: bytes = b"") -> bytes:
 
 
 if __name__ == "__main__":
-    for asked in sys.argv[1:] or (TAGGED, THIS, *PATCHED):
+    for asked in sys.argv[1:] or (*COMMITS, THIS, *PATCHED):
         print(wheel(asked).relative_to(ROOT))

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.releases import THIS_SERIES
+from dwd.base.releases import THIS_SERIES, Release
 from perf.upgrade import wheels
 from tests.compat import contents
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
@@ -61,7 +61,7 @@ def test_stopped_cluster_goes_to_the_next_series_from_every_release(
     regions = relocated(tmp_path, facts, source=next_series)
     with running(regions, expired=True):
         require_usable(regions, facts, THIS_SERIES.version + 1)
-        if not release.startswith(THIS_SERIES.name):
+        if Release.parse(release).series != THIS_SERIES.name:
             assert regions[0].dwctl("upgrade", "rollback", "--yes").json["error"]["code"] == "release.skipped"
     with running(regions):  # this start migrates the indexes of the devices
         require_objects(regions[0], facts, facts["objects"])
@@ -79,12 +79,13 @@ def test_next_series_restores_the_backup_of_every_release(release: str, next_ser
 
 
 @pytest.mark.campaign
-def test_three_stopped_nodes_skip_a_series(next_series: Path, tmp_path: Path) -> None:
-    """The kept clusters have one node, so this one is made now, by the tagged release."""
+@pytest.mark.parametrize("release", wheels.COMMITS)
+def test_three_stopped_nodes_skip_a_series(release: str, next_series: Path, tmp_path: Path) -> None:
+    """The kept clusters have one node, so this one is made now, by the past release."""
     cluster = Cluster(tmp_path / "cluster", 3, profile="rs-2-1")
     cluster.source = tmp_path / "tagged"
     cluster.source.mkdir()
-    wheels.export_commit(require_tag(), cluster.source)
+    wheels.export_commit(require_tag(release), cluster.source)
     compileall.compile_dir(cluster.source, quiet=1)
     try:
         s3 = client_at(cluster.up().document["s3"], cluster.document["s3"]["endpoint"], read_seconds=60)

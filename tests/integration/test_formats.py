@@ -1,4 +1,4 @@
-"""Real binaries of two series on one node's files: the tagged release, this tree, and this tree with a new format."""
+"""Real binaries of several series on one node's files: past releases, this tree, and this tree with a new format."""
 
 from __future__ import annotations
 
@@ -17,23 +17,27 @@ import pytest
 from dwd.base.releases import THIS, THIS_SERIES
 from dwd.node.data_marker import read_marker, write_marker
 from dwd.runtime.os_files import OsFiles
-from perf.upgrade.wheels import ROOT, TAGGED, NotBuilt, export_commit, tagged_commit
+from perf.upgrade.wheels import COMMITS, FIRST, ROOT, TAGGED, export_commit
 from tests.golden import nodes as golden
 from tests.integration.clients import client_at, content
 from tests.integration.harness import run, until
 from tests.integration.install import Node
+from tests.integration.upgrading import require_tag
 from tests.unit.upgrade.offline import samples
 
 pytestmark = pytest.mark.campaign
 
 
+@pytest.fixture(scope="module", params=COMMITS)
+def past(request: pytest.FixtureRequest) -> str:
+    return str(request.param)
+
+
 @pytest.fixture(scope="module")
-def tagged(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def tagged(past: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The source of that release."""
     source = tmp_path_factory.mktemp("tagged")
-    try:
-        export_commit(tagged_commit(), source)
-    except NotBuilt as error:
-        pytest.skip(str(error))
+    export_commit(require_tag(past), source)
     compileall.compile_dir(source, quiet=1)
     return source
 
@@ -99,7 +103,9 @@ def test_daemon_migrates_at_its_start_and_back_at_its_stop(tmp_path: Path) -> No
     node.dwd("check-config").good()
 
 
-def test_tagged_release_goes_on_when_this_tree_has_tried_and_run_its_data(tagged: Path, tmp_path: Path) -> None:
+def test_tagged_release_goes_on_when_this_tree_has_tried_and_run_its_data(
+    past: str, tagged: Path, tmp_path: Path
+) -> None:
     node = Node(tmp_path, extra="[sql]\nidle_minutes = 5\n", source=tagged)
     node.init()
     s3, enough = client_at(node.s3_settings(), f"http://{node.s3}"), Event()
@@ -122,7 +128,7 @@ def test_tagged_release_goes_on_when_this_tree_has_tried_and_run_its_data(tagged
             enough.set()
         last = str(writing.result())
         assert all(one["tried"]["groups"] == 3 and not one["notes"] for one in verdicts), verdicts
-        assert f"is newer than the node (dwd {TAGGED})" in run("dwctl.main", "node", "list", env=node.env).good().err
+        assert f"is newer than the node (dwd {past})" in run("dwctl.main", "node", "list", env=node.env).good().err
     with node.daemon() as daemon:
         node.wait_ready(daemon)
         assert "a setting has a former name" in daemon.text()
@@ -137,7 +143,7 @@ def test_tagged_release_goes_on_when_this_tree_has_tried_and_run_its_data(tagged
 
 
 def test_tagged_release_says_why_it_neither_starts_nor_joins_when_the_cluster_is_finalised(
-    tagged: Path, tmp_path: Path
+    past: str, tagged: Path, tmp_path: Path
 ) -> None:
     node, newcomer = Node(tmp_path / "a"), Node(tmp_path / "b", "b", source=tagged)
     node.init()
@@ -151,9 +157,10 @@ def test_tagged_release_says_why_it_neither_starts_nor_joins_when_the_cluster_is
     before = {path: path.stat().st_mtime_ns for path in node.data.rglob("*")}
     refused = node.dwd("run")
     assert refused.code
-    assert f"(finalised at dwd {THIS_SERIES.name})" in refused.err
+    assert f"finalised at dwd {THIS_SERIES.name}" in refused.err
     assert {path: path.stat().st_mtime_ns for path in node.data.rglob("*")} == before
-    shutil.rmtree(node.data)
-    emptied = node.dwd("run")
-    assert emptied.code
-    assert f"(finalised at dwd {THIS_SERIES.name})" in emptied.err
+    if past == FIRST:  # later releases learn the version from the other nodes when their data is gone
+        shutil.rmtree(node.data)
+        emptied = node.dwd("run")
+        assert emptied.code
+        assert f"(finalised at dwd {THIS_SERIES.name})" in emptied.err

@@ -13,7 +13,7 @@ import pytest
 
 from dwctl.dev.cluster import status_of
 from perf.upgrade.lab import Lab, outcome, stock
-from perf.upgrade.wheels import NEXT, TAGGED, THIS
+from perf.upgrade.wheels import FIRST, NEXT, SECOND, TAGGED, THIS
 from tests.integration.balancer import Writers, balancing
 from tests.integration.clients import content
 from tests.integration.federation import Federation, federation
@@ -99,14 +99,19 @@ def test_clients_follow_the_weights_and_never_fail_when_both_regions_are_upgrade
                 world.arrives(name, "shop", key, content(key, size))
 
 
+def test_region_of_the_first_release_is_found_too_old_for_an_upgrade_of_regions(tmp_path: Path) -> None:
+    require_tag(FIRST)
+    with two_regions(tmp_path / "world", FIRST, SECOND) as (world, eu, _):
+        eu.activate("n1", SECOND)
+        await_release(eu, SECOND)
+        start = ("upgrade", "regions", "start", SECOND, *QUICKLY)
+        until("us is found too old", lambda: "upgrade.region_too_old" in world.dwctl("eu", *start).err)
+
+
 def test_region_leaves_the_tagged_release_while_the_other_is_down_and_they_meet_again(tmp_path: Path) -> None:
     require_tag()
     with two_regions(tmp_path / "world", TAGGED, THIS) as (world, eu, us):
-        eu.activate("n1", THIS)
-        await_release(eu, THIS)
         start = ("upgrade", "regions", "start", THIS, *QUICKLY)
-        until("us is found too old", lambda: "upgrade.region_too_old" in world.dwctl("eu", *start).err)
-
         world.dev("kill", "us")
         assert "upgrade.region_unreachable" in world.dwctl("eu", *start).err
         alone = (*start, "--region", "eu")

@@ -15,6 +15,8 @@ from perf.upgrade.wheels import TAGGED, THIS, wheel
 from tests.integration.harness import Cluster, Ran, dwd, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
+NEW_SETTING = '[s3]\nsignature_v2 = "auto"'
+"""This tree accepts it, and the tagged release does not."""
 
 
 @pytest.fixture
@@ -75,8 +77,8 @@ def test_node_switches_both_ways_and_lives_and_dies_with_its_supervisor(supervis
 def test_daemon_keeps_serving_when_the_other_release_refuses_the_settings(supervised: Cluster) -> None:
     slot(supervised, "activate", THIS).good()
     daemon = listed(supervised)["pid"]
-    with supervised.config("n1").open("a") as settings:
-        settings.write("\n[stop]\ndrain_seconds = 20\n")
-    assert "stop: no such section" in slot(supervised, "activate", TAGGED).err
-    assert "1.0.0 could not load: exit code 2" in slot(supervised, "activate", TAGGED, "--force").err
+    settings = supervised.config("n1")
+    settings.write_text(settings.read_text().replace("[s3]", NEW_SETTING))
+    assert "signature_v2" in slot(supervised, "activate", TAGGED).err
+    assert f"{TAGGED} could not load: exit code 2" in slot(supervised, "activate", TAGGED, "--force").err
     assert [listed(supervised)[key] for key in ("active", "pid")] == [THIS, daemon]

@@ -12,9 +12,10 @@ import pytest
 
 from dwd.upgrade.core.values import Stage
 from perf.upgrade.lab import Lab
-from perf.upgrade.wheels import NEXT, TAGGED, THIS
+from perf.upgrade.wheels import FIRST, NEXT, SECOND, TAGGED, THIS
 from tests.integration.upgrading import (
     AT_ONCE,
+    NEXT_VERSION,
     await_release,
     await_rest,
     await_upgrade,
@@ -49,8 +50,6 @@ def await_runner(lab: Lab, other_than: str = "") -> str:
 @pytest.mark.parametrize("stage", [Stage.LEAVING, Stage.SWITCHING, Stage.CATCHING_UP, Stage.HEALING])
 def test_upgrade_and_rollback_go_on_when_the_changing_node_is_killed(tmp_path: Path, stage: Stage) -> None:
     with serving(tmp_path, TAGGED, THIS) as (lab, _):
-        lab.activate("n1", THIS)
-        lab.await_whole()
         lab.ask("upgrade", "start", THIS, *AT_ONCE, "--no-wait")
         lab.kill_and_start(await_stage(lab, stage))
         assert phase(await_rest(lab)) == "upgraded"
@@ -62,14 +61,15 @@ def test_upgrade_and_rollback_go_on_when_the_changing_node_is_killed(tmp_path: P
 
 
 def test_last_node_of_a_rollback_goes_back_when_it_is_killed_after_the_job(tmp_path: Path) -> None:
-    with serving(tmp_path, TAGGED, THIS) as (lab, _):
-        lab.activate("n1", THIS)
+    """Only a rollback to the first release has such a node. Its daemons are of 1.1, its supervisor of this tree."""
+    with serving(tmp_path, FIRST, SECOND) as (lab, _):
+        lab.activate("n1", SECOND)
         lab.await_whole()
-        lab.ask("upgrade", "start", THIS, *AT_ONCE)
+        lab.ask("upgrade", "start", SECOND, *AT_ONCE)
         lab.ask("upgrade", "rollback", "--yes", "--no-wait")
         ended = await_upgrade(lab, "the job has ended", lambda found: phase(found) == "rolled back" and found)
-        lab.kill_and_start(next((one["name"] for one in ended["nodes"] if one["release"] != TAGGED), "n1"))
-        await_release(lab, TAGGED)
+        lab.kill_and_start(next((one["name"] for one in ended["nodes"] if one["release"] != FIRST), "n1"))
+        await_release(lab, FIRST)
 
 
 @pytest.mark.parametrize(("harm", "cure"), [("kill", "start"), ("pause", "resume")])
@@ -92,5 +92,5 @@ def test_finalizing_goes_on_when_its_runner_is_killed(tmp_path: Path) -> None:
         runner = await_runner(lab)
         lab.kill_and_start("n1" if runner == "nobody" else runner)
         await_upgrade(lab, "it is finalised", lambda found: phase(found) == "finalized")
-        eventually("every group has risen", lambda: versions(lab) == {19})
+        eventually("every group has risen", lambda: versions(lab) == {NEXT_VERSION})
         await_release(lab, NEXT)  # the others may finish before the killed node is back

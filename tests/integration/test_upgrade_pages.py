@@ -1,18 +1,20 @@
-"""The pages about upgrading and rolling back, typed as they stand, from the real 1.0.0 to this tree."""
+"""The pages about upgrading and rolling back, typed as they stand, from real past releases to this tree."""
 
 from __future__ import annotations
 
 import re
 import shlex
 from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from dwd.base.releases import series_at
 from perf.upgrade.lab import Lab, dwd
-from perf.upgrade.wheels import TAGGED, THIS, wheel
+from perf.upgrade.wheels import FIRST, SECOND, TAGGED, THIS, wheel
 from tests.integration.reader import Step, steps
-from tests.integration.upgrading import require_no_failure, serving
+from tests.integration.upgrading import require_no_failure, serving, versions
 
 pytestmark = pytest.mark.campaign
 ORDER = ("--soak", "5s", "--drain", "1s", "--waive", "backups")
@@ -20,9 +22,16 @@ ADDED = {"plan": ORDER, "start": (*ORDER, "--yes"), "finalize": ("--yes",), "rol
 """What the reader of a page adds to each verb of `dwctl upgrade`, who has no backups and no patience."""
 
 
+def parts_of_page() -> tuple[list[Step], list[Step]]:
+    """Returns the steps of an upgrade to this tree, and those of the last section, which begins at 1.0."""
+    page = steps("how-to/upgrade-a-cluster.md")
+    last = next(number for number, step in enumerate(page) if "dwctl wait" in step.command)
+    return [replace(step, command=re.sub(r"\d+\.\d+\.\d+", THIS, step.command)) for step in page[:last]], page[last:]
+
+
 def type_steps(lab: Lab, typed: Iterable[Step]) -> None:
     for step in typed:
-        program, *words = shlex.split(step.command.replace("1.1.0", THIS))
+        program, *words = shlex.split(step.command)
         if program == "dwctl":
             lab.ask(*words, *(ADDED.get(words[1], ()) if words[0] == "upgrade" else ()))
             continue
@@ -43,16 +52,28 @@ def require_unknown_key_blocks(lab: Lab) -> None:
 
 def test_pages_about_upgrades_work_as_they_are_written(tmp_path: Path) -> None:
     with serving(tmp_path, TAGGED, THIS) as (lab, traffic):
-        page = steps("how-to/upgrade-a-cluster.md")
+        page, _ = parts_of_page()
         plan = next(number for number, step in enumerate(page) if "upgrade plan" in step.command)
         type_steps(lab, page[:plan])
         require_unknown_key_blocks(lab)
         type_steps(lab, page[plan:])
         status = lab.ask("upgrade", "status")
         assert (status["upgrade"]["phase"], status["upgrade"]["waived"]) == ("finalized", ["backups"])
-        assert status["way_back"].startswith("open: a rollback undoes")
+        assert status["way_back"].startswith("open: a rollback")
         assert [one["stage"] for one in status["passages"]] == ["done"] * 3
         type_steps(lab, steps("how-to/roll-back-an-upgrade.md"))
         assert set(lab.releases().values()) == {TAGGED}
+        lab.ask("wait", "upgrade=rolled-back", "--timeout", "1m")
+    require_no_failure(traffic)
+
+
+def test_section_about_the_first_release_works_and_can_be_rolled_back(tmp_path: Path) -> None:
+    """The daemons are past releases. The supervisors, `dwd slot` and dwctl are of this tree."""
+    with serving(tmp_path, FIRST, SECOND) as (lab, traffic):
+        type_steps(lab, parts_of_page()[1])
+        assert {series_at(version).name for version in versions(lab)} == {"1.1"}
+        assert lab.ask("upgrade", "status")["way_back"].startswith("open: a rollback undoes")
+        type_steps(lab, steps("how-to/roll-back-an-upgrade.md"))
+        assert set(lab.releases().values()) == {FIRST}
         lab.ask("wait", "upgrade=rolled-back", "--timeout", "1m")
     require_no_failure(traffic)

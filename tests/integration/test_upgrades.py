@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import sys
 import zipfile
 from contextlib import closing, suppress
@@ -18,10 +17,13 @@ from perf.federation import store_of
 from perf.upgrade import wheels
 from perf.upgrade.interruptions import absences, most_away
 from perf.upgrade.lab import BUCKET, KEY, Lab, dwd, outcome, stock
-from perf.upgrade.wheels import CRASHING, FAILING, LEAKING, NEXT, SLOW, TAGGED, THIS
+from perf.upgrade.wheels import CRASHING, FAILING, FIRST, LEAKING, NEXT, SLOW, TAGGED, THIS
 from tests.integration.upgrading import (
     AT_ONCE,
+    NEXT_VERSION,
     QUICKLY,
+    TAGGED_VERSION,
+    THIS_VERSION,
     await_release,
     await_requests,
     await_rest,
@@ -38,11 +40,9 @@ WENT_BACK, BLOCKED = 1, 4
 SOAK_SECONDS = 60
 
 
-def upgrade_from_tag(lab: Lab) -> None:
-    lab.activate("n1", THIS)
-    lab.await_whole()
-    lab.ask("upgrade", "start", THIS, *AT_ONCE)
-    assert set(lab.releases().values()) == {THIS}
+def upgrade(lab: Lab, release: str) -> None:
+    lab.ask("upgrade", "start", release, *AT_ONCE)
+    assert set(lab.releases().values()) == {release}
 
 
 def roll_back(lab: Lab, release: str) -> None:
@@ -64,14 +64,13 @@ def ask_database(path: Path, statement: str) -> int:
 
 def test_no_request_fails_when_the_tagged_release_is_upgraded_taken_back_and_finalized(tmp_path: Path) -> None:
     with serving(tmp_path, TAGGED, THIS, NEXT) as (lab, traffic):
-        assert "dwd slot activate" in json.dumps(outcome(lab.dwctl("upgrade", "plan", THIS)))
-        upgrade_from_tag(lab)
-        assert versions(lab) == {17}
+        upgrade(lab, THIS)
+        assert versions(lab) == {TAGGED_VERSION}
         roll_back(lab, TAGGED)
-        upgrade_from_tag(lab)
+        upgrade(lab, THIS)
         assert lab.ask("upgrade", "start", NEXT, *AT_ONCE, code=8)["error"]["code"] == "upgrade.under_way"
         lab.ask("upgrade", "finalize", "--yes")
-        assert versions(lab) == {18}
+        assert versions(lab) == {THIS_VERSION}
         history = lab.ask("upgrade", "history")["upgrades"]
         assert [one["phase"] for one in history] == ["finalized", "rolled back"]
     require_no_failure(traffic)
@@ -80,20 +79,15 @@ def test_no_request_fails_when_the_tagged_release_is_upgraded_taken_back_and_fin
 
 def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_that(tmp_path: Path) -> None:
     with serving(tmp_path, TAGGED, THIS) as (lab, traffic):
-        upgrade_from_tag(lab)
+        upgrade(lab, THIS)
         lab.ask("upgrade", "finalize", "--yes")
         restart(lab, "n2")
         refused = lab.activate("n2", TAGGED, check=False)
         assert refused.returncode
         assert "finalised" in refused.stderr
         lab.await_whole()
-        settings = lab.config("n3").read_text()
-        lab.config("n3").write_text(f"{settings}\n[postgres]\nenabled = false\n")
-        blocked = lab.ask("upgrade", "rollback", "--yes", code=BLOCKED)["error"]["message"]
-        assert re.search("n3: .*postgres: no such section", blocked), blocked
-        lab.config("n3").write_text(settings)
         roll_back(lab, TAGGED)
-        assert versions(lab) == {17}
+        assert versions(lab) == {TAGGED_VERSION}
     require_no_failure(traffic)
 
 
@@ -104,7 +98,7 @@ def test_next_release_migrates_online_and_has_no_way_back_once_finalized(tmp_pat
         lab.ask("upgrade", "start", NEXT, *AT_ONCE)
         assert "no way back" in json.dumps(lab.ask("upgrade", "finalize", "--dry-run"))
         lab.ask("upgrade", "finalize", "--yes")
-        assert versions(lab) == {19}
+        assert versions(lab) == {NEXT_VERSION}
         await_requests(traffic)
         data = lab.folder / "n2" / "data"
         (shard,) = (data / "groups").glob("group-*0001/*/state.db")
@@ -127,6 +121,14 @@ def test_series_cannot_be_skipped_while_the_cluster_runs(tmp_path: Path) -> None
         blocked = lab.ask("upgrade", "start", NEXT, *AT_ONCE, code=BLOCKED)
         assert "versions" in blocked["error"]["message"]
         assert lab.releases() == {"n1": THIS, "n2": TAGGED, "n3": TAGGED}
+
+
+def test_first_release_is_not_switched_to_this_tree_while_the_cluster_runs(tmp_path: Path) -> None:
+    with serving(tmp_path, FIRST, THIS) as (lab, _):
+        assert "dwd slot activate" in json.dumps(outcome(lab.dwctl("upgrade", "plan", THIS)))
+        refused = lab.activate("n1", THIS, check=False)
+        assert (bool(refused.returncode), "skipped" in refused.stderr) == (True, True), refused.stderr
+        assert set(lab.releases().values()) == {FIRST}
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 import pytest
 
 from dwd.base.errors import DwError
+from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES
 from perf.upgrade import wheels
 from perf.upgrade.lab import Lab, founded, stock
 from perf.upgrade.traffic import Traffic
@@ -22,13 +23,14 @@ RATE = float(os.environ.get("UPGRADE_RATE", "15"))
 """Requests a second."""
 QUICKLY = ("--waive", "backups", "--drain", "1s", "--yes")
 AT_ONCE = ("--soak", "0s", *QUICKLY)
+TAGGED_VERSION, THIS_VERSION, NEXT_VERSION = PREVIOUS_SERIES.version, THIS_SERIES.version, THIS_SERIES.version + 1
 
 
 @contextmanager
 def serving(root: Path, release: str, *later: str, nodes: int = 3) -> Iterator[tuple[Lab, Traffic]]:
     """Founds a cluster with `release`, and has clients work on it. In the end every promise to them has to hold."""
-    if wheels.TAGGED in {release, *later}:
-        require_tag()
+    for past in wheels.COMMITS.keys() & {release, *later}:
+        require_tag(past)
     shown = Cluster(root / "lab", nodes)
     running.append(shown)
     with founded(shown.root, stock(release, *later), release, nodes=nodes) as lab:
@@ -42,10 +44,10 @@ def serving(root: Path, release: str, *later: str, nodes: int = 3) -> Iterator[t
     running.remove(shown)  # it stays after a failure, so that its logs are shown
 
 
-def require_tag() -> str:
-    """Returns the commit of the tagged release. Skips the test where the repository lacks it."""
+def require_tag(release: str = wheels.TAGGED) -> str:
+    """Returns the commit of a past release. Skips the test where the repository lacks it."""
     try:
-        return wheels.tagged_commit()
+        return wheels.tagged_commit(release)
     except wheels.NotBuilt as error:
         pytest.skip(str(error))
 

@@ -42,7 +42,7 @@ from dwd.upgrade.tending import Tending
 from tests.twins.job_cluster import JobCluster, JobNode
 from tests.twins.virtual_time import LIFE
 
-FIRST, OLD, NEW = "1.0.0", "1.1.0", "2.0.0"
+FIRST, OLD, NEW = "1.0.0", "1.1.0", "1.2.0"
 START_SECONDS, CATCH_UP_SECONDS, HEAL_SECONDS = 1.0, 1.0, 2.0
 OPTIONS = JobOptions(report=5.0)
 

@@ -31,7 +31,7 @@ class OnFailure(StrEnum):
     ROLLBACK = "rollback"
 
 
-ReleaseArgument = Annotated[str, typer.Argument(help="The new release, like 1.1.0.")]
+ReleaseArgument = Annotated[str, typer.Argument(help="The new release, like 1.2.0.")]
 MethodOption = Annotated[Method | None, typer.Option(help="How nodes change their binary; default: as in dwd.toml.")]
 CanaryOption = Annotated[str, typer.Option(metavar="NODE", help="The node that goes first; else the plan chooses.")]
 SoakOption = Annotated[str, typer.Option(metavar="TIME", help="How long the canary is watched; default: 10m.")]
@@ -46,7 +46,7 @@ DrainOption = Annotated[
 ]
 
 
-@app.command(epilog="Example: dwctl upgrade plan 1.1.0; dwctl upgrade plan 1.1.0 --canary n3 --waive backups")
+@app.command(epilog="Example: dwctl upgrade plan 1.2.0; dwctl upgrade plan 1.2.0 --canary n3 --waive backups")
 def plan(
     release: ReleaseArgument,
     method: MethodOption = None,
@@ -79,7 +79,7 @@ def plan(
     sink.note(f"next: dwctl upgrade start {release} --plan {planned.hash[:HASH_CHARS_SHOWN]}, with the same options")
 
 
-@app.command(epilog="Example: dwctl upgrade start 1.1.0; dwctl upgrade start 1.1.0 --soak 1h --auto-finalize 72h")
+@app.command(epilog="Example: dwctl upgrade start 1.2.0; dwctl upgrade start 1.2.0 --soak 1h --auto-finalize 72h")
 def start(
     release: ReleaseArgument,
     method: MethodOption = None,

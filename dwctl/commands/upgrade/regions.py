@@ -29,7 +29,7 @@ InPlaceFlag = Annotated[bool, typer.Option("--force", help="Also upgrade a regio
 
 
 @app.command(
-    epilog="Example: dwctl upgrade regions start 1.1.0; dwctl upgrade regions start 1.1.0 --region us --approve-at none"
+    epilog="Example: dwctl upgrade regions start 1.2.0; dwctl upgrade regions start 1.2.0 --region us --approve-at none"
 )
 def start(
     release: beginning.ReleaseArgument,
@@ -88,7 +88,7 @@ def approve(
     output(as_json).value(as_document(found), f"region {name} may get {percent} % of its clients")
 
 
-@app.command(epilog="Example: dwctl upgrade regions allow 1.1.0 --context us")
+@app.command(epilog="Example: dwctl upgrade regions allow 1.2.0 --context us")
 def allow(release: beginning.ReleaseArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
     """Let another region upgrade this one to a release, and steer its clients meanwhile."""
     with knowing(context) as client:

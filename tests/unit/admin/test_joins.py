@@ -137,10 +137,7 @@ async def test_daemon_of_a_later_series_is_refused_when_the_cluster_is_not_final
         await ask_to_join(await cluster.token(), Machine(7, "seven", version=THIS_SERIES.version + 1).newcomer)
 
 
-async def test_daemon_is_refused_when_it_is_two_series_behind_the_daemons_that_run(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("dwd.admin.joins.PREVIOUS_SERIES", THIS_SERIES)
+async def test_daemon_is_refused_when_it_is_two_series_behind_the_daemons_that_run(cluster: Cluster) -> None:
     with pytest.raises(VersionRefused, match=r"dwd 1\.0 cannot run beside .*release\.skipped"):
         await ask_to_join(await cluster.token(), Machine(7, "seven", version=SERIES[0].version).newcomer)
 

@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from dwd.base import releases
 from dwd.base.errors import VersionRefused
 from dwd.base.ids import ClusterId, NodeId, parse_hex_id
 from dwd.base.migrations import Scope
@@ -180,6 +179,7 @@ def test_trial_finds_a_migration_that_would_fail_after_finalising(
 
 def test_migrate_follows_the_active_version_both_ways(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
     with_ends(monkeypatch)
+    golden.reach(FIRST.version)
     golden.config.chmod(0o640)
     text, rows = golden.config.read_text(), dump(golden.index)
     assert [one["path"] for one in golden.dwd("check-config")["warnings"]] == ["sql"]
@@ -217,11 +217,7 @@ def test_data_is_refused_when_it_is_finalised_at_a_later_series(golden: Golden) 
         assert "run dwd 9.0" in fault["hint"]
 
 
-def test_data_opens_when_it_is_two_series_behind(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
-    following = Series(name="9.0", follows=THIS_SERIES.name, version=NOW + 1)
-    monkeypatch.setattr(releases, "SERIES", (*SERIES, following))
-    monkeypatch.setattr(releases, "THIS_SERIES", following)
-    monkeypatch.setattr(releases, "PREVIOUS_SERIES", THIS_SERIES)
+def test_data_opens_when_it_is_two_series_behind(golden: Golden) -> None:
     golden.reach(FIRST.version)
     golden.claim().release()
     assert golden.dwd("migrate")["version"] == FIRST.version

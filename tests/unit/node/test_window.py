@@ -8,7 +8,7 @@ from typing import Any
 
 from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, NodeId
-from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES
+from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS_SERIES
 from dwd.node.data_marker import read_marker
 from dwd.node.paths import Paths, claim_data
 from dwd.node.window import WindowWorker
@@ -54,7 +54,7 @@ async def test_identity_follows_the_active_version_although_the_data_is_lost(pat
     await bench.marked(NOW, NOW)
     assert json.loads(bench.described.read_text())["format"] == f"2 (finalised at dwd {THIS_SERIES.name})"
     paths.owner.unlink()
-    await Bench(paths).marked(BEFORE, BEFORE)
+    await Bench(paths).marked(SERIES[0].version, SERIES[0].version)
     assert json.loads(bench.described.read_text())["format"] == 1
 
 

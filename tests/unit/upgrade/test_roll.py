@@ -190,7 +190,7 @@ async def test_all_go_back_and_the_broken_node_first_when_that_was_ordered() -> 
 async def test_upgrade_stops_when_a_slot_is_gone_and_when_a_node_that_had_arrived_runs_the_old_release() -> None:
     site = Site(zones="abcd")
     site.machines["n4"].lacks = NEW
-    failed(await site.run(), "upgrade.stopped", "n4 cannot be switched: 2.0.0 is not installed")
+    failed(await site.run(), "upgrade.stopped", "n4 cannot be switched: 1.2.0 is not installed")
     site.machines["n4"].lacks = ""
     job = (await site.desk.resume(by="bob")).job
     await site.until(lambda: any(one.node == "n4" and one.stage is Stage.DONE for one in site.passages()))

@@ -74,7 +74,7 @@ def test_the_way_back_closes_only_once_an_irreversible_migration_is_active() -> 
 
 
 def test_the_way_back_is_closed_when_the_upgrade_skipped_a_series() -> None:
-    skipping = at(Phase.FINALIZED, order=Order(target="2.0.0"))
+    skipping = at(Phase.FINALIZED, order=Order(target="1.2.0"))
     assert way_back(skipping, 18, []).startswith("closed: the upgrade skipped a series")
     assert way_back(replace(skipping, source="1.1.3"), 18, []).startswith("open")
 
