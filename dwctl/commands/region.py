@@ -247,6 +247,37 @@ def accounts(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     output(as_json).value(as_document(found), "\n".join(lines) or "no other region shares accounts with this one")
 
 
+@app.command("merge-bucket", epilog="Example: dwctl region merge-bucket daily")
+def merge_bucket(
+    bucket: Annotated[str, typer.Argument(help="A name that `dwctl region accounts` lists.")],
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be merged.")] = False,
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Merge the buckets that regions made under one name. This region's owner and settings stay."""
+    sink = output(as_json)
+    with admin(context) as client:
+        request = client.regions_pb.MergeBucketRequest
+        plan = client.ask(client.regions.MergeBucket, request(bucket=bucket, dry_run=True))
+        lines = [
+            f"the objects of {one.owner}'s bucket {bucket} from region {one.made_in} go to {plan.owner}'s bucket here"
+            + (f"; it differs in: {', '.join(one.differences)}" if one.differences else "")
+            for one in plan.merged
+        ]
+        lines.append("this region's policy and lifecycle rules then apply to them; a key in both becomes a conflict")
+        if dry_run:
+            sink.value(as_document(plan), "\n".join(lines))
+            return
+        for line in lines:
+            sink.note(line)
+        confirm(f"Merge the buckets named {bucket}? That cannot be undone.", yes=yes)
+        made = client.change(client.regions.MergeBucket, request(bucket=bucket))
+    sink.value(
+        as_document(made), f"the buckets named {bucket} are merged; `dwctl geo lag {bucket}` follows their objects"
+    )
+
+
 def _set_paused(name: str, context: str | None, *, paused: bool, as_json: bool) -> None:
     with admin(context) as client:
         made = client.change(client.regions.SetRegion, client.regions_pb.SetRegionRequest(name=name, paused=paused))

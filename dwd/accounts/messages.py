@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import ClassVar
 
+from dwd.base.ids import Stamp
 from dwd.federation.ports import Ask, Audience
 from dwd.meta.core.control.shared.commands import Account
 
@@ -30,3 +31,20 @@ class OfferAccounts(Ask[AccountsDigest]):
 
     audience: ClassVar[Audience] = Audience.STALE
     accounts: tuple[OfferedAccount, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AccountsPage:
+    """Accounts up to the position `until`."""
+
+    accounts: tuple[OfferedAccount, ...]
+    until: Stamp
+    more: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskAccounts(Ask[AccountsPage]):
+    """Asks a region for a page of its accounts, as `ListAccounts` does."""
+
+    after: Stamp
+    revoked: bool

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+
 import structlog
 
-from dwd.accounts.messages import AccountsDigest, OfferAccounts, OfferedAccount
+from dwd.accounts import clashes
+from dwd.accounts.messages import AccountsDigest, AskAccounts, OfferAccounts, OfferedAccount
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, DwError, InvalidArgument, PermissionDenied
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, PermissionDenied
+from dwd.base.ids import CONTROL_GROUP, Stamp
 from dwd.base.limits import COMMAND_BYTES_MAX
-from dwd.base.regions import Region
+from dwd.base.regions import Federation, Region
 from dwd.base.units import KIB
 from dwd.federation.ports import Links
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import encode_value
-from dwd.meta.core.control.shared.accounts import LIVE
+from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO
 from dwd.meta.core.control.shared.commands import Account, AccountKind, MergeAccount, ReviveBucket, SumAccounts
 from dwd.objects.at_rest import ObjectKeys
 from dwd.placement.settings import DEFAULT_PROFILE
@@ -31,37 +34,76 @@ _log = structlog.get_logger("dwd.accounts")
 
 
 class AccountReceiver:
-    """Answers `OfferAccounts` on any node. As a `Worker` it settles buckets, on the leader of control."""
+    """Answers `OfferAccounts` on any node. As a `Worker` it settles buckets, on the leader of control.
+
+    `require_confirmed` raises where the objects here may stem from old disks. They then bring no bucket back.
+    """
 
     name = "accounts.settle"
     idle_seconds = 10.0
 
-    def __init__(self, *, meta: MetaClient, links: Links, ring: Keyring, clock: Clock) -> None:
+    def __init__(
+        self,
+        *,
+        meta: MetaClient,
+        links: Links,
+        ring: Keyring,
+        clock: Clock,
+        require_confirmed: Callable[[], Awaitable[None]],
+    ) -> None:
         self._meta = meta
+        self._links = links
+        self._require_confirmed = require_confirmed
         self._ring = ring
         self._keys = ObjectKeys(ring, meta.view)
         self._clock = clock
         links.serve(OfferAccounts, self._offered)
 
     async def work(self) -> Progress:
-        if self._meta.view.federation() is None or not self._meta.leads(CONTROL_GROUP):
+        federation = self._meta.view.federation()
+        if federation is None or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         failure = None
         for bucket in (await self._meta.read(SumAccounts(), deadline=self._soon())).unsettled:
             try:
-                await self._settle(bucket)
+                await self._settle(federation, bucket)
             except DwError as error:  # the other buckets need not wait for this one
                 failure = error
         if failure is not None:
             raise failure
         return Progress.IDLE
 
-    async def _settle(self, bucket: Account) -> None:
-        here = self._meta.view.shared_bucket(bucket.name)
-        if bucket.notes.values(LIVE):
+    async def fetch(self, region: Region) -> None:
+        """Merges all accounts of the region, revocations first. Raises as `Links.ask` does."""
+        for revoked in (True, False):
+            after, more = Stamp(0), True
+            while more:
+                page = await self._links.ask(region, AskAccounts(after=after, revoked=revoked), deadline=self._soon())
+                if page.more and page.until <= after:
+                    raise Corrupt("geo.malformed", f"region {region.name} sends pages that do not advance")
+                await abreast(page.accounts, self._merge, at_once=min(len(page.accounts), MERGES_AT_ONCE))
+                after, more = page.until, page.more
+
+    async def clashing(self) -> set[str]:
+        """Returns the names under which this region and another have different buckets that both live."""
+        view, unsettled = self._meta.view, (await self._meta.read(SumAccounts(), deadline=self._soon())).unsettled
+        ending = {one.name for one in unsettled if one.identity == view.shared_bucket(one.name)}
+        return {one.name for one in unsettled if clashes.is_clash(view, one)} - ending
+
+    async def _settle(self, federation: Federation, bucket: Account) -> None:
+        view = self._meta.view
+        here = view.shared_bucket(bucket.name)
+        if clashes.is_clash(view, bucket):
+            if command := clashes.unasked_merge(view, federation, bucket):
+                await self._meta.control(command, deadline=self._soon())
+                _log.warning("two regions made a bucket of one name, and the two are one now", bucket=bucket.name)
+        elif bucket.notes.values(LIVE):
             if not here:
                 await self._merge(OfferedAccount(account=bucket))
+        elif here == bucket.identity and bucket.notes.values(MERGED_INTO):
+            await self._meta.control(clashes.following_merge(view, bucket.name, here), deadline=self._soon())
         elif here == bucket.identity:
+            await self._require_confirmed()
             try:
                 await self._meta.delete_bucket(bucket.name, deadline=self._soon())
             except Conflict as error:

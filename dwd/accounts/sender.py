@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 
 import structlog
 
-from dwd.accounts.messages import OfferAccounts, OfferedAccount
+from dwd.accounts.messages import AccountsPage, AskAccounts, OfferAccounts, OfferedAccount
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.errors import DwError, InvariantViolation, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, RegionId, Stamp
 from dwd.base.regions import Region, RegionState
 from dwd.federation.ports import Links
@@ -62,6 +62,7 @@ class AccountSender:
         self._tasks = tasks
         self._wake = wake
         self._followers: dict[RegionId, _Follower] = {}
+        links.serve(AskAccounts, self._answer)
 
     def accounts_changed(self) -> None:
         """Has every region told at once."""
@@ -105,13 +106,19 @@ class AccountSender:
     async def _send(self, region: Region, follower: _Follower, *, revoked: bool) -> bool:
         """Sends a page. Returns whether there are more."""
         deadline = self._clock.monotonic() + ASK_SECONDS
-        query = ListAccounts(after=follower.cursors.get(revoked, Stamp(0)), revoked=revoked)
-        page = await self._meta.read(query, deadline=deadline)
+        page = await self._answer(region, AskAccounts(after=follower.cursors.get(revoked, Stamp(0)), revoked=revoked))
         if page.accounts:
-            offer = OfferAccounts(accounts=tuple(map(self._offered, page.accounts, page.boxes)))
-            await self._links.ask(region, offer, deadline=deadline)
+            await self._links.ask(region, OfferAccounts(accounts=page.accounts), deadline=deadline)
         follower.cursors[revoked] = page.until
         return page.more
+
+    async def _answer(self, region: Region, ask: AskAccounts) -> AccountsPage:
+        if region.witness:
+            raise PermissionDenied("federation.witness", "a witness gets no users, keys and buckets")
+        query = ListAccounts(after=ask.after, revoked=ask.revoked)
+        page = await self._meta.read(query, deadline=self._clock.monotonic() + ASK_SECONDS)
+        offered = tuple(map(self._offered, page.accounts, page.boxes))
+        return AccountsPage(accounts=offered, until=page.until, more=page.more)
 
     async def _compare(self, region: Region, follower: _Follower) -> None:
         deadline = self._clock.monotonic() + ASK_SECONDS

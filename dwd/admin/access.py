@@ -279,6 +279,7 @@ METHODS: Mapping[str, Access] = {
         "Regions/InviteRegion": _ADMIN,
         "Regions/JoinRegion": _ADMIN,
         "Regions/ListRegions": _LOOK,
+        "Regions/MergeBucket": _ADMIN,
         "Regions/SecedeRegion": _ADMIN,
         "Regions/SetRegion": _RUN,
         "Regions/ShowAccounts": _READ,

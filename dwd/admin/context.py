@@ -33,6 +33,7 @@ from dwd.federation.herald import Herald
 from dwd.federation.ports import Links
 from dwd.geo.anti_entropy import AntiEntropy
 from dwd.geo.lag_watch import LagWatch
+from dwd.geo.leaving import DropCopiesKind
 from dwd.geo.sender import Sender
 from dwd.geo.throttle import Throttle
 from dwd.healing.healing import HealParts
@@ -172,6 +173,7 @@ class RegionParts:
     lag: LagWatch
     throttle: Throttle
     anti_entropy: AntiEntropy
+    leaving: DropCopiesKind
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

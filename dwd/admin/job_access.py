@@ -18,6 +18,7 @@ JOBS: Mapping[str, frozenset[Role]] = {
     "bucket.copy": RUNNING,
     "bucket.empty": RUNNING,
     "bucket.import": RUNNING,
+    "bucket.leave": RUNNING,
     "bucket.mirror": RUNNING,
     "bucket.profile": RUNNING,
     "cluster.verify": CONTENTS,

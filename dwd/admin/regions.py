@@ -14,7 +14,7 @@ from dwd.base.regions import Charter, Invitation, Region, RegionState
 from dwd.failover.core.reports import Outlook
 from dwd.failover.core.verdicts import Matrix
 from dwd.federation.core import amendments
-from dwd.meta.core.control.shared.accounts import LIVE
+from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO
 from dwd.meta.core.control.shared.commands import Account
 from dwd.security.tokens import encode_token
 
@@ -114,10 +114,11 @@ async def summary(context: AdminContext) -> str:
 def why_unsettled(context: AdminContext, bucket: Account) -> str:
     """Returns why a bucket is not here as its account says, and what to do."""
     if not bucket.notes.values(LIVE):
-        return "it was deleted elsewhere, and is being deleted here"
+        merged = bucket.notes.values(MERGED_INTO)
+        return "it is being merged with another" if merged else "it was deleted elsewhere, and is being deleted here"
     if not context.meta.view.shared_bucket(bucket.name):
         return "it is being made here"
-    return "another bucket has its name here; copy the objects of one to a new bucket, then delete it"
+    return f"another bucket has its name here; `dwctl region merge-bucket {bucket.name}` makes one of them"
 
 
 def _paused(region: Region, *, paused: bool) -> RegionState:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from dwd.base.errors import DwError, InvariantViolation
@@ -37,12 +38,16 @@ OPEN = gauge(
 
 
 class Resolver:
-    """Implements `Worker`. `open_records` is what the last round counted."""
+    """Implements `Worker`. `open_records` is what the last round counted.
+
+    `require_confirmed` raises where the records may stem from old disks, and may have been decided since.
+    """
 
     name = "conflicts.resolve"
     idle_seconds = LOOK_SECONDS
 
-    def __init__(self, context: Context, webhooks: Webhooks) -> None:
+    def __init__(self, context: Context, webhooks: Webhooks, require_confirmed: Callable[[], Awaitable[None]]) -> None:
+        self._require_confirmed = require_confirmed
         self._context = context
         self._meta, self._clock = context.meta, context.clock
         self._webhooks = webhooks
@@ -67,6 +72,7 @@ class Resolver:
         if not self._round:
             await self._begin_round()
         if self._round:
+            await self._require_confirmed()
             try:
                 await self._take_page(federation, *self._round.popleft())
             except InvariantViolation:

@@ -19,6 +19,8 @@ from dwd.settings.kinds import OneOf
 
 LEASE_MS = 15_000
 """For so long after a majority last answered, a region keeps its clients."""
+LEASE_VERSION = 19
+"""From this active version on, every node of the region keeps to the lease."""
 CLOCKS_APART_MS = 2_000
 MEMBERS_MIN = 3
 """Of two regions, neither can tell the loss of the other from its own isolation."""

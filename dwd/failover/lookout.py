@@ -136,7 +136,8 @@ class Lookout:
         mine = tuple(
             replace(observations[one.number], arrears=self._arrears(one), healing=healing(one.number)) for one in others
         )
-        report = RegionReport(region=own, at_unix_ms=now, observations=mine, lease_ms=lease_ms)
+        promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
+        report = RegionReport(region=own, at_unix_ms=now, observations=mine, lease_ms=promised_ms)
         before = None if report.has_majority() else self._seen.by(own)
         reports[own] = replace(report, majority_unix_ms=(before and before.majority_unix_ms) or began_unix_ms)
         members = federation.charter.members()

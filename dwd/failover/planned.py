@@ -152,5 +152,5 @@ def _refuse_clashes(found: RegionStanding) -> None:
         raise SafetyRefused(
             "failover.bucket_names_clash",
             f"two regions have each made a bucket of their own named {', '.join(found.clashing)}",
-            hint="`dwctl region accounts` shows both; copy the objects of one elsewhere, and delete it",
+            hint="run `dwctl region merge-bucket NAME` in the region whose owner and settings are to stay",
         )

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -97,6 +97,8 @@ class Comparison:
     identity: int
     mend: bool
     found: Findings
+    on_unmatched: Callable[[Sequence[Sighting]], Awaitable[None]] | None = None
+    """It is given, page by page, the entries of this region in whose slots the other has another write or none."""
     _oldest_here: dict[str, int] = field(default_factory=dict)
     _oldest_there: dict[str, int] = field(default_factory=dict)
 
@@ -140,6 +142,8 @@ class Comparison:
         ]
         for one in differences:
             self.found.note(one)
+        if self.on_unmatched is not None:
+            await self.on_unmatched([one for at, one in after.items() if at not in theirs or theirs[at].dot != one.dot])
         if self.mend:
             await self._mend([one for one in differences if one.cause is Cause.MISSING])
         return reached

@@ -28,6 +28,7 @@ from dwd.geo.messages import (
     OfferPiece,
     failed,
 )
+from dwd.geo.sharing import drop_job
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
@@ -141,6 +142,8 @@ class Receiver:
         if sender.witness:
             raise PermissionDenied("federation.witness", "a witness has no say over objects")
         view = self._meta.view
+        if (job := drop_job(view, name)) is not None and job.step:  # what it acknowledges might be dropped
+            raise Unavailable("geo.dropping", f"the region is dropping its earlier copies of bucket {name}")
         return view.bucket(name) if identity and view.shared_bucket(name) == identity else None
 
     async def _take(

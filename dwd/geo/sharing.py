@@ -8,6 +8,7 @@ from dwd.base.regions import Federation, Region
 from dwd.base.replication import Replication
 from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.shared.commands import (
     AdoptVersions,
@@ -24,6 +25,8 @@ from dwd.meta.view import ControlView
 TOMBSTONE_MS_MIN = 7 * DAY_MS
 """Tombstones that all regions have stay so long: for late messages, and regions that return with old disks."""
 COLLECT_EVERY_MS = 60_000
+DROP_COPIES = "bucket.leave"
+"""The kind of the job in `dwd.geo.leaving`."""
 
 
 def readable_replication(view: ControlView, bucket: str) -> Replication | None:
@@ -38,6 +41,12 @@ def require_holders(view: ControlView, bucket: str, *regions: Region) -> None:
     """Raises Unavailable geo.settings_behind unless these regions hold the bucket. A witness holds none."""
     if not all(map(view.replication(bucket).holds, regions)):
         raise Unavailable("geo.settings_behind", f"the regions do not agree yet on which of them hold {bucket}")
+
+
+def drop_job(view: ControlView, bucket: str) -> JobRow | None:
+    """Returns the job that drops this region's copies of the bucket, while there is one."""
+    jobs = (job for job in view.live_jobs() if job.kind == DROP_COPIES)
+    return next((job for job in jobs if any(one.value == bucket for one in job.arguments)), None)
 
 
 def wanted_share(view: ControlView, federation: Federation, row: BucketRow) -> ShareBucket:
@@ -55,6 +64,7 @@ def wanted_share(view: ControlView, federation: Federation, row: BucketRow) -> S
         peers=tuple(region.number for region in peers),
         filters=tuple(map(settings.filters, peers)),
         stale=others_seed and not settings.holds(federation.own),
+        added=tuple(one.number for one in peers if one.name in dict(settings.added) or settings.is_filtered(one)),
     )
 
 

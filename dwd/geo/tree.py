@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Iterable, Sequence
+from dataclasses import dataclass, replace
 from typing import ClassVar
 
 from dwd.base.clock import Clock
@@ -23,7 +23,14 @@ from dwd.meta.core.shard.shared import survey
 from dwd.meta.core.shard.shared.commands import STEP_ROWS, SettleDebts
 from dwd.meta.core.shard.shared.rows import Debt, Slot
 from dwd.meta.core.shard.shared.survey import place_of, sum_nodes
-from dwd.meta.core.shard.shared.survey_queries import SightingsAnswer, SumTree, SurveyLeaves, TreeAnswer, TreeNode
+from dwd.meta.core.shard.shared.survey_queries import (
+    Sighting,
+    SightingsAnswer,
+    SumTree,
+    SurveyLeaves,
+    TreeAnswer,
+    TreeNode,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,6 +119,13 @@ class Trees:
             more = page.more or found.more or len(both) > survey.PAGE_ROWS
             page = SightingsAnswer(sightings=tuple(both[: survey.PAGE_ROWS]), more=more)
         return page
+
+    async def pages(self, other: Region, bucket: str, identity: int) -> AsyncIterator[tuple[Sighting, ...]]:
+        """Yields all entries of a bucket, as they stand with the other region."""
+        ask, more = TellSightings(bucket=bucket, identity=identity, leaves=tuple(range(LEAVES)), after=None), True
+        while more and (page := await self.sightings(other, ask)).sightings:
+            yield page.sightings
+            ask, more = replace(ask, after=page.sightings[-1].slot), page.more
 
     async def send_again(self, other: Region, ask: SendAgain) -> Acknowledgement:
         """Makes debts of the slots. They are never forced, so what was deleted long ago does not come back."""

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, Corrupt, DwError, VersionRefused
+from dwd.base.errors import Conflict, Corrupt, DwError, Unavailable, VersionRefused
 from dwd.base.ids import GroupId
 from dwd.base.units import DAY_MS
 from dwd.base.work import Work
@@ -25,6 +25,7 @@ from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
 from dwd.objects.core.lifecycle_judge import REAL_DAYS, Calendar
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
+from dwd.objects.old_disks import require_caught_up
 from dwd.observability import metrics
 from dwd.observability.metrics import Audience
 from dwd.runtime.turns import in_turns
@@ -139,15 +140,16 @@ class LifecycleWorker:
 
     def _is_held(self, bucket: str) -> bool:
         """A region that holds the bucket no more has stale copies, and what it did to them would reach the others.
-        One that holds a part would sweep delete markers that hide versions elsewhere.
+        One that holds a part would sweep delete markers that hide versions elsewhere. Old disks are stale too.
         """
         view = self._meta.view
         federation = view.federation()
         if federation is None:
             return True
         try:
+            require_caught_up(view, federation)
             return view.replication(bucket).holds_all(federation.own)
-        except VersionRefused:  # the sender names the bucket; the others go on
+        except (Unavailable, VersionRefused):  # the sender names the bucket; the others go on
             return False
 
     async def _page(self, group: GroupId, ruled: Ruled) -> bool:

@@ -16,6 +16,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
 from dwd.base.pacts import Pact
 from dwd.base.regions import Federation
 from dwd.base.replication import REPLICATION, Replication, decode_replication
+from dwd.crdt.notes import Notes
 from dwd.meta.core.control import api_tokens, documents, keys, operators, quotas, read, read_jobs, remotes
 from dwd.meta.core.control.api_token_rows import ApiTokenRow
 from dwd.meta.core.control.job_rows import JobRow
@@ -143,13 +144,17 @@ class ControlView:
             return None
         return federation.charter.pact_of(bucket, self.shared_bucket(bucket))
 
+    def bucket_notes(self, name: str, identity: int) -> Notes:
+        """Returns the account of a bucket, read anew each time. It is empty for one that is not known here."""
+        return self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes
+
     def has_heard_of_bucket(self, name: str, identity: int) -> bool:
         """Returns whether the bucket has an account here. One that was deleted, or whose name is taken, has one too."""
-        return bool(self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes.seen)
+        return bool(self.bucket_notes(name, identity).seen)
 
     def bucket_revived(self, name: str, identity: int) -> int:
         """Returns the dot at which a deletion of the bucket was last taken back, or 0."""
-        notes = self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes
+        notes = self.bucket_notes(name, identity)
         return max((one.dot for one in notes.kept if one.name == accounts.LIVE and one.dot != identity), default=0)
 
     def buckets_with(self, kind: str) -> tuple[str, ...]:

@@ -231,7 +231,7 @@ class Background:
 
         unwatch = view.watch(begin)
         begin()
-        self.regions.start()
+        self.regions.start(self.jobs.book)
 
     def _local_workers(self) -> tuple[Worker, ...]:
         essentials, clocks = self.essentials, GrpcClocks(self.network.channels, self.essentials.clock)

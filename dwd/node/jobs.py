@@ -116,6 +116,7 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         ImportKind(parts.places),
         MirrorKind(parts.places),
         *failover_kinds(parts.regions.failover),
+        parts.regions.leaving,
         LeaderFailover(parts.failover),
         DomainFailover("node", parts.failover),
         DomainFailover("zone", parts.failover),

@@ -55,6 +55,7 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
     health.add_ready("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
     health.add_ready("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
     health.add_ready("failover", background.survival.door.why_not_ready)
+    health.add_ready("disks", background.regions.why_not_ready)
     if background.essentials.settings.kubernetes.stateful_set:
         # `helm --wait` and `kubectl rollout status` go by readiness, and whatever follows them writes at once.
         health.add_ready("placed", placed)

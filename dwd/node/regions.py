@@ -5,6 +5,7 @@ Outside of a federation none of it runs. The workers start when control gets its
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
@@ -14,6 +15,7 @@ from dwd.accounts.receiver import AccountReceiver
 from dwd.accounts.sender import AccountSender
 from dwd.admin.context import RegionParts
 from dwd.base.clock import Rng
+from dwd.base.errors import Unavailable
 from dwd.base.ids import ClusterId
 from dwd.base.regions import Federation
 from dwd.conflicts.worker import OPEN, Resolver
@@ -32,20 +34,28 @@ from dwd.gateway.rpc.forwarding import Forwarding
 from dwd.geo.anti_entropy import AntiEntropy
 from dwd.geo.borrowing import Borrower
 from dwd.geo.census import Census
+from dwd.geo.copies import CopyCheck
 from dwd.geo.doubts import Doubts
 from dwd.geo.lag_watch import LagWatch
+from dwd.geo.leaving import DropCopiesKind, LeftBuckets
 from dwd.geo.lending import Lender
 from dwd.geo.levels import Levels
 from dwd.geo.receiver import Receiver
+from dwd.geo.rollback.guard import GuardedLinks
+from dwd.geo.rollback.watermarks import Watermarks
+from dwd.geo.rollback.worker import RollbackWatch
 from dwd.geo.seeded import SeedWatch
 from dwd.geo.sender import Sender
 from dwd.geo.throttle import Throttle
+from dwd.jobs.book import JobBook
 from dwd.meta.core.control.state import Part
 from dwd.node.essentials import Essentials
 from dwd.node.network import Network
 from dwd.node.object_workers import webhooks
 from dwd.node.strong import serve_strong
 from dwd.objects.context import Context
+from dwd.objects.old_disks import require_caught_up
+from dwd.objects.regions_port import STARTING
 from dwd.runtime.pacing import PACE_FULL
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
@@ -71,7 +81,10 @@ class NodeRegions:
     ) -> None:
         meta, clock = objects.meta, objects.clock
         self._view = meta.view
-        self._workers = workers
+        self._workers, self._tasks, self._socket = workers, tasks, objects.regions
+        self._watermarks = watermarks = Watermarks(meta=meta, links=links, clock=clock)
+        purged = GuardedLinks(links, watermarks.require_purged, clock)
+        current = GuardedLinks(links, watermarks.require_current, clock)
         council = Council(meta=meta, links=links, clock=clock, rng=rng)
         herald = Herald(meta=meta, council=council, clock=clock)
         lag = LagWatch(meta=meta, clock=clock)
@@ -80,10 +93,10 @@ class NodeRegions:
             meta=meta, links=links, ring=ring, clock=clock, tasks=tasks, wake=partial(workers.wake, AccountSender.name)
         )
         gate = Gate(meta=meta, links=links, council=council, accounts=accounts, throttle=throttle, clock=clock)
-        anti_entropy = AntiEntropy(meta=meta, links=links, clock=clock, silences=herald.silences)
+        anti_entropy = AntiEntropy(meta=meta, links=purged, clock=clock, silences=herald.silences)
         lookout = Lookout(meta=meta, links=links, lag=lag, anti_entropy=anti_entropy, clock=clock)
         sender = Sender(
-            context=objects, links=links, throttle=throttle, tasks=tasks, wake=partial(workers.wake, Sender.name)
+            context=objects, links=purged, throttle=throttle, tasks=tasks, wake=partial(workers.wake, Sender.name)
         )
         switch, self._keeper, self._memory = serve_strong(
             objects, links=links, council=council, gate=gate, sender=sender, rng=rng
@@ -104,18 +117,34 @@ class NodeRegions:
             ),
             sender=sender,
             strong=switch,
+            leaving=DropCopiesKind(meta=meta, links=current, clock=clock),
         )
-        self._resolver = Resolver(objects, self.parts.webhooks)
-        self._settler = AccountReceiver(meta=meta, links=links, ring=ring, clock=clock)
-        self._seeded = SeedWatch(meta=meta, links=links, clock=clock)
+        self._make_others(objects, links, ring, purged, current)
+
+    def _make_others(self, objects: Context, links: Links, ring: Keyring, purged: Links, current: Links) -> None:
+        """Makes the workers and the answering parts that the admin API does not use."""
+        meta, clock, sender = objects.meta, objects.clock, self.parts.sender
+        confirmed = self._watermarks.require_confirmed
+        self._resolver = Resolver(objects, self.parts.webhooks, confirmed)
+        self._settler = AccountReceiver(meta=meta, links=links, ring=ring, clock=clock, require_confirmed=confirmed)
+        self._rollback = RollbackWatch(
+            meta=meta,
+            links=links,
+            watermarks=self._watermarks,
+            accounts=self._settler,
+            anti_entropy=self.parts.anti_entropy,
+            clock=clock,
+        )
+        self._seeded = SeedWatch(meta=meta, links=current, clock=clock)
         objects.regions.lenders = Borrower(objects, links)
         objects.regions.lease = Isolation(meta.view, clock)
         census = Census(meta=meta, links=links, clock=clock)
         objects.quotas.abroad, objects.regions.copies = census.abroad, census
-        Lender(objects, self.parts.sender.courier).serve(links)
+        Lender(objects, sender.courier).serve(current)
+        CopyCheck(objects, sender.courier).serve(current)
         hold_roots_of_others(links, meta, clock)
-        Receiver(objects, Doubts(meta, links, clock)).serve(links)
-        Levels(context=objects, links=links, sender=self.parts.sender, lag=self.parts.lag).serve()
+        Receiver(objects, Doubts(meta, purged, clock)).serve(purged)
+        Levels(context=objects, links=current, sender=sender, lag=self.parts.lag).serve()
 
     @classmethod
     @asynccontextmanager
@@ -155,10 +184,24 @@ class NodeRegions:
                 regions.parts = replace(regions.parts, address=str(replace(listen, port=port)))
             yield regions
 
-    def start(self) -> None:
-        """Sets the workers to work as soon as this cluster is a region."""
+    def start(self, jobs: JobBook | None = None) -> None:
+        """Sets the workers to work as soon as this cluster is a region. Without `jobs` no copies are dropped."""
         self._once(lambda _: True, self._begin)
+        if jobs is not None:
+            objects = self.parts.objects
+            left = LeftBuckets(meta=objects.meta, kind=self.parts.leaving, jobs=jobs, clock=objects.clock)
+            self._once(lambda _: True, partial(self._workers.add, left))
         self._once(lambda known: bool(known.charter.pacts), partial(self._workers.add, self._memory, pace=PACE_FULL))
+
+    def why_not_ready(self) -> str:
+        """Returns a reason until it is known that this region's disks are not old, as far as its peers answer."""
+        if self._view.topology_or_none() is None or (federation := self._view.federation()) is None:
+            return ""
+        try:
+            require_caught_up(self._view, federation)
+        except Unavailable as error:
+            return error.message
+        return "" if self._socket.first_check is None or self._socket.first_check.is_set() else STARTING
 
     def _once(self, holds: Callable[[Federation], bool], act: Callable[[], object]) -> None:
         def begin() -> None:
@@ -171,6 +214,8 @@ class NodeRegions:
 
     def _begin(self) -> None:
         parts, view = self.parts, self._view
+        self._socket.first_check = checked = asyncio.Event()
+        _ = self._tasks.spawn(self._watermarks.check_at_start(checked), name=RollbackWatch.name)
         for worker in (
             parts.herald,
             parts.failover.gate,
@@ -182,6 +227,7 @@ class NodeRegions:
             parts.sender,
             parts.lag,
             self._keeper,
+            self._rollback,
         ):
             self._workers.add(worker, pace=PACE_FULL)
         self._workers.add(parts.anti_entropy)
@@ -192,5 +238,6 @@ class NodeRegions:
         view.watch(parts.accounts.accounts_changed, frozenset({Part.ACCOUNTS, Part.REGIONS}))
         view.watch(self._resolver.control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.REMOTES}))
         view.watch(partial(self._workers.wake, self._settler.name), frozenset({Part.ACCOUNTS}))
+        view.watch(partial(self._workers.wake, RollbackWatch.name), frozenset({Part.ACCOUNTS}))
         view.watch(parts.lag.control_changed, frozenset({Part.BUCKETS, Part.REGIONS}))
         view.watch(parts.sender.control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.TOPOLOGY}))

@@ -20,6 +20,7 @@ from dwd.meta.core.query import Query
 from dwd.objects.authorisation import Visit
 from dwd.objects.borrowed import lent, loan_for, open_seeding, read_through
 from dwd.objects.context import Context
+from dwd.objects.old_disks import require_caught_up
 from dwd.objects.regions_port import Majority, OtherRegions, plugged
 from dwd.objects.values import Caller
 
@@ -36,6 +37,7 @@ async def look(context: Context, at: Visit, key: str, version: int, query: Query
     federation = meta.view.federation()
     if federation is None:
         return await meta.read(query, deadline=deadline)
+    await context.regions.await_first_check(context.clock, deadline=deadline)
     settings, level = _terms(context, federation, at.caller, at.row)
     if federation.charter.pacts and _strong_level(at.caller) is Consistency.STRONG:
         await settle(context, at.row, key, deadline=deadline)  # also while it opens: elsewhere it may be active
@@ -75,6 +77,7 @@ async def begin_write(
     federation = context.meta.view.federation()
     if federation is None:
         return None
+    await context.regions.await_first_check(context.clock, deadline=deadline)
     settings, level = _terms(context, federation, caller, row)
     if settings.rpo_guard is not RpoGuard.OFF:
         await _others(context).guard(row, settings, deadline=deadline)
@@ -104,6 +107,7 @@ async def begin_listing(
     context: Context, caller: Caller, row: BucketRow, prefix: str, after: str, *, deadline: float
 ) -> None:
     """Returns once this region may list at the request's level. Raises as `require_served` and `StrongReads` do."""
+    await context.regions.await_first_check(context.clock, deadline=deadline)
     require_served(context, caller, row, listing=True)
     pact = context.meta.view.pact(row.name)
     if pact is not None and _strong_level(caller) is Consistency.STRONG:
@@ -154,6 +158,7 @@ async def _bring(
 
 
 def _terms(context: Context, federation: Federation, caller: Caller, row: BucketRow) -> tuple[Replication, Consistency]:
+    require_caught_up(context.meta.view, federation)
     settings = context.meta.view.replication(row.name)
     if not settings.holds(federation.own):
         raise elsewhere(federation, settings, row.name)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
+from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import LogIndex
 from dwd.base.pacts import Pact
@@ -27,6 +29,7 @@ Change = Draftable | DeleteSeen | VersionCommand
 """The commands by which clients change an object."""
 DRAFTED_FIELD = "drafted"
 """A field of errors: a draft took the write's blocks over, so the writer must not give them up."""
+STARTING = "this node has not asked the other regions yet whether its disks are old"
 BORROWED = LogIndex(0)
 """Stands for the last change of a row that another region has lent."""
 
@@ -148,6 +151,16 @@ class RegionsSocket:
     strong_reads: StrongReads | None = None
     strong_writes: StrongWrites | None = None
     lease: Lease | None = None
+    first_check: asyncio.Event | None = None
+    """It is set once this node has asked the other regions whether its disks are old."""
+
+    async def await_first_check(self, clock: Clock, *, deadline: float) -> None:
+        """Raises Unavailable geo.starting at the deadline."""
+        if self.first_check is not None and not self.first_check.is_set():
+            try:
+                await asyncio.wait_for(self.first_check.wait(), deadline - clock.monotonic())
+            except TimeoutError:
+                raise Unavailable("geo.starting", STARTING, hint="try again") from None
 
 
 def plugged(port: P | None) -> P:

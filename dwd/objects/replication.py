@@ -78,7 +78,8 @@ async def refuse_stale_copies(
                 "geo.stale_copies",
                 f"region {region.name} {found} copies of {bucket} from before it was taken out; "
                 "it would serve those that were deleted over a week ago",
-                hint=f"add it by `dwctl geo bucket {bucket} --regions ... --with-stale-copies`, run `dwctl geo sync`, "
+                hint="wait until `dwctl job list` there shows that it has dropped them; or add it by "
+                f"`dwctl geo bucket {bucket} --regions ... --with-stale-copies`, run `dwctl geo sync`, "
                 "and delete there what `dwctl geo dead-letters list` shows",
             )
 

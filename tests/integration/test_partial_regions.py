@@ -68,3 +68,31 @@ def test_a_region_serves_a_bucket_of_which_it_holds_nothing_then_a_part_then_all
         settings("--regions", "all", "--no-read-through")
         with world.apart("eu", "us"):
             assert world.read("us", BUCKET, "large") == data
+
+
+def test_an_operator_merges_two_buckets_and_the_region_that_then_leaves_drops_its_copies(tmp_path: Path) -> None:
+    with federation(tmp_path / "world") as world:
+        eu, us = world.s3["eu"], world.s3["us"]
+        with world.apart("eu", "us"):
+            for name, s3 in (("eu", eu), ("us", us)):
+                s3.create_bucket(Bucket=BUCKET)
+                s3.put_bucket_tagging(Bucket=BUCKET, Tagging={"TagSet": [{"Key": "made-in", "Value": name}]})
+                s3.put_object(Bucket=BUCKET, Key=name, Body=content(name, PART))
+        until("eu knows of the clash", lambda: world.dwctl("eu", "region", "accounts").good().json["buckets"])
+        assert "merge-bucket" in world.dwctl("eu", "failover", "region", "eu", "--to", "us", "--dry-run").err
+        merged = world.dwctl("eu", "region", "merge-bucket", BUCKET, "--yes").good().json["merged"]
+        assert [(one["made_in"], one["differences"]) for one in merged] == [("us", ["tagging"])]
+        until("us has the object of eu", lambda: world.read("us", BUCKET, "eu"))
+        assert us.get_bucket_tagging(Bucket=BUCKET)["TagSet"] == [{"Key": "made-in", "Value": "eu"}]
+
+        def dropped() -> list[str]:
+            jobs = world.dwctl("us", "job", "list", "--all").good().json["jobs"]
+            return [job["result"] for job in jobs if job["kind"] == "bucket.leave" and job["state"] == "done"]
+
+        world.dwctl("eu", "geo", "bucket", BUCKET, "--regions", "eu", "--yes").good()
+        assert until("us has dropped its copies", dropped) == [f"this region has no copies of bucket {BUCKET}"]
+        world.dwctl("eu", "geo", "bucket", BUCKET, "--regions", "all", "--yes").good()
+        until("us is seeded again", lambda: us.list_objects_v2(Bucket=BUCKET)["KeyCount"] == 2)
+        assert [world.read("us", BUCKET, name) for name in ("eu", "us")] == [
+            content(name, PART) for name in ("eu", "us")
+        ]

@@ -60,9 +60,12 @@ class Host(Node):
         command = self._inside(sys.executable, "-m", "dwd.node.cli", "run", "--config", str(self.config))
         self.process = self._stack.enter_context(_running(command, stdout=log, stderr=log))
 
-    def destroy(self) -> None:
+    def kill(self) -> None:
         self.process.kill()
         self.process.wait()
+
+    def destroy(self) -> None:
+        self.kill()
         for folder in (self.data, self.identity, self.operator):
             shutil.rmtree(folder)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -26,6 +27,8 @@ def play(root: Path) -> Iterator[Result]:
         yield world.all_apart()
         yield world.cut_off("divert")
         yield world.cut_off("refuse-writes")
+        yield world.same_name()
+        yield world.old_disks()
         yield world.rebuilt()
 
 
@@ -103,6 +106,49 @@ class Regions:
             f"region cut off, {chosen}", writers, wrong + (writers.failed[:3] if chosen == "divert" else []), more
         )
 
+    def same_name(self) -> Result:
+        home, away, wrong = self.home, self.away, []
+        with Writers(self.s3, self.balancer.url, BUCKET, prefix="same-name/") as writers:
+            home.drop(sent_by(away))
+            away.drop(sent_by(home))
+            for host in (home, away):
+                self.at(host).create_bucket(Bucket="daily")
+                self.at(host).put_object(Bucket="daily", Key=host.name, Body=b"x")
+            self._all_serve()
+            both = {home.name, away.name}
+            until("the buckets are one", lambda: self._keys(home, "daily") == self._keys(away, "daily") == both)
+            for words in (("region", home.name, "--to", away.name), ("back", home.name)):
+                home.dwctl("failover", *words, "--yes").good()
+        return self._result("one bucket made on both sides of a cut", writers, wrong + writers.failed[:3])
+
+    def old_disks(self) -> Result:
+        """The region without clients goes back, since what it had not sent would be lost with its disks."""
+        home, away, copy, wrong = self.home, self.away, self.away.root / "old", []
+        with Writers(self.s3, self.balancer.url, BUCKET, prefix="old-disks/") as writers:
+            away.kill()
+            shutil.copytree(away.data, copy)
+            away.start()
+            self.balancer.await_up(away.name)
+            for key in (home.name, away.name):
+                self.at(home).delete_object(Bucket="daily", Key=key)
+            until("the bucket is deleted", lambda: self.at(home).delete_bucket(Bucket="daily"))
+            until("it is gone in both", lambda: len(self.at(away).list_buckets()["Buckets"]) == 1)
+            before = self._keys(away)
+            away.kill()
+            shutil.rmtree(away.data)
+            copy.rename(away.data)
+            began = clock.monotonic()
+            away.start()
+            until("it has caught up", lambda: away.passes("region"), seconds=180)
+            more = f"; ready {clock.monotonic() - began:.0f} s after its start"
+            if lost := before - self._keys(away):
+                wrong.append(f"it is ready, and lacks {len(lost)} objects that it had")
+            writers.await_more(100)
+        wrong += [
+            f"the bucket is back in {one.name}" for one in (home, away) if self.at(one).list_buckets()["Buckets"][1:]
+        ]
+        return self._result("region started on old disks", writers, wrong + writers.failed[:3], more)
+
     def rebuilt(self) -> Result:
         home, away = self.home, self.away
         before, wrong = self._keys(away), []
@@ -128,8 +174,8 @@ class Regions:
     def _record(self):
         return self.away.dwctl("failover", "history").good().json["failovers"][0]
 
-    def _keys(self, host: Host) -> set[str]:
-        pages = self.at(host).get_paginator("list_objects_v2").paginate(Bucket=BUCKET)
+    def _keys(self, host: Host, bucket: str = BUCKET) -> set[str]:
+        pages = self.at(host).get_paginator("list_objects_v2").paginate(Bucket=bucket)
         return {one["Key"] for page in pages for one in page.get("Contents", ())}
 
     def _all_serve(self) -> None:

@@ -7,9 +7,10 @@ from typing import Any
 
 import grpc
 
+from dwd.accounts import clashes
 from dwd.admin import regions
 from dwd.admin.context import AdminContext
-from dwd.base.errors import DwError
+from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import job_name
 from dwd.base.regions import Region
 from dwd.crdt.clock import region_of
@@ -106,6 +107,31 @@ class RegionsServicer(regions_pb2_grpc.RegionsServicer):
                 for bucket in (await self._context.meta.read(SumAccounts(), deadline=deadline)).unsettled
             ],
         )
+
+    async def MergeBucket(self, request: pb.MergeBucketRequest, context: Context) -> pb.MergeBucketReply:
+        meta, deadline = self._context.meta, self._context.deadline()
+        federation = await self._context.regions.council.federation(deadline=deadline)
+        unsettled = (await meta.read(SumAccounts(), deadline=deadline)).unsettled
+        row = meta.view.bucket(request.bucket)
+        others = [one for one in unsettled if one.name == request.bucket and clashes.is_clash(meta.view, one)]
+        if row is None or not others:
+            raise Conflict(
+                "geo.no_clash",
+                f"this region and another do not each have a bucket of their own named {request.bucket[:64]!r}",
+                hint="`dwctl region accounts` lists the names that clash",
+            )
+        commands = [clashes.asked_merge(meta.view, federation, one) for one in others]
+        merged = [
+            pb.MergedBucket(
+                made_in=federation.charter.numbered(region_of(one.identity)).name,
+                owner=clashes.owner_of(one),
+                differences=clashes.differences(meta.view, one),
+            )
+            for one in others
+        ]
+        for command in () if request.dry_run else commands:
+            await meta.control(command, deadline=deadline)
+        return pb.MergeBucketReply(bucket=row.name, owner=row.owner, merged=merged)
 
     async def _compared(self, region: Region) -> pb.AccountsOfRegion:
         try:

@@ -26,7 +26,7 @@ from dwd.meta.core.control.remote_commands import RemoteCommand
 from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import ChangeSettings
-from dwd.meta.core.control.shared.commands import FederationCommand
+from dwd.meta.core.control.shared.commands import MERGE_BUCKETS_VERSION, FederationCommand, MergeBuckets
 from dwd.meta.core.control.tallies import table as tallies
 from dwd.meta.core.control.tallies.commands import AddTallies
 from dwd.meta.core.migrations import commands as migrations
@@ -47,7 +47,7 @@ from dwd.meta.core.shard.resharding import schema as resharding
 from dwd.meta.core.shard.resharding.commands import ReshardingCommand
 from dwd.meta.core.shard.restore_commands import RestoreVersion
 from dwd.meta.core.shard.shared import schema as shared
-from dwd.meta.core.shard.shared.commands import SharedCommand
+from dwd.meta.core.shard.shared.commands import DROP_COPIES_VERSION, DropCopies, SharedCommand
 from dwd.meta.core.shard.strong.commands import StrongCommand
 from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.meta.core.trail import commands as trail
@@ -81,6 +81,8 @@ SINCE: Mapping[type[object], int] = {
     RestoreVersion: classes.DEPOTS_VERSION,
     **dict.fromkeys(typing.get_args(trail.TrailCommand), trail.VERSION),
     **dict.fromkeys(typing.get_args(migrations.MigrationCommand), migrations.VERSION),
+    DropCopies: DROP_COPIES_VERSION,
+    MergeBuckets: MERGE_BUCKETS_VERSION,
 }
 """Commands that not every version knows, each with the first one that does. It never changes once it was released."""
 

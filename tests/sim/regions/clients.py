@@ -61,7 +61,7 @@ class Clients:
     async def act(self, site: Site) -> None:
         """Does one thing. It may be refused."""
         verb, bucket = pick(self._rng, self._verbs), pick(self._rng, self._buckets)
-        await self._attempt(site, verb, bucket, pick(self._rng, KEYS[bucket]))
+        await self.attempt(site, verb, bucket, pick(self._rng, KEYS[bucket]))
 
     def quarrel(self, sites: Sequence[Site]) -> None:
         """Has these regions lock or delete at the same time a version that they all have, and that has no lock yet."""
@@ -73,18 +73,18 @@ class Clients:
             for write, shown in held[0].items()
             if all(write in one for one in held) and not (shown.until_unix_ms or write.etag.startswith("marker"))
         ]
-        sites[0].spawn(self._attempt(sites[0], self.put, LOCKED, "a"))
+        sites[0].spawn(self.attempt(sites[0], self.put, LOCKED, "a"))
         for site in sites if free else ():
             verb = pick(self._rng, [self.lock, self.lock, self.lock, self.delete_version])
-            site.spawn(self._attempt(site, verb, LOCKED, "a", version_name(max(free))))
+            site.spawn(self.attempt(site, verb, LOCKED, "a", version_name(max(free))))
 
     def contend(self, sites: Sequence[Site]) -> None:
         """Has these regions write, delete or tag one key at the same time."""
         key = pick(self._rng, KEYS[PLAIN])
         for site in sites:
-            site.spawn(self._attempt(site, pick(self._rng, [self.put, self.put, self.delete, self.tag]), PLAIN, key))
+            site.spawn(self.attempt(site, pick(self._rng, [self.put, self.put, self.delete, self.tag]), PLAIN, key))
 
-    async def _attempt(self, site: Site, verb: Callable[..., Awaitable[None]], *arguments: str) -> None:
+    async def attempt(self, site: Site, verb: Callable[..., Awaitable[None]], *arguments: str) -> None:
         try:
             await verb(site, *arguments)
             site.report.note(site.name, verb.__name__)

@@ -120,6 +120,15 @@ class History:
             if isinstance(command, CloseConflict) and command.suffix:
                 self._changed(site, command, command.key + command.suffix)
 
+    def went_back(self, site: Site) -> None:
+        """Takes note that the region shows again what it once did, and remembers nothing since."""
+        for where in [one for one in self._shown if one[0] == site.name]:
+            self._shown[where], self._records[where] = versions_of(site, *where[1:]), records_of(site, *where[1:])
+        for memory in (self._past, self._ended_in):
+            for where in [one for one in memory if one[0] == site.name]:
+                del memory[where]
+        del self._gates[site.name][:]
+
     def at_risk(self, site: Site, bucket: str, *, before: float, regions: int) -> list[Write]:
         """Returns what was written to a shared bucket there before that time, and has not reached all regions."""
         old = (write for write, (where, when) in self._made.items() if where == site.name and when < before)

@@ -83,6 +83,8 @@ async def _under_way(sites: Sequence[Site]) -> str:
     if len({one.digest for one in sums}) > 1 or any(one.unsettled for one in sums):
         return "the accounts differ"
     for site in storing:
+        if unready := site.regions.why_not_ready():
+            return f"{unready}: {[one.last_error for one in site.workers.snapshot() if one.name == 'geo.rollback']}"
         if behind := await backlogs(site.meta, deadline=site.soon()):
             return (
                 f"{site.name} owes {behind[0]}: {site.rows('SELECT reason FROM debts')} {site.parts.sender.troubles()}"

@@ -222,7 +222,7 @@ class Site:
             workers=self.workers,
         )
         regions.start()
-        self.parts = regions.parts
+        self.regions, self.parts = regions, regions.parts
 
 
 class _MortalTasks(Tasks):

@@ -30,6 +30,7 @@ from tests.sim.regions.decisions import merge_hook, open_cases
 from tests.sim.regions.history import History
 from tests.sim.regions.links import LATE_SECONDS_MAX, Wan
 from tests.sim.regions.nemesis import Nemesis, leap
+from tests.sim.regions.old_disks import OldDisks
 from tests.sim.regions.report import Report
 from tests.sim.regions.settle import collect_garbage, settle
 from tests.sim.regions.site import BLOCK_BYTES, Site
@@ -41,6 +42,7 @@ SHARDS = {"eu": (b"",), "us": (b"", b"plain\0c"), "ap": (b"",), "witness": (b"",
 STRATEGIES = (*Strategy, Strategy.PRIORITY, Strategy.PRIORITY)
 """Seeds take them in turn. Priorities have the most ways to go wrong."""
 RPO_SECONDS = 3
+OLD_DISKS_EVERY = 3
 WEEKS_MAX = 6
 """Conflict records go after a week and leave tombstones, which go a week after all regions have them."""
 MEMORY = Path("/dev/shm")
@@ -74,7 +76,10 @@ async def _live(wan: Wan, root: Path, seconds: float, seed: int) -> None:
         await world.federate()
         with reshaping.reshaped([site for site in world.sites if not site.region.witness], seed):
             await world.suffer(seconds)
-        for phase in (world.recover, world.grow_old):
+        phases = [world.recover, world.grow_old]
+        if seed % OLD_DISKS_EVERY == 1:
+            phases[1:] = [world.copy_disks, world.recover, world.grow_old, world.put_disks_back, world.recover]
+        for phase in phases:
             if not wan.report.checker:
                 await phase()
     finally:
@@ -93,6 +98,7 @@ class _World:
         self._storing = [site for site in self.sites if not site.region.witness]
         self._history = History(wan.report)
         self._clients = Clients(wan.rng, self._history, narrow=not seed % 3)
+        self._old_disks: OldDisks | None = None
 
     async def federate(self) -> None:
         """The first region has buckets and objects before it becomes one."""
@@ -130,6 +136,17 @@ class _World:
                 if not self._rng.below(12):
                     self._clients.contend([one for one in self._storing if one.up])
             await asyncio.sleep(self._rng.uniform(0, 0.2))
+
+    async def copy_disks(self) -> None:
+        """Shards are not split or merged meanwhile, since nobody would finish that on the old disks."""
+        await self.suffer(SECONDS / 5)
+        if running := [site for site in self._storing if site.up]:
+            self._old_disks = OldDisks(pick(self._rng, running), self._history)
+        await self.suffer(SECONDS / 3)
+
+    async def put_disks_back(self) -> None:
+        if self._old_disks is not None:
+            await self._old_disks.put_back(self._wan, self.sites, self._clients)
 
     async def recover(self) -> None:
         self._wan.weather.clear()

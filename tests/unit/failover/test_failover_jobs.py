@@ -286,6 +286,7 @@ async def test_a_fenced_region_opens_although_both_sides_made_a_bucket_of_one_na
     await Run(us, "fence", region="eu").whole(force=True)
     for site in two.sites:
         await site.objects.create_bucket(USER, "today", deadline=soon())
+        await site.objects.set_document(USER, "today", "cors", site.region.name.encode(), deadline=soon())
         await site.objects.put(USER, "today", "k", GivenBody(b"x"), headers=ObjectHeaders(), deadline=soon())
     two.wires.heal()
     await until(lambda: own(eu).epoch == 2)

@@ -429,3 +429,84 @@ class ShowAccountsReply(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ShowAccountsReply: _TypeAlias = ShowAccountsReply  # noqa: Y015
+
+@_typing.final
+class MergeBucketRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    dry_run: _builtins.bool
+    """only tell what would be merged"""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        dry_run: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "dry_run", b"dry_run"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MergeBucketRequest: _TypeAlias = MergeBucketRequest  # noqa: Y015
+
+@_typing.final
+class MergedBucket(_message.Message):
+    """A bucket of another region that is merged into this region's."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MADE_IN_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
+    DIFFERENCES_FIELD_NUMBER: _builtins.int
+    made_in: _builtins.str
+    """a region"""
+    owner: _builtins.str
+    @_builtins.property
+    def differences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the settings in which it differs"""
+
+    def __init__(
+        self,
+        *,
+        made_in: _builtins.str = ...,
+        owner: _builtins.str = ...,
+        differences: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["differences", b"differences", "made_in", b"made_in", "owner", b"owner"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MergedBucket: _TypeAlias = MergedBucket  # noqa: Y015
+
+@_typing.final
+class MergeBucketReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
+    MERGED_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    owner: _builtins.str
+    """of all objects afterwards"""
+    @_builtins.property
+    def merged(self) -> _containers.RepeatedCompositeFieldContainer[Global___MergedBucket]: ...
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        owner: _builtins.str = ...,
+        merged: _abc.Iterable[Global___MergedBucket] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "merged", b"merged", "owner", b"owner"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MergeBucketReply: _TypeAlias = MergeBucketReply  # noqa: Y015

@@ -75,6 +75,11 @@ class RegionsStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_regions__pb2.ShowAccountsRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_regions__pb2.ShowAccountsReply.FromString,
                 _registered_method=True)
+        self.MergeBucket = channel.unary_unary(
+                '/dwd.admin.v1.Regions/MergeBucket',
+                request_serializer=dwd_dot_admin_dot_v1_dot_regions__pb2.MergeBucketRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_regions__pb2.MergeBucketReply.FromString,
+                _registered_method=True)
 
 
 class RegionsServicer:
@@ -138,6 +143,14 @@ class RegionsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def MergeBucket(self, request, context):
+        """Merges the buckets that other regions made under one name into this region's. Its owner and settings stay.
+        Errors: NotFound (no federation), Conflict (no other bucket has the name, or one is strong).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_RegionsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -180,6 +193,11 @@ def add_RegionsServicer_to_server(servicer, server):
                     servicer.ShowAccounts,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_regions__pb2.ShowAccountsRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_regions__pb2.ShowAccountsReply.SerializeToString,
+            ),
+            'MergeBucket': grpc.unary_unary_rpc_method_handler(
+                    servicer.MergeBucket,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_regions__pb2.MergeBucketRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_regions__pb2.MergeBucketReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -399,6 +417,33 @@ class Regions:
             '/dwd.admin.v1.Regions/ShowAccounts',
             dwd_dot_admin_dot_v1_dot_regions__pb2.ShowAccountsRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_regions__pb2.ShowAccountsReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def MergeBucket(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Regions/MergeBucket',
+            dwd_dot_admin_dot_v1_dot_regions__pb2.MergeBucketRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_regions__pb2.MergeBucketReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -51,6 +51,10 @@ class RegionsStub:
     """Errors: InvalidArgument, NotFound, Conflict (only an active region can be paused)."""
     ShowAccounts: _grpc.UnaryUnaryMultiCallable[_regions_pb2.ShowAccountsRequest, _regions_pb2.ShowAccountsReply]
     """Compares users, keys and buckets with each other region. Errors: NotFound (no federation)."""
+    MergeBucket: _grpc.UnaryUnaryMultiCallable[_regions_pb2.MergeBucketRequest, _regions_pb2.MergeBucketReply]
+    """Merges the buckets that other regions made under one name into this region's. Its owner and settings stay.
+    Errors: NotFound (no federation), Conflict (no other bucket has the name, or one is strong).
+    """
 
 @_typing.type_check_only
 class RegionsAsyncStub(RegionsStub):
@@ -75,6 +79,10 @@ class RegionsAsyncStub(RegionsStub):
     """Errors: InvalidArgument, NotFound, Conflict (only an active region can be paused)."""
     ShowAccounts: _aio.UnaryUnaryMultiCallable[_regions_pb2.ShowAccountsRequest, _regions_pb2.ShowAccountsReply]  # type: ignore[assignment]
     """Compares users, keys and buckets with each other region. Errors: NotFound (no federation)."""
+    MergeBucket: _aio.UnaryUnaryMultiCallable[_regions_pb2.MergeBucketRequest, _regions_pb2.MergeBucketReply]  # type: ignore[assignment]
+    """Merges the buckets that other regions made under one name into this region's. Its owner and settings stay.
+    Errors: NotFound (no federation), Conflict (no other bucket has the name, or one is strong).
+    """
 
 class RegionsServicer(metaclass=_abc_1.ABCMeta):
     """Any node of any region answers. What changes the federation needs a majority of its regions: else Unavailable."""
@@ -144,5 +152,15 @@ class RegionsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_regions_pb2.ShowAccountsReply, _abc.Awaitable[_regions_pb2.ShowAccountsReply]]:
         """Compares users, keys and buckets with each other region. Errors: NotFound (no federation)."""
+
+    @_abc_1.abstractmethod
+    def MergeBucket(
+        self,
+        request: _regions_pb2.MergeBucketRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_regions_pb2.MergeBucketReply, _abc.Awaitable[_regions_pb2.MergeBucketReply]]:
+        """Merges the buckets that other regions made under one name into this region's. Its owner and settings stay.
+        Errors: NotFound (no federation), Conflict (no other bucket has the name, or one is strong).
+        """
 
 def add_RegionsServicer_to_server(servicer: RegionsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

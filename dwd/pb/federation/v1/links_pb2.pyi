@@ -182,6 +182,54 @@ class OfferAccounts(_message.Message):
 Global___OfferAccounts: _TypeAlias = OfferAccounts  # noqa: Y015
 
 @_typing.final
+class AccountsPage(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ACCOUNTS_FIELD_NUMBER: _builtins.int
+    UNTIL_FIELD_NUMBER: _builtins.int
+    MORE_FIELD_NUMBER: _builtins.int
+    until: _builtins.int
+    more: _builtins.bool
+    @_builtins.property
+    def accounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___OfferedAccount]: ...
+    def __init__(
+        self,
+        *,
+        accounts: _abc.Iterable[Global___OfferedAccount] | None = ...,
+        until: _builtins.int = ...,
+        more: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accounts", b"accounts", "more", b"more", "until", b"until"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AccountsPage: _TypeAlias = AccountsPage  # noqa: Y015
+
+@_typing.final
+class AskAccounts(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AFTER_FIELD_NUMBER: _builtins.int
+    REVOKED_FIELD_NUMBER: _builtins.int
+    after: _builtins.int
+    revoked: _builtins.bool
+    def __init__(
+        self,
+        *,
+        after: _builtins.int = ...,
+        revoked: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "revoked", b"revoked"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AskAccounts: _TypeAlias = AskAccounts  # noqa: Y015
+
+@_typing.final
 class AnchoredRoot(_message.Message):
     """These two mirror dwd.custody.anchors.region."""
 

@@ -25,15 +25,15 @@ _sym_db = _symbol_database.Default()
 from dwd.pb.meta.v1 import shared_pb2 as dwd_dot_meta_dot_v1_dot_shared__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/meta/v1/federation.proto\x12\x0b\x64wd.meta.v1\x1a\x18\x64wd/meta/v1/shared.proto\"u\n\x0cLearnCharter\x12\x12\n\nfederation\x18\x01 \x01(\t\x12\x0b\n\x03own\x18\x02 \x01(\x03\x12\x0f\n\x07witness\x18\x03 \x01(\x08\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x05 \x01(\x0c\x12\x10\n\x08replaces\x18\x06 \x01(\x03\"C\n\rVoteOnCharter\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0e\n\x06\x62\x61llot\x18\x02 \x01(\x03\x12\x10\n\x08proposal\x18\x03 \x01(\x0c\"r\n\nCharterRow\x12\x0b\n\x03own\x18\x01 \x01(\x03\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x03 \x01(\x0c\x12\x10\n\x08promised\x18\x04 \x01(\x03\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x05 \x01(\x03\x12\x10\n\x08proposal\x18\x06 \x01(\x0c\"\x0c\n\nGetCharter\"t\n\x07\x41\x63\x63ount\x12&\n\x04kind\x18\x01 \x01(\x0e\x32\x18.dwd.meta.v1.AccountKind\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x10\n\x08identity\x18\x03 \x01(\x03\x12!\n\x05notes\x18\x04 \x01(\x0b\x32\x12.dwd.meta.v1.Notes\"S\n\x0cMergeAccount\x12%\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x14.dwd.meta.v1.Account\x12\x0b\n\x03\x62ox\x18\x02 \x01(\x0c\x12\x0f\n\x07profile\x18\x03 \x01(\t\".\n\x0cReviveBucket\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\"d\n\x0e\x41\x63\x63ountsAnswer\x12&\n\x08\x61\x63\x63ounts\x18\x01 \x03(\x0b\x32\x14.dwd.meta.v1.Account\x12\r\n\x05\x62oxes\x18\x02 \x03(\x0c\x12\r\n\x05until\x18\x03 \x01(\x03\x12\x0c\n\x04more\x18\x04 \x01(\x08\".\n\x0cListAccounts\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x03\x12\x0f\n\x07revoked\x18\x02 \x01(\x08\"X\n\x0f\x41\x63\x63ountsSummary\x12\x0e\n\x06\x64igest\x18\x01 \x01(\x0c\x12\x0c\n\x04head\x18\x02 \x01(\x03\x12\'\n\tunsettled\x18\x03 \x03(\x0b\x32\x14.dwd.meta.v1.Account\"\r\n\x0bSumAccounts\"\x1e\n\x0bKeepOutlook\x12\x0f\n\x07outlook\x18\x01 \x01(\x0c\"\x0c\n\nGetOutlook\"\x1d\n\nOutlookRow\x12\x0f\n\x07outlook\x18\x01 \x01(\x0c*S\n\x0b\x41\x63\x63ountKind\x12\x15\n\x11\x41\x43\x43OUNT_KIND_USER\x10\x00\x12\x14\n\x10\x41\x43\x43OUNT_KIND_KEY\x10\x01\x12\x17\n\x13\x41\x43\x43OUNT_KIND_BUCKET\x10\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/meta/v1/federation.proto\x12\x0b\x64wd.meta.v1\x1a\x18\x64wd/meta/v1/shared.proto\"u\n\x0cLearnCharter\x12\x12\n\nfederation\x18\x01 \x01(\t\x12\x0b\n\x03own\x18\x02 \x01(\x03\x12\x0f\n\x07witness\x18\x03 \x01(\x08\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x05 \x01(\x0c\x12\x10\n\x08replaces\x18\x06 \x01(\x03\"C\n\rVoteOnCharter\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0e\n\x06\x62\x61llot\x18\x02 \x01(\x03\x12\x10\n\x08proposal\x18\x03 \x01(\x0c\"r\n\nCharterRow\x12\x0b\n\x03own\x18\x01 \x01(\x03\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x03 \x01(\x0c\x12\x10\n\x08promised\x18\x04 \x01(\x03\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x05 \x01(\x03\x12\x10\n\x08proposal\x18\x06 \x01(\x0c\"\x0c\n\nGetCharter\"t\n\x07\x41\x63\x63ount\x12&\n\x04kind\x18\x01 \x01(\x0e\x32\x18.dwd.meta.v1.AccountKind\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x10\n\x08identity\x18\x03 \x01(\x03\x12!\n\x05notes\x18\x04 \x01(\x0b\x32\x12.dwd.meta.v1.Notes\"S\n\x0cMergeAccount\x12%\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x14.dwd.meta.v1.Account\x12\x0b\n\x03\x62ox\x18\x02 \x01(\x0c\x12\x0f\n\x07profile\x18\x03 \x01(\t\"<\n\x0cMergeBuckets\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x0c\n\x04into\x18\x03 \x01(\x03\".\n\x0cReviveBucket\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\"d\n\x0e\x41\x63\x63ountsAnswer\x12&\n\x08\x61\x63\x63ounts\x18\x01 \x03(\x0b\x32\x14.dwd.meta.v1.Account\x12\r\n\x05\x62oxes\x18\x02 \x03(\x0c\x12\r\n\x05until\x18\x03 \x01(\x03\x12\x0c\n\x04more\x18\x04 \x01(\x08\".\n\x0cListAccounts\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x03\x12\x0f\n\x07revoked\x18\x02 \x01(\x08\"X\n\x0f\x41\x63\x63ountsSummary\x12\x0e\n\x06\x64igest\x18\x01 \x01(\x0c\x12\x0c\n\x04head\x18\x02 \x01(\x03\x12\'\n\tunsettled\x18\x03 \x03(\x0b\x32\x14.dwd.meta.v1.Account\"\r\n\x0bSumAccounts\"\x1e\n\x0bKeepOutlook\x12\x0f\n\x07outlook\x18\x01 \x01(\x0c\"\x0c\n\nGetOutlook\"\x1d\n\nOutlookRow\x12\x0f\n\x07outlook\x18\x01 \x01(\x0c*S\n\x0b\x41\x63\x63ountKind\x12\x15\n\x11\x41\x43\x43OUNT_KIND_USER\x10\x00\x12\x14\n\x10\x41\x43\x43OUNT_KIND_KEY\x10\x01\x12\x17\n\x13\x41\x43\x43OUNT_KIND_BUCKET\x10\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.meta.v1.federation_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_ACCOUNTKIND']._serialized_start=972
-  _globals['_ACCOUNTKIND']._serialized_end=1055
+  _globals['_ACCOUNTKIND']._serialized_start=1034
+  _globals['_ACCOUNTKIND']._serialized_end=1117
   _globals['_LEARNCHARTER']._serialized_start=71
   _globals['_LEARNCHARTER']._serialized_end=188
   _globals['_VOTEONCHARTER']._serialized_start=190
@@ -46,20 +46,22 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ACCOUNT']._serialized_end=505
   _globals['_MERGEACCOUNT']._serialized_start=507
   _globals['_MERGEACCOUNT']._serialized_end=590
-  _globals['_REVIVEBUCKET']._serialized_start=592
-  _globals['_REVIVEBUCKET']._serialized_end=638
-  _globals['_ACCOUNTSANSWER']._serialized_start=640
-  _globals['_ACCOUNTSANSWER']._serialized_end=740
-  _globals['_LISTACCOUNTS']._serialized_start=742
-  _globals['_LISTACCOUNTS']._serialized_end=788
-  _globals['_ACCOUNTSSUMMARY']._serialized_start=790
-  _globals['_ACCOUNTSSUMMARY']._serialized_end=878
-  _globals['_SUMACCOUNTS']._serialized_start=880
-  _globals['_SUMACCOUNTS']._serialized_end=893
-  _globals['_KEEPOUTLOOK']._serialized_start=895
-  _globals['_KEEPOUTLOOK']._serialized_end=925
-  _globals['_GETOUTLOOK']._serialized_start=927
-  _globals['_GETOUTLOOK']._serialized_end=939
-  _globals['_OUTLOOKROW']._serialized_start=941
-  _globals['_OUTLOOKROW']._serialized_end=970
+  _globals['_MERGEBUCKETS']._serialized_start=592
+  _globals['_MERGEBUCKETS']._serialized_end=652
+  _globals['_REVIVEBUCKET']._serialized_start=654
+  _globals['_REVIVEBUCKET']._serialized_end=700
+  _globals['_ACCOUNTSANSWER']._serialized_start=702
+  _globals['_ACCOUNTSANSWER']._serialized_end=802
+  _globals['_LISTACCOUNTS']._serialized_start=804
+  _globals['_LISTACCOUNTS']._serialized_end=850
+  _globals['_ACCOUNTSSUMMARY']._serialized_start=852
+  _globals['_ACCOUNTSSUMMARY']._serialized_end=940
+  _globals['_SUMACCOUNTS']._serialized_start=942
+  _globals['_SUMACCOUNTS']._serialized_end=955
+  _globals['_KEEPOUTLOOK']._serialized_start=957
+  _globals['_KEEPOUTLOOK']._serialized_end=987
+  _globals['_GETOUTLOOK']._serialized_start=989
+  _globals['_GETOUTLOOK']._serialized_end=1001
+  _globals['_OUTLOOKROW']._serialized_start=1003
+  _globals['_OUTLOOKROW']._serialized_end=1032
 # @@protoc_insertion_point(module_scope)

@@ -201,6 +201,31 @@ class MergeAccount(_message.Message):
 Global___MergeAccount: _TypeAlias = MergeAccount  # noqa: Y015
 
 @_typing.final
+class MergeBuckets(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    IDENTITY_FIELD_NUMBER: _builtins.int
+    INTO_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    identity: _builtins.int
+    into: _builtins.int
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        identity: _builtins.int = ...,
+        into: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["identity", b"identity", "into", b"into", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MergeBuckets: _TypeAlias = MergeBuckets  # noqa: Y015
+
+@_typing.final
 class ReviveBucket(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -2,7 +2,7 @@
 
     user     born = "admin" or "user", disabled
     key      user = "BIRTH NAME", where BIRTH is the dot of its user's `born`; disabled
-    bucket   live, owner, at-rest = "COMPRESSION ENCRYPTION KEY", document:KIND
+    bucket   live, owner, at-rest = "COMPRESSION ENCRYPTION KEY", document:KIND, merged-into = IDENTITY
 
 Users and buckets may have quota = "BYTES OBJECTS".
 
@@ -29,6 +29,7 @@ from dwd.meta.core.tx import At, Reader, Row
 
 BORN, USER, DISABLED = "born", "user", "disabled"
 LIVE, OWNER, AT_REST, DOCUMENT = "live", "owner", "at-rest", "document:"
+MERGED_INTO = "merged-into"
 QUOTA = "quota"
 ADMIN = "admin"
 DOCUMENT_ENCODING = "latin-1"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import assert_never
 
 from dwd.base.errors import Conflict
-from dwd.meta.core.control.shared import accounts, charter, commands, merge, tracking
+from dwd.meta.core.control.shared import accounts, charter, clashes, commands, merge, tracking
 from dwd.meta.core.control.state import Control, Part, check_blob
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader
@@ -27,6 +27,8 @@ def apply(control: Control, command: commands.FederationCommand, at: At) -> Rece
             raise Conflict("federation.no_accounts", "this cluster shares no users, keys or buckets")
         case commands.MergeAccount():
             merge.merge_account(control, command, at)
+        case commands.MergeBuckets():
+            clashes.merge_buckets(control, command, at)
         case commands.ReviveBucket():
             if accounts.identity_of(control.tx, command.name) == command.identity > 0:
                 bucket = accounts.find(control.tx, commands.AccountKind.BUCKET, command.name, command.identity)

@@ -9,6 +9,8 @@ from dwd.base.ids import RegionId, Stamp
 from dwd.crdt.notes import Notes
 from dwd.meta.core.query import Query
 
+MERGE_BUCKETS_VERSION = 19
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LearnCharter:
@@ -93,6 +95,17 @@ class ReviveBucket:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MergeBuckets:
+    """Makes the bucket `identity` a part of the bucket `into` of the same name, whose owner and settings stay.
+    Refused: Conflict geo.no_clash.
+    """
+
+    name: str
+    identity: int
+    into: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class AccountsAnswer:
     """Each account has a box at the same place: the sealed secret of an access key, else nothing."""
 
@@ -143,5 +156,5 @@ class GetOutlook(Query[OutlookRow]):
     """Asks for what KeepOutlook kept last."""
 
 
-FederationCommand = LearnCharter | VoteOnCharter | MergeAccount | ReviveBucket | KeepOutlook
+FederationCommand = LearnCharter | VoteOnCharter | MergeAccount | ReviveBucket | MergeBuckets | KeepOutlook
 FederationQuery = GetCharter | ListAccounts | SumAccounts | GetOutlook

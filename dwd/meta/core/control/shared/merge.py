@@ -53,7 +53,7 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
         case AccountKind.BUCKET:
             _make_bucket(control, new, command, at)
             if accounts.identity_of(control.tx, new.name) == new.identity:
-                _show_bucket(control, new, at)
+                show_bucket(control, new, at)
 
 
 def _check(account: Account) -> None:
@@ -116,7 +116,7 @@ def _make_bucket(control: Control, bucket: Account, command: MergeAccount, at: A
     control.touched |= {Part.USERS, Part.BUCKETS}
 
 
-def _show_bucket(control: Control, bucket: Account, at: At) -> None:
+def show_bucket(control: Control, bucket: Account, at: At) -> None:
     """Of concurrent documents the latest holds. Object lock wins over a concurrent suspension of versions."""
     tx, name, before = control.tx, bucket.name, control.tx.changes()
     wanted = {

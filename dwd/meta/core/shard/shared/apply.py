@@ -6,7 +6,7 @@ from typing import assert_never
 
 from dwd.base.versions import is_draft
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.shared import arrival, closing, commands, entries, feed, merge, shares
+from dwd.meta.core.shard.shared import arrival, closing, commands, dropping, entries, feed, merge, shares
 from dwd.meta.core.shard.shared.conflict_commands import CloseConflict
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.strong import drafts, pacts
@@ -42,5 +42,7 @@ def apply(shard: Shard, command: commands.SharedCommand, at: At) -> Receipt:  # 
             return shares.adopt_versions(shard, command, at)
         case commands.CollectTombstones():
             return feed.collect_tombstones(shard, command, at)
+        case commands.DropCopies():
+            return dropping.drop_copies(shard, command, at)
         case _:
             assert_never(command)

@@ -13,10 +13,11 @@ from dwd.base.versions import Versioning
 from dwd.crdt.register import Register
 from dwd.meta.core.shard.rows import Room
 from dwd.meta.core.shard.shared.conflict_commands import CloseConflict
-from dwd.meta.core.shard.shared.rows import Content, Debt
+from dwd.meta.core.shard.shared.rows import Content, Debt, Slot
 
 STEP_ROWS = 400
 """How many entries one command walks over, collects or accounts for."""
+DROP_COPIES_VERSION = 19
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,6 +47,10 @@ class ShareBucket:
     """`Replication.filters` of each peer, in their order."""
     stale: bool = False
     """This region holds the bucket no more, and others can seed: new peers get only what it has not sent yet."""
+    added: tuple[RegionId, ...] = ()
+    """Peers that may have left and dropped their copies. From DROP_COPIES_VERSION on, a new feed offers them also what
+    they had sent themselves.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,6 +74,22 @@ class CollectTombstones:
 
     bucket: str
     before: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Copy:
+    """An entry as it was when it was compared."""
+
+    slot: Slot
+    changed: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DropCopies:
+    """Removes entries with their versions, unless they have changed or are owed to a region. Receipt.count."""
+
+    bucket: str
+    copies: tuple[Copy, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,6 +165,7 @@ SharedCommand = (
     | ForgetBucket
     | AdoptVersions
     | CollectTombstones
+    | DropCopies
     | AdvanceFeed
     | SettleDebts
 )

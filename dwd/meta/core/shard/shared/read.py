@@ -52,7 +52,7 @@ FROM feeds WHERE bucket = ?1 ORDER BY region
 _BACKLOG = """
 SELECT count(*), sum(size), min(since), sum(parked), max(changed) FROM (
     SELECT size, max(since, ?3) AS since, 0 AS parked, changed FROM entries
-        WHERE bucket = ?1 AND changed > ?3 AND source != ?2 AND {own}
+        WHERE bucket = ?1 AND changed > ?3 AND (source != ?2 OR changed <= ?5) AND {own}
     UNION ALL SELECT size, since, parked, changed FROM debts
         WHERE bucket = ?1 AND region = ?2 AND NOT (parked AND ?4) AND {own}
 )
@@ -141,7 +141,7 @@ def _feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnswer:
     rows = reader.rows(_FEED.format(own=bounds.own_rows(reader)), (query.bucket, query.after, STEP_ROWS + 1))
     page = [entries.entry_of(row) for row in rows]
     for count, entry in enumerate(page, start=1):
-        if entry.source != query.region:
+        if entry.source != query.region or entry.changed <= sifted:
             left_out = filters.leave_out(reader, query.bucket, rules, entry)
             if left_out or entry.changed <= sifted:  # the latter goes as a debt, which the sender may force
                 parcels.append(Parcel(entry=entry, left_out=left_out))
@@ -218,7 +218,7 @@ def _due_debts(reader: Reader, query: queries.DueDebts) -> queries.DebtsAnswer:
 
 
 def _backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queries.BacklogsAnswer:
-    feeds = list(reader.rows("SELECT region, cursor FROM feeds WHERE bucket = ? ORDER BY region", (bucket,)))
+    feeds = list(reader.rows("SELECT region, cursor, sifted FROM feeds WHERE bucket = ? ORDER BY region", (bucket,)))
     backlog = _BACKLOG.format(own=bounds.own_rows(reader))
     return queries.BacklogsAnswer(
         backlogs=tuple(
@@ -231,9 +231,9 @@ def _backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queries.B
                 parked=parked,
                 newest=newest,
             )
-            for region, cursor in feeds
+            for region, cursor, sifted in feeds
             for count, size, oldest, parked, newest in reader.rows(
-                backlog, (bucket, region, cursor, int(without_parked))
+                backlog, (bucket, region, cursor, int(without_parked), sifted)
             )
             if count
         )

@@ -11,10 +11,10 @@ from dwd.crdt.register import Register
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.shared import entries, slots
-from dwd.meta.core.shard.shared.commands import STEP_ROWS, AdoptVersions, ForgetBucket, ShareBucket
+from dwd.meta.core.shard.shared.commands import DROP_COPIES_VERSION, STEP_ROWS, AdoptVersions, ForgetBucket, ShareBucket
 from dwd.meta.core.shard.shared.rows import Slot
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At
+from dwd.meta.core.tx import At, has_version
 
 _WALK = """
 SELECT key, stamp, is_null, size, etag FROM versions WHERE bucket = ?1 AND key >= ?2 AND (key > ?2 OR stamp < ?3)
@@ -53,6 +53,8 @@ def share_bucket(shard: Shard, command: ShareBucket, at: At) -> Receipt:
         if region not in staying:
             tx.run("DELETE FROM feeds WHERE bucket = ? AND region = ?", (bucket, region))
             tx.run("DELETE FROM debts WHERE bucket = ? AND region = ?", (bucket, region))
+    ((head,),) = tx.rows("SELECT head FROM shares WHERE bucket = ?", (bucket,))
+    added = command.added if has_version(tx, DROP_COPIES_VERSION) else ()
     for region, filters in zip(command.peers, chain(command.filters, repeat("")), strict=False):
         # The log index lies before every entry. Unlike 0 it is new, so a page that the old filters made is refused.
         tx.run(
@@ -61,8 +63,8 @@ def share_bucket(shard: Shard, command: ShareBucket, at: At) -> Receipt:
             (max(at.index, start), bucket, region, filters),
         )
         tx.run(
-            "INSERT INTO feeds VALUES (?1, ?2, ?4, ?3, 0) ON CONFLICT DO UPDATE SET filters = ?3",
-            (bucket, region, filters, start),
+            "INSERT INTO feeds VALUES (?1, ?2, ?4, ?3, ?5) ON CONFLICT DO UPDATE SET filters = ?3",
+            (bucket, region, filters, start, head if region in added else 0),
         )
     shard.sharing_changed(bucket)
     return Receipt(index=at.index, stamp=at.stamp)

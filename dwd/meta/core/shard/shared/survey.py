@@ -30,7 +30,9 @@ PAGE_ROWS = STEP_ROWS
 _COLUMNS = ", ".join(f"e.{column}" for column in entries.COLUMNS.split(", "))
 _SIGHTINGS = f"""
 SELECT {_COLUMNS}, coalesce(d.since, e.since), coalesce(d.reason, ''),
-    coalesce(1 + d.parked, e.source != ?2 AND e.changed > coalesce(f.cursor, 0)) AS delivery
+    coalesce(
+        1 + d.parked, (e.source != ?2 OR e.changed <= coalesce(f.sifted, 0)) AND e.changed > coalesce(f.cursor, 0)
+    ) AS delivery
 FROM entries AS e
 LEFT JOIN feeds AS f ON f.bucket = ?1 AND f.region = ?2
 LEFT JOIN debts AS d ON d.bucket = ?1 AND d.key = e.key AND d.slot = e.slot AND d.region = ?2

@@ -1,0 +1,89 @@
+"""Decides which buckets of one name become one."""
+
+from __future__ import annotations
+
+from dwd.base.classification import CLASSIFICATION
+from dwd.base.errors import Conflict
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.regions import Federation
+from dwd.crdt.clock import region_of
+from dwd.crdt.notes import Notes
+from dwd.meta.core.control.documents import VERSIONING
+from dwd.meta.core.control.shared.accounts import DOCUMENT, LIVE, MERGED_INTO, OWNER
+from dwd.meta.core.control.shared.commands import Account, MergeBuckets
+from dwd.meta.view import ControlView
+
+_HARMLESS = frozenset({LIVE, MERGED_INTO, DOCUMENT + VERSIONING})
+
+
+def is_clash(view: ControlView, other: Account) -> bool:
+    """Returns whether the bucket lives, and this region has another under its name."""
+    return bool(other.notes.values(LIVE)) and view.shared_bucket(other.name) not in {0, other.identity}
+
+
+def differences(view: ControlView, other: Account) -> list[str]:
+    """Returns the names of the settings in which the bucket differs from this region's, the owner among them."""
+    both = _settings(view.bucket_notes(other.name, view.shared_bucket(other.name))), _settings(other.notes)
+    return sorted({name.removeprefix(DOCUMENT) for name, _ in both[0].items() ^ both[1].items()})
+
+
+def unasked_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets | None:
+    """Returns the command for a clash that needs no operator, in the region that made the later bucket.
+
+    Both buckets have one owner and the same settings, so nobody gains access. A bucket that a cluster brought along
+    when it joined was not meant to be the other; it is older than its identity.
+    """
+    name, own = other.name, federation.own
+    here, row = view.shared_bucket(name), view.bucket(name)
+    made_here = row is not None and region_of(here) == own.number and stamp_ms(Stamp(here)) <= stamp_ms(row.created) + 1
+    if not made_here or here < other.identity or differences(view, other) or _is_strong(federation, name):
+        return None
+    return MergeBuckets(name=name, identity=here, into=other.identity)
+
+
+def asked_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets:
+    """Returns the command by which this region's bucket takes the other in. Raises Conflict where that would end a
+    protection.
+    """
+    if other.notes.values(DOCUMENT + CLASSIFICATION) and CLASSIFICATION in differences(view, other):
+        raise Conflict(
+            "geo.classified_clash",
+            f"the other bucket named {other.name} has data classes that this region's lacks",
+            hint="merge in its region instead, or give both buckets the same classes first",
+        )
+    if _is_strong(federation, other.name):
+        raise Conflict(
+            "geo.strong_clash",
+            f"a bucket named {other.name} is strong",
+            hint=f"run `dwctl geo bucket {other.name} --consistency local` in its region first",
+        )
+    return MergeBuckets(name=other.name, identity=other.identity, into=view.shared_bucket(other.name))
+
+
+def following_merge(view: ControlView, name: str, here: int) -> MergeBuckets:
+    """Returns the command by which this region follows a merge that another has made of its bucket.
+
+    Operators in several regions may have merged in a circle. Then the oldest bucket of the circle stays.
+    """
+    chain = [here]
+    while (into := _merged_into(view.bucket_notes(name, chain[-1]))) and into not in chain:
+        chain.append(into)
+    staying = min(chain[chain.index(into) :]) if into else chain[-1]
+    return MergeBuckets(name=name, identity=chain[-1] if staying == here else here, into=staying)
+
+
+def owner_of(account: Account) -> str:
+    """Returns the name of a bucket's owner."""
+    return account.notes.values(OWNER)[-1]
+
+
+def _merged_into(notes: Notes) -> int:
+    return 0 if notes.values(LIVE) else min(map(int, notes.values(MERGED_INTO)), default=0)
+
+
+def _settings(notes: Notes) -> dict[str, str]:
+    return {note.name: note.value for note in notes.kept if note.name not in _HARMLESS}
+
+
+def _is_strong(federation: Federation, name: str) -> bool:
+    return any(pact.bucket == name for pact in federation.charter.pacts)

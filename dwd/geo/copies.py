@@ -1,0 +1,157 @@
+"""Tells another region what this one holds in some slots, so that the other may delete its own copies.
+
+Invariant: only a region that holds all of the bucket answers, and not while it drops its own copies. A region declares
+its job before it asks, so two regions never rely on each other.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import ClassVar
+
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied, Unavailable
+from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp
+from dwd.base.regions import Region
+from dwd.crdt.register import NO_DOT
+from dwd.federation.ports import Ask, Links
+from dwd.geo.courier import LOCAL_SECONDS, Courier
+from dwd.geo.messages import Acknowledgement
+from dwd.geo.receiver import unknown_bucket
+from dwd.geo.sharing import drop_job, shares_of
+from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.shared.commands import STEP_ROWS, DropCopies
+from dwd.meta.core.shard.shared.queries import FindEntries
+from dwd.meta.core.shard.shared.rows import Slot
+from dwd.meta.core.shard.shared.survey_queries import Sighting
+from dwd.meta.core.since import require_version
+from dwd.objects.borrowed import open_seeding
+from dwd.objects.context import Context
+
+NOT_WHOLE = "geo.not_whole"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Held:
+    """The register in a slot, as far as a comparison needs it. Without one, `dot` is 0."""
+
+    dot: Stamp = NO_DOT
+    dated: Stamp = NO_DOT
+    lives: bool = False
+    vector: tuple[Stamp, ...] = ()
+    edits: tuple[Stamp, ...] = ()
+    horizon: int = 0
+    """Deletions up to this position may be forgotten."""
+
+    def may_have_deleted(self, one: Sighting) -> bool:
+        """Returns whether the slot is empty, and a tombstone of the version could have been collected."""
+        return not self.dot and self.horizon > one.dot
+
+    def may_follow_deletion_of(self, one: Sighting) -> bool:
+        """Returns whether this is a later write, which knows nothing of the version if that was deleted in between."""
+        return self.dated > one.dated and self.horizon > one.dot
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopiesAnswer:
+    """One for each slot that was asked for, in that order."""
+
+    held: tuple[Held, ...]
+
+    def paired(self, asked: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
+        """Raises Corrupt unless the lengths are equal."""
+        if len(asked) != len(self.held):
+            raise Corrupt("geo.malformed", "a region did not answer for each version")
+        return zip(asked, self.held, strict=True)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskAboutCopies(Ask[CopiesAnswer]):
+    """Asks what a region holds. Refused: Conflict geo.not_whole. With `leaving`, also while it takes the asker for a
+    holder.
+    """
+
+    bulk: ClassVar[bool] = True
+    bucket: str
+    identity: int
+    slots: tuple[Slot, ...]
+    leaving: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskForWinner(Ask[Acknowledgement]):
+    """Asks for one turn of `Courier.carry` towards a region that has left the bucket, and holds the loser."""
+
+    bucket: str
+    identity: int
+    slot: Slot
+
+
+class CopyCheck:
+    """Answers `AskAboutCopies` and `AskForWinner`."""
+
+    def __init__(self, context: Context, courier: Callable[[Region, BucketRow], Courier]) -> None:
+        self._meta, self._clock, self._courier = context.meta, context.clock, courier
+
+    def serve(self, links: Links) -> None:
+        """Begins to answer other regions."""
+        links.serve(AskAboutCopies, self._copies)
+        links.serve(AskForWinner, self._winner)
+
+    async def _copies(self, asker: Region, ask: AskAboutCopies) -> CopiesAnswer:
+        if len(ask.slots) > STEP_ROWS:
+            raise InvalidArgument("geo.malformed", f"at most {STEP_ROWS} versions are asked about at once")
+        await self._whole_bucket(asker, ask.bucket, ask.identity)
+        view, found = self._meta.view, dict[Slot, Held]()
+        if ask.leaving:
+            await self._require_left(asker, ask.bucket)
+        by_group: defaultdict[GroupId, list[Slot]] = defaultdict(list)
+        for slot in ask.slots:
+            by_group[view.group_of(ask.bucket, slot.key)].append(slot)
+        for group, slots in by_group.items():
+            query = FindEntries(bucket=ask.bucket, slots=tuple(slots))
+            answer = await self._meta.read_group(group, query, deadline=self._soon())
+            horizon = max(answer.horizon, view.bucket_revived(ask.bucket, ask.identity))
+            found |= dict.fromkeys(slots, Held(horizon=horizon))
+            for entry in answer.entries:
+                one = entry.register
+                found[entry.slot] = Held(
+                    dot=one.dot,
+                    dated=one.dated,
+                    lives=not one.deleted,
+                    vector=one.vector,
+                    edits=one.notes.seen,
+                    horizon=horizon,
+                )
+        await self._whole_bucket(asker, ask.bucket, ask.identity)  # it was whole for all the time of the reading
+        return CopiesAnswer(held=tuple(found[slot] for slot in ask.slots))
+
+    async def _require_left(self, asker: Region, bucket: str) -> None:
+        """Every shard must have ended the asker's feed, so that a later one offers it everything again."""
+        require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
+        follows = self._meta.view.replication(bucket).holds(asker)
+        for group in self._meta.holders(bucket):
+            share = (await shares_of(self._meta, group, bucket=bucket, deadline=self._soon())).get(bucket)
+            follows = follows or share is None or any(feed.region == asker.number for feed in share.feeds)
+        if follows:
+            raise Unavailable("geo.settings_behind", f"the regions do not agree yet on which of them hold {bucket}")
+
+    async def _winner(self, asker: Region, ask: AskForWinner) -> Acknowledgement:
+        return await self._courier(asker, await self._whole_bucket(asker, ask.bucket, ask.identity)).carry(ask.slot)
+
+    async def _whole_bucket(self, asker: Region, name: str, identity: int) -> BucketRow:
+        if asker.witness:
+            raise PermissionDenied("federation.witness", "a witness has no say over objects")
+        row = (await self._meta.read(GetBucket(name=name), deadline=self._soon())).bucket
+        view, federation = self._meta.view, self._meta.view.federation()
+        if row is None or row != view.bucket(name) or federation is None or view.shared_bucket(name) != identity:
+            raise unknown_bucket(name)
+        own, settings = federation.own, view.replication(name)
+        if not settings.holds_all(own) or open_seeding(view, own, settings, name) or drop_job(view, name):
+            raise Conflict(NOT_WHOLE, f"region {own.name} does not hold all of bucket {name} yet")
+        return row
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + LOCAL_SECONDS

@@ -1,0 +1,194 @@
+"""The job that drops the copies of a bucket which this region holds no more, and the worker that starts it.
+
+Invariants:
+* nothing is dropped until a whole pass has found every version safe to drop, and each page is compared again;
+* no tombstone is made, so the holders hear nothing of it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.regions import Region, RegionState
+from dwd.base.replication import REPLICATION
+from dwd.crdt.clock import covers
+from dwd.federation.ports import Links
+from dwd.geo.copies import NOT_WHOLE, AskAboutCopies, AskForWinner, Held
+from dwd.geo.courier import ASK_SECONDS, LOCAL_SECONDS
+from dwd.geo.lag import backlogs
+from dwd.geo.quorum import until_taken
+from dwd.geo.sharing import DROP_COPIES, drop_job, readable_replication
+from dwd.geo.tree import Trees
+from dwd.jobs.book import JobBook
+from dwd.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.shard.shared.commands import Copy, DropCopies
+from dwd.meta.core.shard.shared.survey_queries import Delivery, Sighting
+from dwd.meta.core.since import require_version
+from dwd.meta.usage import usage
+from dwd.runtime.worker import Progress
+
+COMPARE, DROP = STEPS = ("compare", "drop")
+LOOK_SECONDS = 5.0
+AGAIN_SECONDS = 3_600.0
+"""After a job that has left copies, because it failed or was cancelled."""
+
+
+class DropCopiesKind:
+    """Implements `JobKind`."""
+
+    name = DROP_COPIES
+
+    def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
+        self._meta, self._links, self._clock = meta, links, clock
+        self._trees = Trees(meta, clock)
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+        """Raises Unavailable until the holders have everything."""
+        if set(arguments) != {"bucket"}:
+            raise InvalidArgument("job.arguments", "the job takes one argument: bucket")
+        bucket, holders = arguments["bucket"], await self._holders(arguments["bucket"])
+        require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
+        if await backlogs(self._meta, bucket=bucket, deadline=self._soon()):
+            raise _waiting(f"changes of bucket {bucket} are still on their way")
+        for holder in holders:
+            await self._ask(holder, bucket, ())
+        names = ", ".join(holder.name for holder in holders)
+        line = f"compare each copy of bucket {bucket} with {names}, then drop all of them from this region"
+        return JobPlan(steps=STEPS, lines=(line,), total=await self.copies(bucket), unit="versions")
+
+    async def run(self, job: RunningJob) -> None:
+        bucket, done = job.arguments["bucket"], 0
+        first = (await self._holders(bucket))[0]
+        async for page in self._trees.pages(first, bucket, self._meta.view.shared_bucket(bucket)):
+            await self._compare(bucket, page, first)
+            if job.step_name == DROP:
+                await self._drop(job, bucket, page)
+            done += sum(not one.deleted for one in page)
+            await job.report(done=done)
+
+    async def verify(self, job: RunningJob) -> None:
+        bucket = job.arguments["bucket"]
+        if left := await self.copies(bucket):
+            raise Conflict("geo.copies_left", f"{left} copies of bucket {bucket} came while the others were dropped")
+        job.conclude(f"this region has no copies of bucket {bucket}")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """Undoes nothing: the holders have what was dropped."""
+
+    async def copies(self, bucket: str) -> int:
+        """Returns how many versions of the bucket lie in this region."""
+        return sum([one.objects async for one in usage(self._meta, [bucket], deadline=self._soon())])
+
+    async def _holders(self, bucket: str) -> list[Region]:
+        await self._meta.read(GetBucket(name=bucket), deadline=self._soon())  # the copy of control is then current
+        view, federation = self._meta.view, self._meta.view.federation()
+        if federation is None or not view.shared_bucket(bucket):
+            raise NotFound("objects.no_such_bucket", f"there is no shared bucket {bucket[:64]!r}")
+        settings = view.replication(bucket)
+        if settings.holds(federation.own):
+            raise Conflict("geo.still_held", f"region {federation.own.name} holds bucket {bucket}")
+        holders = list(filter(settings.holds_all, federation.peers()))
+        if not holders or any(one.state is RegionState.FENCED for one in holders):
+            raise _waiting(f"a region of bucket {bucket} is fenced or removed")
+        return holders
+
+    async def _compare(self, bucket: str, page: Sequence[Sighting], first: Region) -> None:
+        """Raises Unavailable unless each version is in all holders, or was delivered and has been deleted there."""
+        holders = await self._holders(bucket)
+        for one in page:
+            if one.delivery is not Delivery.ACKNOWLEDGED or one.left_out or first not in holders:
+                raise _waiting(f"{one.slot.key!r} has not reached region {first.name}")
+        versions = [one for one in page if not one.deleted]
+        answers = [await self._ask(holder, bucket, versions) for holder in holders]
+        for one, *helds in zip(versions, *answers, strict=True):
+            is_deleted = not any(held.lives for held in helds) and any(
+                _includes(held, one) or held.may_have_deleted(one) for held in helds
+            )
+            for holder, held in zip(holders, helds, strict=True):
+                if _displaces(held, one):
+                    await self._fetch_winner(holder, bucket, one)
+                    raise _waiting(f"{one.slot.key!r} is in conflict with a write of another region")
+                if not (is_deleted or _includes(held, one)):
+                    raise _waiting(f"region {holder.name} lacks {one.slot.key!r}")
+
+    async def _ask(self, holder: Region, bucket: str, versions: Sequence[Sighting]) -> list[Held]:
+        identity, slots = self._meta.view.shared_bucket(bucket), tuple(one.slot for one in versions)
+        ask = AskAboutCopies(bucket=bucket, identity=identity, slots=slots, leaving=True)
+        try:
+            answer = await self._links.ask(holder, ask, deadline=self._clock.monotonic() + ASK_SECONDS)
+        except Conflict as error:
+            if error.code != NOT_WHOLE:
+                raise
+            raise _waiting(error.message) from error
+        return [held for _, held in answer.paired(versions)]
+
+    async def _fetch_winner(self, holder: Region, bucket: str, loser: Sighting) -> None:
+        """Merging it here makes a conflict record of the loser, which then travels to the holders."""
+        ask = AskForWinner(bucket=bucket, identity=self._meta.view.shared_bucket(bucket), slot=loser.slot)
+        await until_taken(partial(self._links.ask, holder, ask, deadline=self._clock.monotonic() + ASK_SECONDS))
+
+    async def _drop(self, job: RunningJob, bucket: str, page: Sequence[Sighting]) -> None:
+        by_group: defaultdict[GroupId, list[Copy]] = defaultdict(list)
+        for one in page:
+            by_group[self._meta.view.group_of(bucket, one.slot.key)].append(Copy(slot=one.slot, changed=one.changed))
+        for group, copies in by_group.items():
+            await job.shard(group, DropCopies(bucket=bucket, copies=tuple(copies)))
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + LOCAL_SECONDS
+
+
+class LeftBuckets:
+    """Implements `Worker`, on the leader of control. It starts the job for each bucket that needs one."""
+
+    name = "geo.leave"
+    idle_seconds = LOOK_SECONDS
+
+    def __init__(self, *, meta: MetaClient, kind: DropCopiesKind, jobs: JobBook, clock: Clock) -> None:
+        self._meta, self._kind, self._jobs, self._clock = meta, kind, jobs, clock
+        self._due: dict[tuple[str, int], float] = {}
+        """When to look again at each bucket that was left, by its name and the time of its last move."""
+
+    async def work(self) -> Progress:
+        view, federation = self._meta.view, self._meta.view.federation()
+        if federation is None or federation.own.witness or not self._meta.leads(CONTROL_GROUP):
+            return Progress.IDLE
+        named = ((name, readable_replication(view, name)) for name in view.buckets_with(REPLICATION))
+        left = [(name, one.moved_unix_ms) for name, one in named if one and not one.holds(federation.own)]
+        self._due = {move: self._due.get(move, 0.0) for move in left}
+        for move, due in self._due.items():
+            if due <= self._clock.monotonic() and not drop_job(view, move[0]):
+                with suppress(Unavailable, Conflict, NotFound):
+                    await self._start(move[0])
+                    self._due[move] = self._clock.monotonic() + AGAIN_SECONDS
+        return Progress.IDLE
+
+    async def _start(self, bucket: str) -> None:
+        if await self._kind.copies(bucket):
+            deadline = self._clock.monotonic() + LOCAL_SECONDS
+            await self._jobs.start(
+                DROP_COPIES, {"bucket": bucket}, agreed="", force=False, asked_by=self.name, deadline=deadline
+            )
+
+
+def _includes(held: Held, one: Sighting) -> bool:
+    rank = (held.dated, held.dot)
+    return rank > one.rank or (rank == one.rank and all(covers(held.edits, dot) for dot in one.edits))
+
+
+def _displaces(held: Held, one: Sighting) -> bool:
+    """Returns whether the holder's write has won against this one without having seen it."""
+    unseen = (held.dated, held.dot) > one.rank and not covers(held.vector, one.dot)
+    return unseen and not held.may_follow_deletion_of(one)
+
+
+def _waiting(why: str) -> Unavailable:
+    return Unavailable("geo.copies_needed", f"the copies stay for now: {why}", hint="see `dwctl geo status`")

@@ -1,0 +1,136 @@
+"""Deletes from old disks what a peer had got from them and has deleted since.
+
+Invariants:
+* a version goes only if it had reached the peer, and the peer holds the whole bucket. What was never sent stays;
+* its tombstone ranks right after it, so it deletes no other write in any region.
+
+Hazard: a peer that has lost an old version without noticing is taken to have deleted it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, PermissionDenied, Unavailable
+from dwd.base.ids import stamp_ms, stamp_of
+from dwd.base.regions import Region
+from dwd.base.versions import NULL_VERSION
+from dwd.crdt.clock import next_dot
+from dwd.crdt.register import Ruling, overwrite
+from dwd.federation.ports import Links
+from dwd.geo.comparison import Comparison, Findings
+from dwd.geo.copies import NOT_WHOLE, AskAboutCopies, Held
+from dwd.geo.courier import ASK_SECONDS, LOCAL_SECONDS
+from dwd.geo.receiver import MERGES_AT_ONCE, find_entries
+from dwd.geo.rollback.watermarks import Watermark
+from dwd.geo.tree import Trees
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO
+from dwd.meta.core.shard.shared.commands import MergeRemote
+from dwd.meta.core.shard.shared.rows import SharedEntry
+from dwd.meta.core.shard.shared.survey_queries import Delivery, Sighting
+from dwd.observability.metrics import Audience, counter
+from dwd.runtime.abreast import abreast
+
+_PURGED = counter(
+    "dwd.geo.purged",
+    "Versions that were deleted from old disks because another region had deleted them",
+    "{version}",
+    needed_by=Audience.ON_CALL,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Purge:
+    """Purges one bucket. The accounts of the peer have been merged before."""
+
+    meta: MetaClient
+    links: Links
+    clock: Clock
+    own: Region
+    peer: Region
+    heard: Watermark
+    row: BucketRow
+    identity: int
+
+    async def run(self) -> None:
+        """Raises DwError where the bucket has to be tried again."""
+        view, name, trees = self.meta.view, self.row.name, Trees(self.meta, self.clock)
+        settings, notes = view.replication(name), view.bucket_notes(name, self.identity)
+        if not (settings.holds(self.own) and settings.holds_all(self.peer)) or view.pact(name):
+            return
+        if notes.values(MERGED_INTO):
+            raise Unavailable("geo.not_shared", f"bucket {name} is being merged with another of its name")
+        if not notes.values(LIVE):
+            async for page in trees.pages(self.peer, name, self.identity):
+                await self._delete([one for one in page if self._was_delivered(one)])
+            return
+        comparison = Comparison(
+            trees=trees,
+            links=self.links,
+            clock=self.clock,
+            identity=self.identity,
+            mend=False,
+            found=Findings(bucket=name, region=self.peer),
+            on_unmatched=self._judge,
+        )
+        try:
+            await comparison.run(0, pause_at=float("inf"))
+        except Conflict as error:
+            if error.code != NOT_WHOLE:
+                raise
+
+    async def _judge(self, unmatched: Sequence[Sighting]) -> None:
+        """A later write of the peer is merged as usual, unless a deletion before it may have been forgotten."""
+        if not (doubted := [one for one in unmatched if self._was_delivered(one)]):
+            return
+        ask = AskAboutCopies(bucket=self.row.name, identity=self.identity, slots=tuple(one.slot for one in doubted))
+        answer = await self.links.ask(self.peer, ask, deadline=self.clock.monotonic() + ASK_SECONDS)
+        await self._delete([one for one, held in answer.paired(doubted) if self._was_deleted(one, held)])
+
+    def _was_deleted(self, one: Sighting, held: Held) -> bool:
+        """A peer that came after the version was written may never have had its tombstone."""
+        came_later = stamp_ms(one.dot) < max(self._added_unix_ms(), self.peer.joined_unix_ms)
+        return held.may_have_deleted(one) or held.may_follow_deletion_of(one) or (came_later and not held.dot)
+
+    def _added_unix_ms(self) -> int:
+        return dict(self.meta.view.replication(self.row.name).added).get(self.peer.name, 0)
+
+    def _was_delivered(self, one: Sighting) -> bool:
+        if one.deleted or one.left_out:
+            return False
+        sent_later = one.changed <= self.heard.delivered and self._added_unix_ms() < self.heard.unix_ms
+        return one.delivery is Delivery.ACKNOWLEDGED or sent_later
+
+    async def _delete(self, gone: Sequence[Sighting]) -> None:
+        found = await find_entries(self.meta, self.row.name, (one.slot for one in gone), deadline=self._soon())
+        same = [found[one.slot] for one in gone if one.slot in found and found[one.slot].changed == one.changed]
+        await abreast(same, self._bury, at_once=min(len(same), MERGES_AT_ONCE))
+
+    async def _bury(self, entry: SharedEntry) -> None:
+        old, row = entry.register, self.row
+        dot = next_dot(old.newest, stamp_of(self.clock.unix_ms()), self.own.number)
+        tombstone = overwrite(old, dot, deleted=True)
+        if entry.slot.name == NULL_VERSION:  # it has seen nothing, so that strategies take it for no client's deletion
+            tombstone = replace(tombstone, ruling=Ruling(winner=old.dated, seen=(), origin=dot))
+        command = MergeRemote(
+            bucket=row.name,
+            key=entry.slot.key,
+            bucket_epoch=row.epoch,
+            created=row.created,
+            versioning=row.versioning,
+            slot=entry.slot.name,
+            register=tombstone,
+            source=self.peer.number,
+            vouched=dot,
+        )
+        with suppress(PermissionDenied):  # compliance binds it, so the peer has lost it and gets it again
+            await self.meta.keyed(command, deadline=self._soon())
+            _PURGED.add()
+
+    def _soon(self) -> float:
+        return self.clock.monotonic() + LOCAL_SECONDS

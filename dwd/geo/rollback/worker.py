@@ -1,0 +1,158 @@
+"""Tells peers this region's watermarks, and catches the region up once a peer has proven that its disks are old.
+
+Catching up has two steps. The purge deletes what the peer has deleted, while no object travels. Then objects travel
+again, until a comparison finds that nothing is missing. Clients are refused during both.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+import structlog
+
+from dwd.accounts.receiver import AccountReceiver
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.ids import CONTROL_GROUP, RegionId
+from dwd.base.regions import Region, RegionState
+from dwd.federation.ports import Links
+from dwd.geo.anti_entropy import AntiEntropy, Proof
+from dwd.geo.courier import LOCAL_SECONDS
+from dwd.geo.rollback.purge import Purge
+from dwd.geo.rollback.watermarks import ASK_SECONDS, Behind, Watermark, Watermarks
+from dwd.geo.sharing import readable_replication
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.shared.commands import SumAccounts
+from dwd.meta.core.control.state import Part
+from dwd.runtime.abreast import abreast
+from dwd.runtime.worker import Progress
+
+LOOK_SECONDS = 2.0
+HURRY_SECONDS = 0.5
+TELL_SECONDS = 10.0
+"""Between two watermarks while objects change. A change of users, keys or buckets is told at once."""
+BLIND_SECONDS = 60.0
+"""The same where some shard has no replica on this node, so that its changes are not seen."""
+
+_log = structlog.get_logger("dwd.geo")
+
+
+@dataclass(slots=True, kw_only=True)
+class _Peer:
+    """What this leader has done about one peer. `accounts` and `positions` are as at the last watermark."""
+
+    accounts: int = -1
+    positions: tuple[int, ...] = ()
+    told_at: float = float("-inf")
+    purged: set[tuple[str, int]] = field(default_factory=set)
+    proof: Proof | None = None
+
+
+class RollbackWatch:
+    """Implements `Worker`, on the leader of control. A region at rest tells nothing."""
+
+    name = "geo.rollback"
+
+    def __init__(
+        self,
+        *,
+        meta: MetaClient,
+        links: Links,
+        watermarks: Watermarks,
+        accounts: AccountReceiver,
+        anti_entropy: AntiEntropy,
+        clock: Clock,
+    ) -> None:
+        self._meta, self._links, self._clock = meta, links, clock
+        self._watermarks, self._accounts, self._anti_entropy = watermarks, accounts, anti_entropy
+        self._peers: dict[RegionId, _Peer] = {}
+        self.idle_seconds = LOOK_SECONDS
+
+    async def work(self) -> Progress:
+        """Raises what holds catching up back. A peer that misses a watermark is no failure."""
+        federation = self._meta.view.federation()
+        storing = federation is not None and not federation.own.witness
+        if federation is None or not storing or not self._meta.leads(CONTROL_GROUP):
+            self._peers.clear()
+            return Progress.IDLE
+        behind, failures = self._watermarks.behind(), list[DwError]()
+
+        async def tend(peer: Region) -> None:
+            state = self._peers.setdefault(peer.number, _Peer())
+            try:
+                if peer in behind:
+                    await self._catch_up(federation.own, peer, behind[peer], state)
+                else:
+                    await self._tell(peer, state)
+            except InvariantViolation:
+                raise
+            except DwError as error:
+                if peer in behind:
+                    failures.append(error)
+
+        peers = () if federation.own.state is RegionState.REMOVED else federation.peers()
+        await abreast(peers, tend, at_once=len(peers))
+        self.idle_seconds = HURRY_SECONDS if self._watermarks.behind() else LOOK_SECONDS
+        if failures:
+            raise failures[0]
+        return Progress.IDLE
+
+    async def _tell(self, peer: Region, state: _Peer) -> None:
+        now, accounts = self._clock.monotonic(), self._meta.view.revision({Part.ACCOUNTS})
+        positions = tuple(map(self._meta.position, self._meta.shards()))
+        written = positions != state.positions and now >= state.told_at + TELL_SECONDS
+        if accounts != state.accounts or written or (not all(positions) and now >= state.told_at + BLIND_SECONDS):
+            await self._watermarks.advance(peer)
+            self._peers[peer.number] = _Peer(accounts=accounts, positions=positions, told_at=now)
+
+    async def _catch_up(self, own: Region, peer: Region, behind: Behind, state: _Peer) -> None:
+        try:
+            proven = await self._watermarks.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS)
+        except DwError as error:
+            if peer.state is not RegionState.FENCED or error.code != "federation.unreachable":
+                raise
+            await self._end(peer, f"Region {peer.name} was failed over, so this region serves what it has")
+            return
+        if proven is not None or not behind.purged:
+            if proven is not None and not proven.behind:  # of two regions on old disks, neither knows better
+                await self._purge(own, peer, proven.heard, state)
+            await self._watermarks.note_purged(peer, Watermark() if proven is None else proven.heard)
+        elif RegionState.PAUSED in {own.state, peer.state} or await self._is_level(own, peer, state):
+            await self._end(peer, f"This region has caught up with region {peer.name}")
+
+    async def _purge(self, own: Region, peer: Region, heard: Watermark, state: _Peer) -> None:
+        await self._accounts.fetch(peer)
+        view, clashing = self._meta.view, await self._accounts.clashing()
+        for row in view.buckets():
+            identity = view.shared_bucket(row.name)
+            if (row.name, identity) in state.purged or readable_replication(view, row.name) is None:
+                continue
+            purge = Purge(
+                meta=self._meta,
+                links=self._links,
+                clock=self._clock,
+                own=own,
+                peer=peer,
+                heard=heard,
+                row=row,
+                identity=identity,
+            )
+            try:
+                await purge.run()
+            except DwError as error:
+                if error.code != "geo.bucket_unknown" or row.name not in clashing:
+                    raise
+            state.purged.add((row.name, identity))
+
+    async def _is_level(self, own: Region, peer: Region, state: _Peer) -> bool:
+        await self._accounts.work()
+        sums = await self._meta.read(SumAccounts(), deadline=self._clock.monotonic() + LOCAL_SECONDS)
+        if {one.name for one in sums.unsettled} - await self._accounts.clashing():
+            return False
+        state.proof = state.proof or Proof(since_unix_ms=self._clock.unix_ms())
+        return await self._anti_entropy.prove(own, peer, state.proof)
+
+    async def _end(self, peer: Region, text: str) -> None:
+        await self._watermarks.end(peer, text)
+        self._peers[peer.number] = _Peer()
+        _log.warning("catching up has ended", region=peer.name, why=text)

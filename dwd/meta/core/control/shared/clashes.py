@@ -1,0 +1,56 @@
+"""MergeBuckets: two buckets that regions made under one name become one.
+
+The account of one of them ends with a note of the other's identity. Each region that has it then calls its bucket by
+that identity, and its shards offer all objects anew. No row of an object changes.
+"""
+
+from __future__ import annotations
+
+from dwd.base.errors import Conflict
+from dwd.meta.core.control.documents import OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.rows import BucketState, Standing
+from dwd.meta.core.control.shared import accounts
+from dwd.meta.core.control.shared.accounts import DOCUMENT, LIVE, MERGED_INTO, OWNER
+from dwd.meta.core.control.shared.commands import AccountKind, MergeBuckets
+from dwd.meta.core.control.shared.merge import show_bucket
+from dwd.meta.core.control.state import Control, Part
+from dwd.meta.core.tx import At
+
+KEPT_NOTES = tuple(DOCUMENT + kind for kind in (VERSIONING, OBJECT_LOCK))
+"""Settings that can never be removed. The bucket that stays takes them over where it has none."""
+
+
+def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
+    """Raises what the command names, before its first write."""
+    tx, name = control.tx, command.name
+    ending, staying = (accounts.find(tx, AccountKind.BUCKET, name, one) for one in (command.identity, command.into))
+    if ending == staying or not (ending.notes.values(OWNER) and staying.notes.values(OWNER)):
+        raise Conflict("geo.no_clash", f"this region does not know two such buckets named {name}")
+    is_here = accounts.identity_of(tx, name) == command.identity
+    if is_here and not tx.row("SELECT 1 FROM buckets WHERE name = ? AND state = ?", (name, BucketState.ACTIVE)):
+        raise Conflict("geo.no_clash", f"bucket {name} is being deleted")
+
+    if is_here:
+        tx.run("UPDATE bucket_identities SET identity = ? WHERE name = ?", (command.into, name))
+    if ending.notes.values(LIVE) or not ending.notes.values(MERGED_INTO):
+        accounts.edit(control, ending, {LIVE: None, MERGED_INTO: str(command.into)}, at)
+    else:
+        accounts.mark_unsettled(control, ending)
+    changes: dict[str, str | None] = {
+        note: values[-1]
+        for note in KEPT_NOTES
+        if (values := ending.notes.values(note)) and not staying.notes.values(note)
+    }
+    if staying.notes.values(MERGED_INTO):
+        changes |= {LIVE: "yes", MERGED_INTO: None}
+    if changes:
+        accounts.edit(control, staying, changes, at)
+    staying = accounts.find(tx, AccountKind.BUCKET, name, command.into)
+    accounts.mark_unsettled(control, staying)
+    if accounts.identity_of(tx, name) == command.into:
+        owner = staying.notes.values(OWNER)[-1]
+        tx.run("INSERT OR IGNORE INTO users VALUES (?, 0, ?, ?)", (owner, Standing.DISABLED, at.stamp))
+        tx.run("UPDATE buckets SET owner = ? WHERE name = ?", (owner, name))
+        tx.run("UPDATE buckets SET epoch = ? WHERE name = ? AND state = ?", (at.index, name, BucketState.ACTIVE))
+        show_bucket(control, staying, at)
+        control.touched |= {Part.USERS, Part.BUCKETS, Part.QUOTAS}

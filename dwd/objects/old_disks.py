@@ -1,0 +1,27 @@
+"""A region that runs on old disks serves no objects until it has caught up. `dwd.geo.rollback` finds that out."""
+
+from __future__ import annotations
+
+from dwd.base.errors import Unavailable
+from dwd.base.regions import Federation, Region
+from dwd.meta.view import ControlView
+
+BEHIND = "region-behind"
+"""The kind of the records that name, by their clusters, the peers that this region has to catch up with."""
+
+
+def old_disks(own: Region, peer: Region) -> Unavailable:
+    """Returns the refusal of a region that is catching up with the peer."""
+    return Unavailable(
+        "geo.old_disks",
+        f"region {own.name} was started on old disks, and is catching up with region {peer.name}",
+        hint=f"use another region meanwhile; if {peer.name} is lost for good, fail it over or remove it",
+    )
+
+
+def require_caught_up(view: ControlView, federation: Federation) -> None:
+    """Raises Unavailable geo.old_disks."""
+    for record in view.records(f"{BEHIND}/"):
+        for peer in federation.peers():
+            if record.path.endswith(peer.cluster):
+                raise old_disks(federation.own, peer)

@@ -1,0 +1,180 @@
+"""A region is started on old disks, and its peer remembers how far it had come."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+
+from dwd.base.errors import NotFound, Unavailable
+from dwd.base.regions import Charter, RegionState
+from dwd.base.replication import REPLICATION, Replication, encode_replication
+from dwd.base.units import DAY_MS
+from dwd.geo.rollback import worker
+from dwd.meta.core.control.commands import CreateUser, DeleteUser
+from dwd.meta.core.control.shared.charter import encode_charter
+from dwd.objects.bodies import GivenBody
+from dwd.objects.documents import keep_document
+from dwd.objects.values import ObjectHeaders
+from tests.sim.regions.links import Wan
+from tests.sim.regions.nemesis import Nemesis, leap
+from tests.sim.regions.report import Report
+from tests.sim.regions.site import Site
+from tests.sim.regions.world import all_regions
+from tests.twins.regions import BUCKET, USER
+from tests.twins.virtual_time import SeededRng, run_mortally
+
+Scenario = Callable[[Site, Site, Nemesis], Awaitable[None]]
+SETTLE_SECONDS = worker.TELL_SECONDS + 2 * worker.LOOK_SECONDS
+"""Virtual time in which changes travel, and a watermark is told."""
+
+
+def in_two_regions(scenario: Scenario) -> Callable[[Path], None]:
+    async def live(root: Path, wan: Wan) -> None:
+        regions = all_regions()[:2]
+        eu, us = sites = [Site(region, (b"",), root / region.name, wan) for region in regions]
+        try:
+            for site in sites:
+                await site.initialise()
+                charter = Charter(identity=eu.region.cluster, revision=1, regions=regions)
+                await site.parts.council.learn(encode_charter(charter), deadline=site.soon())
+            await eu.objects.create_bucket(USER, BUCKET, deadline=eu.soon())
+            await asyncio.sleep(3)
+            await scenario(eu, us, Nemesis(wan, sites))
+        finally:
+            for site in sites:
+                site.crash()
+
+    def test(tmp_path: Path) -> None:
+        report = Report(tell=None)
+        with patch("dwd.node.regions.webhooks"), patch("dwd.geo.sender.QUIET_SECONDS", 1.0):
+            run_mortally(live(tmp_path, Wan(SeededRng(1), report)))
+        assert not report.checker, report
+
+    return test
+
+
+async def put(site: Site, *keys: str) -> None:
+    for key in keys:
+        body = GivenBody(key.encode())
+        await site.objects.put(USER, BUCKET, key, body, headers=ObjectHeaders(), deadline=site.soon())
+
+
+async def delete(site: Site, *keys: str) -> None:
+    for key in keys:
+        await site.objects.delete(USER, BUCKET, key, deadline=site.soon())
+
+
+def keys(site: Site) -> set[str]:
+    return {key.decode() for (key,) in site.rows("SELECT key FROM objects UNION SELECT key FROM displaced")}
+
+
+async def forget_deletions(*sites: Site) -> None:
+    await asyncio.sleep(SETTLE_SECONDS)
+    leap(sites, 8 * DAY_MS)
+    await asyncio.sleep(3)
+    assert not any(site.rows("SELECT 1 FROM entries WHERE deleted") for site in sites)
+
+
+async def caught_up(site: Site) -> None:
+    await asyncio.sleep(SETTLE_SECONDS)
+    assert site.regions.why_not_ready() == ""
+
+
+@in_two_regions
+async def test_a_deleted_bucket_stays_deleted(eu: Site, us: Site, net: Nemesis) -> None:
+    settings = encode_replication(Replication(read_through=True))
+    await keep_document(eu.context, BUCKET, REPLICATION, settings, deadline=eu.soon())
+    await put(eu, "erased")
+    await asyncio.sleep(2)
+    restore = us.back_up()
+    await delete(eu, "erased")
+    await asyncio.sleep(2)
+    await eu.objects.delete_bucket(USER, BUCKET, deadline=eu.soon())
+    await asyncio.sleep(2)
+    restore()
+    with pytest.raises((Unavailable, NotFound)):
+        await us.objects.head(USER, BUCKET, "erased", deadline=us.soon())
+    await caught_up(us)
+    assert [(site.meta.view.buckets(), keys(site)) for site in (eu, us)] == [((), set())] * 2
+
+
+@in_two_regions
+async def test_what_was_deleted_goes_and_what_was_lost_returns(eu: Site, us: Site, net: Nemesis) -> None:
+    await eu.meta.control(CreateUser(name="ann"), deadline=eu.soon())
+    await put(eu, "kept", "deleted", "rewritten")
+    await asyncio.sleep(2)
+    net.cut(eu, us)
+    await put(us, "sent later and deleted")
+    restore = us.back_up()
+    net.heal(eu, us)
+    await asyncio.sleep(SETTLE_SECONDS)
+    await put(us, "lost")
+    await delete(eu, "deleted", "rewritten", "sent later and deleted")
+    await eu.meta.control(DeleteUser(name="ann"), deadline=eu.soon())
+    await forget_deletions(eu, us)
+    await put(eu, "rewritten")
+    await asyncio.sleep(2)
+
+    net.cut(eu, us)
+    restore()
+    await put(us, "written while alone")
+    net.heal(eu, us)
+    await caught_up(us)
+    assert keys(eu) == keys(us) == {"kept", "rewritten", "lost", "written while alone"}
+    assert not [site for site in (eu, us) if site.rows("SELECT 1 FROM displaced UNION SELECT 1 FROM debts")]
+    assert us.meta.view.user("ann") is None
+
+
+@in_two_regions
+async def test_unsent_writes_stay_when_the_right_disks_follow_the_wrong_ones(eu: Site, us: Site, net: Nemesis) -> None:
+    wrong = us.back_up()
+    await asyncio.sleep(SETTLE_SECONDS)
+    net.cut(eu, us)
+    await put(us, "unsent")
+    right = us.back_up()
+    wrong()
+    net.heal(eu, us)
+    await caught_up(us)
+    await put(us, "later")
+    await asyncio.sleep(SETTLE_SECONDS)
+    right()
+    await caught_up(us)
+    assert keys(eu) == keys(us) == {"unsent", "later"}
+
+
+@in_two_regions
+async def test_it_serves_nobody_until_it_has_caught_up_or_the_peer_is_failed_over(
+    eu: Site, us: Site, net: Nemesis
+) -> None:
+    await put(us, "k")
+    restore = us.back_up()
+    await asyncio.sleep(SETTLE_SECONDS)
+    restore()
+    with pytest.raises(Unavailable, match="was started on old disks"):
+        await us.objects.head(USER, BUCKET, "k", deadline=us.soon())
+    net.cut(eu, us)
+    await asyncio.sleep(SETTLE_SECONDS)
+    assert "catching up with region eu" in us.regions.why_not_ready()
+    fenced = (replace(eu.region, state=RegionState.FENCED, epoch=2), us.region)
+    charter = Charter(identity=eu.region.cluster, revision=2, regions=fenced)
+    await us.parts.council.learn(encode_charter(charter), deadline=us.soon())
+    await caught_up(us)
+    assert (await us.objects.head(USER, BUCKET, "k", deadline=us.soon())).size == 1
+
+
+@in_two_regions
+async def test_a_restart_is_no_rollback_and_a_region_at_rest_writes_nothing(eu: Site, us: Site, net: Nemesis) -> None:
+    us.crash()
+    us.start()
+    await put(us, "k")
+    await asyncio.sleep(2 * SETTLE_SECONDS)
+    watermarks = "SELECT path, revision FROM records WHERE path LIKE 'watermark-%'"
+    before = us.rows(watermarks, control=True)
+    await asyncio.sleep(2 * SETTLE_SECONDS)
+    assert (len(before), us.rows(watermarks, control=True)) == (2, before)
+    assert not any(site.rows("SELECT 1 FROM events WHERE kind LIKE 'region.%'", control=True) for site in (eu, us))
