@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from dwd.dr.drills.scenarios.client import CHECK_SECONDS
 from dwd.dr.repository.identities import new_identity
 from dwd.dr.scratch.guardian import inhabitants
 from tests.integration.federation import federation
@@ -41,7 +42,10 @@ def store(cluster: Cluster, folder: Path, *options: str) -> None:
 @pytest.mark.parametrize("scenario", ["corruption", "node-loss", "region-failover", "quorum-loss"])
 def test_scratch_drill_passes_and_leaves_nothing(make_cluster: Make, scenario: str) -> None:
     cluster = make_cluster(1)
-    assert not report(cluster, start(cluster, scenario))["live"]
+    found = report(cluster, start(cluster, scenario))
+    assert not found["live"]
+    if scenario == "region-failover":
+        assert found["client_rto"]["seconds"] > 2 * CHECK_SECONDS, "two checks of the balancer went unanswered"
     assert not list(cluster.data("n1").glob("scratch/drill-*"))
 
 
@@ -93,7 +97,9 @@ def test_real_region_gets_its_clients_back_also_when_the_drill_is_stopped(tmp_pa
     with federation(tmp_path, nodes=1) as world:
         us = world.clusters["us"]
         us.dwctl("drill", "canary", "on").good()
-        assert report(us, start(us, "region-failover", "--region", "eu"))["live"]
+        found = report(us, start(us, "region-failover", "--region", "eu"))
+        assert found["live"]
+        assert found["client_rto"]["seconds"] > 0
         start(us, "region-failover", "--region", "eu")
         us.dwctl("drill", "stop", "--all")
         until("all is undone", lambda: us.dwctl("drill", "stop", "--all").good())

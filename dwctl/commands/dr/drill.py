@@ -272,8 +272,10 @@ def _lines(found: Mapping[str, Any]) -> Iterator[str]:
         yield f"{(event['unix_ms'] - found['began_unix_ms']) / 1000:7.1f} s  {event['text']}"
     for one in found["proof"]:
         yield f"{'passed' if one['holds'] else 'FAILED':>9}  {one['claim']}: {one['evidence']}"
-    for name, figure in (("RTO", found["rto"]), ("RPO", found["rpo"])):
-        yield f"{name:>9}  {_span(figure['seconds'])} (objective {_span(figure['objective_seconds'])})"
+    for name, field in (("RTO", "rto"), ("RTO", "client_rto"), ("RPO", "rpo")):
+        if figure := found.get(field):
+            how = f": {figure['basis']}" if field == "client_rto" else ""
+            yield f"{name:>9}  {_span(figure['seconds'])} (objective {_span(figure['objective_seconds'])}){how}"
     yield from (f"{'why':>9}  {text}" for text in found["failures"])
 
 

@@ -107,9 +107,8 @@ class Canaries:
         parts, number = self._parts, notes.count
         if len(notes.acknowledged) == PAGE:
             await self._pages.put(numbered(notes.first // PAGE % PAGES_KEPT), notes)
-        key, body = self.key(number % SLOTS), GivenBody(content(number))
-        made = await self._objects.put(TRANSFER, BUCKET, key, body, headers=ObjectHeaders(), deadline=parts.deadline())
-        at = max(parts.clock.unix_ms(), made.modified_unix_ms, notes.last_unix_ms)
+        modified_unix_ms = await self.put(self.key(number % SLOTS), content(number))
+        at = max(parts.clock.unix_ms(), modified_unix_ms, notes.last_unix_ms)
 
         def noted(found: Notes | None) -> Notes:
             old = found or notes
@@ -120,6 +119,12 @@ class Canaries:
             return replace(old, acknowledged=(*old.acknowledged, at))
 
         await self._head.update(parts.cluster, noted)
+
+    async def put(self, key: str, body: bytes) -> int:
+        """Writes an object to the bucket without noting it, and returns its time in Unix ms."""
+        given, deadline = GivenBody(body), self._parts.deadline()
+        made = await self._objects.put(TRANSFER, BUCKET, key, given, headers=ObjectHeaders(), deadline=deadline)
+        return made.modified_unix_ms
 
     async def newest_before(self, unix_ms: int) -> tuple[int, int] | None:
         """Returns number and time of the last canary acknowledged before then, if the notes reach back so far."""

@@ -116,7 +116,7 @@ class DrillKind:
         if report.result is not Result.PASSED:
             message = f"{report.scenario} {report.result}: {report.failures[0]}"
             raise DwError(f"drill.{report.result.name.lower()}", message, hint=f"see `dwctl drill report {report.job}`")
-        job.conclude(f"{report.scenario} passed: RTO {report.rto}, RPO {report.rpo}")
+        job.conclude(f"{report.scenario} passed: " + ", ".join(f"{name} {one}" for name, one in report.figures()))
 
     async def cancelled(self, job: RunningJob) -> None:
         await self._conclude(job, "an operator stopped it")
@@ -213,7 +213,7 @@ class DrillKind:
         if report.scenario == "full-restore" and report.result in _OUTCOMES:
             await verdicts(parts, report.repo).put(Depth.RESTORE, _verdict(job, report), fence=job.fence)
         if report.result is not Result.STOPPED:
-            figures = {Indicator.DRILL_RTO: report.rto, Indicator.DRILL_RPO: report.rpo}
+            figures = {Indicator.DRILL_RTO: report.longer_rto(), Indicator.DRILL_RPO: report.rpo}
             await count_drill(parts.meta, parts.clock, job=report.job, scenario=report.scenario, figures=figures)
         await self._archive.file(job, report)
         _ENDED.add(scenario=report.scenario, result=report.result.name.lower())

@@ -73,6 +73,10 @@ class Rehearsal:
         if all(one.holds for one in self.report.proof):
             self.report = replace(self.report, rto=replace(self.report.rto, seconds=self.elapsed(), basis=basis))
 
+    def stalled(self, seconds: float, basis: str) -> None:
+        """Takes the RTO at a client, which has the same objective as the RTO."""
+        self.report = replace(self.report, client_rto=replace(self.report.rto, seconds=seconds, basis=basis))
+
     def lost(self, span_ms: int, basis: str) -> None:
         """Takes the RPO."""
         self.report = replace(self.report, rpo=replace(self.report.rpo, seconds=max(0, span_ms) / 1000, basis=basis))

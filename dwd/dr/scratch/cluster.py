@@ -8,7 +8,7 @@ from typing import Any
 from dwd.dr.scratch.yard import Yard
 from dwd.s3client.bucket import HttpBucket
 from dwd.s3client.core.places import Place
-from dwd.s3client.core.requests import Keys
+from dwd.s3client.core.requests import Keys, SignedRequest
 from dwd.s3client.credentials import FixedCredentials
 from dwd.s3client.server import Server
 
@@ -32,6 +32,13 @@ class ScratchCluster:
     async def dwctl(self, *words: str, region: str = "") -> Any:
         """Runs any other verb, and returns its JSON."""
         return await self._yard.dwctl(*words, "--context", str(self.root / region / "cluster.json"))
+
+    async def passes(self, region: str, probe: str) -> bool:
+        """Returns whether the first node of a region answers a path such as /health/ready with 200."""
+        address = next(node["admin"] for node in self.document["nodes"] if node["region"] == region)
+        request = SignedRequest(method="GET", url=f"http://{address}{probe}", headers={})
+        async with await self._server.exchange(request) as response:
+            return response.ok
 
     def bucket(self, name: str, *, node: int = 1, region: str = "") -> HttpBucket:
         """Returns an S3 client that talks to one node. They are numbered from 1."""

@@ -76,10 +76,22 @@ class Report:
     result: Result = Result.STOPPED
     rto: Figure
     rpo: Figure
+    client_rto: Figure | None = None
+    """The longest time in which a client completed no request. Only a failover of a region has a client."""
     failures: tuple[str, ...] = ()
     timeline: tuple[Event, ...] = ()
     proof: tuple[Check, ...] = ()
     trend: tuple[Point, ...] = ()
+
+    def figures(self) -> list[tuple[str, Figure]]:
+        """Returns the figures with their names."""
+        at_client = [("RTO at a client", self.client_rto)] if self.client_rto else []
+        return [("RTO", self.rto), *at_client, ("RPO", self.rpo)]
+
+    def longer_rto(self) -> Figure:
+        """Returns the RTO, or that at a client if it is longer. An RTO that was not measured is the longest."""
+        own, other = self.rto, self.client_rto
+        return other if other and own.seconds is not None and (other.seconds or 0) > own.seconds else own
 
     def point(self) -> Point:
         return Point(
@@ -92,9 +104,8 @@ class Report:
 
 
 def judged(report: Report) -> Report:
-    """Judges a drill that ran to its end. It passes if every check holds and both objectives are met."""
-    figures = (("RTO", report.rto), ("RPO", report.rpo))
-    failures = (*_refuted(report), *(f"{name} is {figure}" for name, figure in figures if not figure.met))
+    """Judges a drill that ran to its end. It passes if every check holds and every figure meets its objective."""
+    failures = (*_refuted(report), *(f"{name} is {figure}" for name, figure in report.figures() if not figure.met))
     return replace(report, result=Result.FAILED if failures else Result.PASSED, failures=failures)
 
 

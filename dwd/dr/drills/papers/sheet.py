@@ -15,7 +15,7 @@ def sheet_of(report: Report, signer: str) -> Sheet:
             "Figures",
             (8, 15, 15, 10, 52),
             ("", "measured", "objective", "", "how"),
-            [_figure("RTO", report.rto), _figure("RPO", report.rpo)],
+            [_figure(*one) for one in report.figures()],
         ),
         Section("Agreed scope", (100,), (), [(text,) for text in report.scope]),
         Section("Time line", (14, 86), (), [(shown((e.unix_ms - began) / 1000), e.text) for e in report.timeline]),

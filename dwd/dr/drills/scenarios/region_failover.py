@@ -11,14 +11,17 @@ from dwd.dr.drills.canaries import Canaries
 from dwd.dr.drills.core.orders import Order
 from dwd.dr.drills.injections import Injection, injections, run_child
 from dwd.dr.drills.rehearsal import UNTOUCHED, Outline, Rehearsal
+from dwd.dr.drills.scenarios.client import Balancer, Client, meanwhile
 from dwd.dr.drills.scenarios.probes import BUCKET, Probes
 from dwd.dr.parts import DrParts
 from dwd.dr.scratch.cluster import ScratchCluster
 from dwd.dr.scratch.yard import DAEMON_BYTES
 from dwd.failover.core.verdicts import Health
 from dwd.failover.parts import FailoverParts
+from dwd.objects.bodies import GivenBody
 
 SENT, UNSENT = 6, 3
+_REGIONS = ("east", "west")
 _FENCE = ("failover", "region", "east", "--to", "west", "--unplanned", "--reason", "drill")
 
 
@@ -34,7 +37,7 @@ class CutRegion:
         await drill.job.report(blocker="a scratch federation")
         await scratch.up("--regions", "east,west,witness", "--witness", "witness", "--nodes", "1")
         await scratch.dwctl("bucket", "create", BUCKET, region="east")
-        east, west = (scratch.bucket(BUCKET, region=name) for name in ("east", "west"))
+        east, west = (scratch.bucket(BUCKET, region=name) for name in _REGIONS)
         probes, in_west = Probes(drill, 32 * KIB), partial(scratch.dwctl, region="west")
         await probes.write(east, SENT)
         await drill.until("replication", partial(probes.missing, west), lambda lost: not lost)
@@ -43,9 +46,33 @@ class CutRegion:
         unsent = await probes.write(east, UNSENT)
         await drill.note(f"the link between east and west was cut, and east took {UNSENT} more")
         await drill.until("east's report through the witness", partial(in_west, "region", "health"), _knows_lag)
+        balancer = Balancer(_REGIONS, scratch.passes)
+
+        async def write() -> str:
+            region = balancer.choose()
+            await (east if region == "east" else west).put("client", GivenBody(probes.body(0)))
+            return region
+
+        client = Client(drill.parts.clock, write)
+        async with meanwhile(balancer.run(), client.run()):
+            await drill.until("a client's write in east", partial(client.is_served_by, "east"))
+            lost = await self._lose_east(drill, scratch, probes, unsent)
+            await drill.until("a client's write in west", partial(client.is_served_by, "west"))
+            await drill.note("the load balancer has sent the client to west")
+            await self._fail_back(drill, scratch, probes, len(lost))
+            await drill.until("a client's write in east", partial(client.is_served_by, "east"))
+            _take_gap(
+                drill, client, "a client behind a balancer that follows /health/region, until it was back in east"
+            )
+        await drill.note("east has its clients back")
+
+    async def _lose_east(self, drill: Rehearsal, scratch: ScratchCluster, probes: Probes, unsent: range) -> list[int]:
+        """Returns the objects that west lacks. East is frozen, so that its clients lose it too."""
+        west, in_west = scratch.bucket(BUCKET, region="west"), partial(scratch.dwctl, region="west")
         drill.declare()
         await scratch.dev("link", "cut", "east", "--reset")
-        await drill.note("all links of east were cut")
+        await scratch.dev("pause", "east")
+        await drill.note("all links of east were cut, and it answers no client")
         await drill.until("the failover", partial(in_west, *_FENCE, "--yes"))
         await probes.write(west)
         lost = await probes.missing(west)
@@ -54,16 +81,21 @@ class CutRegion:
         drill.recovered("from the loss until the other region served writes and reads; nobody waited to decide")
         probes.take_rpo(lost, newest=unsent[-1])
         await drill.note("east was fenced, and west took a write")
+        return lost
+
+    async def _fail_back(self, drill: Rehearsal, scratch: ScratchCluster, probes: Probes, lost: int) -> None:
+        east, west = (scratch.bucket(BUCKET, region=name) for name in _REGIONS)
+        in_west = partial(scratch.dwctl, region="west")
+        await scratch.dev("resume", "east")
         await scratch.dev("link", "heal")
         await drill.note("the links were healed")
         estimate = (await in_west("failover", "history"))["failovers"][0]["changes_at_risk"]
-        evidence = f"at least {estimate} changes were said to be at risk; {len(lost)} objects were missing"
+        evidence = f"at least {estimate} changes were said to be at risk; {lost} objects were missing"
         drill.check("the estimate warned of the loss", estimate > 0, evidence)
         await drill.until("the failback", partial(in_west, "failover", "back", "east", "--yes"))
         await probes.prove(west, "the missing objects reach west once east returns")
         await probes.write(east)
         await probes.prove(east, "after the failback east takes writes and has every object")
-        await drill.note("east has its clients back")
 
 
 class PlannedMove:
@@ -90,8 +122,20 @@ class PlannedMove:
 
     async def play(self, drill: Rehearsal, scratch: ScratchCluster) -> None:
         del scratch
+        own, canaries = (await self._failover.matrix()).federation.own.name, Canaries(self._parts)
+
+        async def write() -> str:
+            await canaries.put(f"{self._parts.cluster}/client", b"")
+            return own
+
+        client = Client(self._parts.clock, write)
+        async with meanwhile(client.run()):
+            await self._move(drill, own)
+            await drill.until(f"a client's write in {own}", partial(client.is_served_by, own))
+            _take_gap(drill, client, f"a client that stays in {own}; the clients of {drill.order.region} were not seen")
+
+    async def _move(self, drill: Rehearsal, own: str) -> None:
         parts, job, region, canaries = self._parts, drill.job, drill.order.region, Canaries(self._parts)
-        own = (await self._failover.matrix()).federation.own.name
         injection = Injection(job=job.id, what=f"the clients of {region} are moved", region=region)
         await injections(parts).put(drill.report.job, injection, fence=job.fence)
         await drill.note(f"a planned failover of the real region {region} to {own} was ordered")
@@ -106,6 +150,11 @@ class PlannedMove:
         home = not (await self._failover.charter()).named(region).successor
         drill.check("the region has its clients back", home, back.result)
         await drill.note(f"{region} was failed back")
+
+
+def _take_gap(drill: Rehearsal, client: Client, who: str) -> None:
+    tally = f"{client.failures} of {client.writes} writes failed"
+    drill.stalled(client.gap_seconds, f"the longest time without an acknowledged write at {who}; {tally}")
 
 
 def _knows_lag(health: Any) -> bool:
