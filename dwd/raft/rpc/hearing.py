@@ -13,10 +13,11 @@ SILENT_LOOKS = 2
 
 
 class Hearing:
-    """`fell_silent` is called once for each silence. Looks are counted, so a pause of this process is none."""
+    """`changed` is called when a silence begins and ends. Looks are counted, so a pause of this process is none."""
 
-    def __init__(self, fell_silent: Callable[[NodeId], None]) -> None:
-        self._fell_silent = fell_silent
+    def __init__(self, changed: Callable[[NodeId], None]) -> None:
+        self._changed = changed
+        self._missed: set[NodeId] = set()
         self.heard: set[NodeId] = set()
         """The nodes that a frame has come from since the last look."""
         self._looks: dict[NodeId, tuple[int, int]] = {}
@@ -38,5 +39,9 @@ class Hearing:
             elif silent + 1 < SILENT_LOOKS:
                 self._looks[node] = (steady, silent + 1)
             elif steady >= STEADY_LOOKS:
-                self._fell_silent(node)
+                self._missed.add(node)
+                self._changed(node)
+        for node in self.heard & self._missed:
+            self._missed.remove(node)
+            self._changed(node)
         self.heard.clear()

@@ -168,8 +168,13 @@ class Routes:
             found = await self._find(node, peer.route, peer.failures, suspected=suspected)
             if found is not None and node in self._hops_of(found):
                 found = None
+            is_news = found is not None and (peer.failures or found != peer.route)
             peer.failures, peer.tested_at = 0 if found else peer.failures + 1, self._clock.monotonic()
             self._take(node, peer, found or DIRECT)
+            if is_news:  # this node may lead to those that no route has reached
+                for lost in (one for one in self._peers.values() if one.failures):
+                    lost.is_urgent = True
+                    lost.woken.set()
 
     async def _find(self, node: NodeId, present: Route, failures: int, *, suspected: bool) -> Route | None:
         async with Tasks("rpc.routes.test", log_failure) as tasks:
@@ -178,16 +183,24 @@ class Routes:
                 return tasks.spawn(self._answers(node, route, suspected=suspected), name="test")
 
             first = trying(present)
+            tests, paths = {first: (present, self._clock.monotonic())}, {self._path(present)}
             if await _first_success([first], HEAD_START_SECONDS):
                 return present
-            began = self._clock.monotonic()
-            others = {trying(route): route for route in self._others(node, present, failures)}
-            if (winner := await _first_success([first, *others], None)) is None or winner is first:
-                return present if winner else None
+            routes, winner = (present, *self._others(node, present, failures)), None
+            while winner is None:
+                for route in routes:  # one is tried again once its intermediary is reached in another way
+                    if (path := self._path(route)) not in paths:
+                        paths.add(path)
+                        tests[trying(route)] = route, self._clock.monotonic()
+                winner = await _first_success(tests, HEAD_START_SECONDS)
+                if winner is None and all(task.done() and not task.result() for task in tests):
+                    return None
+            route, began = tests[winner]
             grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began))
-            if await _first_success([first, trying(present)], grace):
+            if route == present or await _first_success([first, trying(present)], grace):
                 return present
-            return next(route for task, route in others.items() if task.done() and task.result())
+            worked = {route for task, (route, _) in tests.items() if task.done() and task.result()}
+            return next(route for route in routes if route in worked)
 
     def _others(self, node: NodeId, present: Route, failures: int) -> list[Route]:
         """Returns the routes to try, the best first. Intermediaries take turns, since any may lack the link too."""
@@ -197,6 +210,9 @@ class Routes:
         first = failures * INTERMEDIARIES_AT_ONCE % max(len(usable), 1)
         chosen = (Route(via=via) for via in (usable[first:] + usable[:first])[:INTERMEDIARIES_AT_ONCE])
         return [route for route in (DIRECT, Route(small_packets=True), *chosen) if route != present]
+
+    def _path(self, route: Route) -> tuple[Route, ...]:
+        return route, *(self._peers[hop].route if hop in self._peers else DIRECT for hop in self._hops_of(route))
 
     def _hops_of(self, route: Route) -> Iterator[NodeId]:
         while route.via is not None:
@@ -227,7 +243,7 @@ class Routes:
         return None
 
     def _take(self, node: NodeId, peer: _Peer, route: Route, *, leave_seconds: float = 0) -> None:
-        """Calls on the former route end after `leave_seconds`, and their callers try again."""
+        """Calls on the former route, to nodes behind it too, end after `leave_seconds`. Their callers try again."""
         if route == peer.route:
             return
         try:
@@ -237,14 +253,15 @@ class Routes:
             return
         via = "" if route.via is None else hex_id(route.via)
         _log.warning("the route to a node changed", peer=hex_id(node), via=via, small_packets=route.small_packets)
-        self.channels.forget(node, leave_seconds=leave_seconds)
+        for moved in (node, *(other for other, one in self._peers.items() if node in self._hops_of(one.route))):
+            self.channels.forget(moved, leave_seconds=leave_seconds)
         for changed in self._watchers:
             changed()
         if peer.tunnel is not None:
             _ = self._tasks.spawn(self._return(node, peer, peer.tunnel), name="return")
 
 
-async def _first_success(tests: Iterable[asyncio.Task[bool]], seconds: float | None) -> asyncio.Task[bool] | None:
+async def _first_success(tests: Iterable[asyncio.Task[bool]], seconds: float) -> asyncio.Task[bool] | None:
     waiting = set(tests)
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):

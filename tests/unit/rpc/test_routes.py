@@ -164,6 +164,10 @@ def test_only_a_node_that_was_heard_steadily_is_missed_and_only_once() -> None:
         hearing.heard |= heard
         hearing.look()
     assert missed == [A]
+    for heard in ({A, B, C}, {A, B, C}):
+        hearing.heard |= heard
+        hearing.look()
+    assert missed == [A, A], "its return is told once too"
 
 
 def test_a_node_whose_beats_are_slow_is_not_missed_between_them() -> None:
