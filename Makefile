@@ -33,7 +33,7 @@ DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl -
 BY_CLUSTER = $(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder
 WITH_DAEMONS = @$(BY_CLUSTER) -m "integration and not ($(LEFT_OUT))" $(DAEMON_TESTS)
 
-.PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test slow proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-shards mutants-shards partitions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
+.PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test slow proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-routes mutants-routes sim-shards mutants-shards partitions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
 help: ## what there is
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
@@ -207,6 +207,12 @@ sim-relays: $(READY) ## a simulated cluster with a relay tree, under faults: fiv
 
 mutants-relays: $(READY) ## plant known bugs of the relay tree: its simulator must find each
 	$(PY) -m tests.sim.mutate --relays $(MUTANTS)
+
+sim-routes: $(READY) ## a simulated cluster with partial and one-way cuts: five minutes of fresh seeds (or SEEDS=1000)
+	$(PY) -m tests.sim.routes.run $(if $(SEEDS),--seeds $(SEEDS))
+
+mutants-routes: $(READY) ## plant known bugs of routes between nodes: their simulator must find each
+	$(PY) -m tests.sim.mutate --routes $(MUTANTS)
 
 sim-shards: $(READY) ## shards that split, merge and move, under faults: five minutes of fresh seeds (or SEEDS=1000)
 	$(PY) -m tests.sim.shards.run $(if $(SEEDS),--seeds $(SEEDS))

@@ -70,6 +70,7 @@ jobs:
           - sim-regions mutants-regions
           - sim-bundles mutants-bundles
           - sim-relays mutants-relays
+          - sim-routes mutants-routes
           - sim-shards mutants-shards
     steps:
       - uses: actions/checkout@v4

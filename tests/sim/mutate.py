@@ -24,6 +24,7 @@ MUTANTS = Path(__file__).with_name("mutants")
 REGION_MUTANTS = Path(__file__).with_name("regions") / "mutants"
 BUNDLE_MUTANTS = Path(__file__).with_name("bundles") / "mutants"
 RELAY_MUTANTS = Path(__file__).with_name("relays") / "mutants"
+ROUTE_MUTANTS = Path(__file__).with_name("routes") / "mutants"
 SHARD_MUTANTS = Path(__file__).with_name("shards") / "mutants"
 CLUSTER = "tests.sim.run"
 SIMULATORS = {
@@ -31,6 +32,7 @@ SIMULATORS = {
     REGION_MUTANTS: "tests.sim.regions.run",
     BUNDLE_MUTANTS: "tests.sim.bundles.run",
     RELAY_MUTANTS: "tests.sim.relays.run",
+    ROUTE_MUTANTS: "tests.sim.routes.run",
     SHARD_MUTANTS: "tests.sim.shards.run",
 }
 """The simulators. Each has its own mutants."""
@@ -64,10 +66,12 @@ def main() -> int:
     parser.add_argument("--regions", action="store_true", help="those of the simulated federation")
     parser.add_argument("--bundles", action="store_true", help="those of blocks that small objects share")
     parser.add_argument("--relays", action="store_true", help="those of the relay tree")
+    parser.add_argument("--routes", action="store_true", help="those of routes round broken links")
     parser.add_argument("--shards", action="store_true", help="those of splits and merges")
     arguments = parser.parse_args()
     folder = REGION_MUTANTS if arguments.regions else BUNDLE_MUTANTS if arguments.bundles else MUTANTS
     folder = RELAY_MUTANTS if arguments.relays else SHARD_MUTANTS if arguments.shards else folder
+    folder = ROUTE_MUTANTS if arguments.routes else folder
     known = {patch.stem: patch for patch in sorted(folder.glob("*.patch"))}
     unknown = sorted(set(arguments.names) - known.keys())
     if unknown:

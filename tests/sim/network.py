@@ -133,7 +133,7 @@ class Network:
 
     def _give_up(self, pending: _Pending, why: str) -> None:
         if not pending.future.done():
-            pending.future.set_exception(_unanswered(pending.mutation, why))
+            pending.future.set_exception(unanswered(pending.mutation, why))
 
     async def call(
         self,
@@ -160,7 +160,7 @@ class Network:
             async with asyncio.timeout(seconds):
                 return await future
         except TimeoutError as error:
-            raise _unanswered(mutation, "no answer in time") from error
+            raise unanswered(mutation, "no answer in time") from error
         finally:
             self._pending.pop(pending, None)
 
@@ -235,7 +235,7 @@ def _settle(pending: _Pending, result: Any, failure: DwError | None) -> None:
         pending.future.set_exception(failure)
 
 
-def _unanswered(mutation: bool, why: str) -> DwError:
+def unanswered(mutation: bool, why: str) -> DwError:
     if mutation:
         return OutcomeUnknown("sim.no_answer", f"a proposal was sent and got no answer: {why}")
     return Unavailable("sim.no_answer", f"no answer from the node: {why}")

@@ -69,6 +69,7 @@ class Outcome:
 
 class World:
     node_kind = SimNode
+    network_kind = Network
     voters = VOTERS
     """A group of fewer is not whole."""
 
@@ -98,7 +99,7 @@ class World:
                 Acknowledged(self.watch, machines),
             ]
         )
-        self.network = Network(loop, SeededRng(self.rng.bits(60)))
+        self.network = self.network_kind(loop, SeededRng(self.rng.bits(60)))
         self.network.watch = self.watch.sending
         timing = SeededRng(self.rng.bits(60))
         loop.work_seconds = lambda: timing.uniform(0.0001, 0.001)

@@ -1,0 +1,69 @@
+"""One world with broken links in every test run, and what others have found. `make sim-routes` runs many more."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextvars import copy_context
+from itertools import pairwise, permutations
+
+import pytest
+
+from dwd.base.ids import NodeId
+from dwd.rpc.routes.table import Route
+from tests.sim.network import Endpoint
+from tests.sim.routes.network import Link, RoutedNetwork, SimRoutes
+from tests.sim.routes.world import RouteWorld, route_plan
+from tests.sim.world import run
+from tests.twins.virtual_time import Life, SeededRng, run_mortally
+
+A, B, C, D, E = NODES = tuple(map(NodeId, range(1, 6)))
+
+
+@pytest.mark.slow
+def test_promises_hold_when_links_are_broken() -> None:
+    outcome = run(route_plan(1, seconds=5), RouteWorld)
+    assert not outcome.violations, "again: python -m tests.sim.routes.run --seed 1 --seconds 5"
+    assert outcome.counts["routes changed"]
+
+
+def table_of_a() -> SimRoutes:
+    network = RoutedNetwork(asyncio.get_running_loop(), SeededRng())
+    network.endpoints = {node: Endpoint(node, Life(), copy_context()) for node in NODES}
+    network.routes = {node: SimRoutes(network, endpoint) for node, endpoint in network.endpoints.items()}
+    return network.routes[A]
+
+
+async def leave(routes: SimRoutes, links: Iterable[Link], *, missed: Iterable[NodeId], seconds: float) -> None:
+    routes.network.barred = set(permutations(NODES, 2)) - set(links)
+    for node in missed:
+        routes.suspect(node, suddenly=True, tells=False)
+    await asyncio.sleep(seconds)
+
+
+def test_far_end_of_a_line_is_found_before_the_first_tests_time_out() -> None:
+    async def play() -> None:
+        await leave(routes := table_of_a(), pairwise(NODES), missed=(C, D, E), seconds=2)
+        assert routes.detours() == {C: Route(via=B), D: Route(via=C), E: Route(via=D)}
+
+    run_mortally(play())
+
+
+def test_lost_nodes_are_looked_for_at_once_when_one_of_them_is_back() -> None:
+    async def play() -> None:
+        await leave(routes := table_of_a(), (), missed=(B, C), seconds=2.5)
+        routes.suspect(C, suddenly=False)
+        await leave(routes, pairwise(NODES), missed=(B,), seconds=1)
+        assert routes.detours() == {C: Route(via=B)}
+
+    run_mortally(play())
+
+
+def test_connection_moves_when_the_route_to_its_intermediary_does() -> None:
+    async def play() -> None:
+        await leave(routes := table_of_a(), ((A, B), (B, C)), missed=(C,), seconds=1)
+        assert routes.to(C).carries()
+        await leave(routes, ((A, D), (D, B), (B, C)), missed=(B,), seconds=1)
+        assert routes.to(C).carries()
+
+    run_mortally(play())
