@@ -25,9 +25,9 @@ from dwd.raft.status import GroupStatus
 FRESHNESS_SECONDS = 5.0
 """What was revoked longer ago is honoured by no node."""
 CONFIRM_SECONDS = 1.0
-"""Between two confirmations, unless somebody waits for one."""
-ANSWER_SECONDS = 2.0
-"""How long one confirmation may take: time enough for an election."""
+"""Between the beginnings of two confirmations, unless somebody waits for one."""
+ANSWER_SECONDS = 4.0
+"""How long one confirmation may take. A late one of a busy leader still counts."""
 AGAIN_SECONDS = 0.05
 """Between two attempts at a confirmation that somebody waits for, or that is the first of all."""
 WAIT_SECONDS = 1.0
@@ -54,8 +54,9 @@ class Freshness:
     async def run(self) -> None:
         """Keep the copy confirmed until cancelled. A node that starts is of no use before: it asks again soon."""
         while True:
+            due = self._clock.monotonic() + CONFIRM_SECONDS
             await self._confirm(ANSWER_SECONDS)
-            await asyncio.sleep(AGAIN_SECONDS if self._confirmed is None else CONFIRM_SECONDS)
+            await asyncio.sleep(max(AGAIN_SECONDS, 0 if self._confirmed is None else due - self._clock.monotonic()))
 
     def require(self) -> None:
         """Raises Unavailable meta.control_stale, with the reason, unless the copy may be trusted now.

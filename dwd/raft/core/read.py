@@ -30,6 +30,8 @@ from dwd.raft.core.state import State
 from dwd.raft.core.types import NO_REPLICA, ReadId, Role
 from dwd.raft.core.waiting_reads import WaitingRead
 
+SLOW_LEADER_TIMEOUTS = 3
+
 
 def read_index(state: State, read: ReadId) -> None:
     """Begin a read of this node."""
@@ -240,14 +242,19 @@ def receive_read_reply(state: State, reply: ReadReply) -> None:
 
 
 def tick_peer(state: State) -> None:
-    """Ask again with the same id, for requests and answers get lost; give up after an election timeout."""
+    """Ask again with the same id, for requests and answers get lost; give up after an election timeout.
+
+    A leader that is heard gets longer. If it is only slow, giving up would throw every one of its answers away.
+    """
     reads = state.peer_reads
     reads.asked_lately = False
     if reads.request is None:
         _request(state)
         return
     reads.request_ticks += 1
-    if reads.request_ticks > state.options.election_ticks_min:
+    timeout = state.options.election_ticks_min
+    is_heard = state.timers.election < timeout
+    if reads.request_ticks > timeout * (SLOW_LEADER_TIMEOUTS if is_heard else 1):
         leader_changed(state)
     elif reads.request_ticks % state.options.heartbeat_ticks == 0:
         _send_request(state, reads.request)

@@ -35,15 +35,16 @@ RUNS_KEPT_MAX = 16
 
 
 class Encoder:
-    """Parcels to frames. One a transport. `epoch` is asked for each frame."""
+    """Parcels to frames. One a transport. `epoch` and `gap_ms` are asked for each frame."""
 
-    def __init__(self, node: NodeId, epoch: Callable[[], int]) -> None:
+    def __init__(self, node: NodeId, epoch: Callable[[], int], gap_ms: Callable[[], int] = int) -> None:
         self._node = node
         self._epoch = epoch
+        self._gap_ms = gap_ms
         self._runs: OrderedDict[tuple[GroupId, LogIndex, LogIndex, Term], bytes] = OrderedDict()
 
     def frame(self, target: NodeId, parcels: Iterable[tuple[GroupId, Parcel]]) -> bytes:
-        frame = pb.Frame(source_node=self._node, target_node=target, epoch=self._epoch())
+        frame = pb.Frame(source_node=self._node, target_node=target, epoch=self._epoch(), gap_ms=self._gap_ms())
         add = frame.parcels.add
         for group, parcel in parcels:
             out = add()

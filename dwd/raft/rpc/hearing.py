@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from dwd.base.ids import NodeId
+from dwd.raft.rpc.gaps import Gaps
 
 LOOK_SECONDS = 0.25
 STEADY_LOOKS = 3
@@ -18,6 +19,7 @@ class Hearing:
     def __init__(self, changed: Callable[[NodeId], None]) -> None:
         self._changed = changed
         self._missed: set[NodeId] = set()
+        self.gaps = Gaps()
         self.heard: set[NodeId] = set()
         """The nodes that a frame has come from since the last look."""
         self._looks: dict[NodeId, tuple[int, int]] = {}
@@ -27,8 +29,11 @@ class Hearing:
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
+        loop = asyncio.get_running_loop()
         while True:
+            due = loop.time() + LOOK_SECONDS
             await asyncio.sleep(LOOK_SECONDS)
+            await self.gaps.measure(loop.time() - due)
             self.look()
 
     def look(self) -> None:

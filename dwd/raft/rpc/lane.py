@@ -58,6 +58,7 @@ class PeerLane:
         encoder: Encoder,
         versions: WireVersions,
         on_broken: Callable[[NodeId], None],
+        pause: Callable[[], float] = float,
     ) -> None:
         self._node = node
         self._name = name
@@ -66,7 +67,12 @@ class PeerLane:
         self._on_broken = on_broken
         self._channel: grpc.aio.Channel | None = None
         self._teller: Teller[tuple[GroupId, Parcel], bytes] = Teller(
-            self._connect, partial(encoder.frame, node), moved=self._moved, broken=self._broken, limits=LIMITS
+            self._connect,
+            partial(encoder.frame, node),
+            moved=self._moved,
+            broken=self._broken,
+            pause=pause,
+            limits=LIMITS,
         )
         self._news: dict[GroupId, Append] = {}
         self._beat: Beat | None = None

@@ -89,7 +89,7 @@ class RaftService:
         while (encoded := await carrier.read()) is not None:
             handler = self.handler()
             self._hearing.heard.add(caller)
-            source, target, epoch, parcels = decode.frame(encoded)
+            source, target, epoch, parcels, self._hearing.gaps.asked_ms[caller] = decode.frame(encoded)
             if source != caller:
                 raise PermissionDenied("raft.wrong_source", "a node speaks for another")
             if target != self._node:

@@ -43,7 +43,7 @@ class Teller(Generic[P, Message]):
 
     `connect` opens a carrier, `join` makes a message of what is said, `moved` tells whether the peer is to be reached
     another way now, `broken` is called whenever the stream breaks or cannot be opened, with the reason and how much
-    that was queued is dropped.
+    that was queued is dropped. `pause` gives the seconds to wait after a message, in which the next one gathers.
     """
 
     def __init__(
@@ -53,10 +53,11 @@ class Teller(Generic[P, Message]):
         *,
         moved: Callable[[], bool],
         broken: Callable[[DwError, int], None],
+        pause: Callable[[], float] = float,
         limits: TellLimits | None = None,
     ) -> None:
         self._connect, self._join = connect, join
-        self._moved, self._broken = moved, broken
+        self._moved, self._broken, self._pause = moved, broken, pause
         self._limits = limits or TellLimits()
         self._loop = asyncio.get_running_loop()
         self._outbox: Outbox[P] = Outbox(entries_max=self._limits.queued_max, bytes_max=self._limits.queued_bytes_max)
@@ -119,6 +120,8 @@ class Teller(Generic[P, Message]):
                     return True
                 else:
                     await watch.write(carrier, self._take())
+                    if seconds := self._pause():
+                        await asyncio.sleep(seconds)
             return self._moved()
         finally:
             watch.stop()

@@ -272,8 +272,8 @@ PARCELS: list[Parcel] = [
 
 @pytest.mark.parametrize("parcel", PARCELS, ids=lambda parcel: type(parcel).__name__)
 def test_a_message_is_the_same_when_it_crossed_the_wire(parcel: Parcel) -> None:
-    frame = Encoder(NodeId(1), lambda: 9).frame(NodeId(2), [(GroupId(5), parcel), (GroupId(6), parcel)])
-    assert decode.frame(frame) == (1, 2, 9, {5: [parcel], 6: [parcel]})
+    frame = Encoder(NodeId(1), lambda: 9, lambda: 80).frame(NodeId(2), [(GroupId(5), parcel), (GroupId(6), parcel)])
+    assert decode.frame(frame) == (1, 2, 9, {5: [parcel], 6: [parcel]}, 80)
 
 
 def test_every_message_of_the_core_is_covered_when_the_wire_is_tested() -> None:
@@ -294,7 +294,7 @@ def test_a_run_of_entries_is_encoded_anew_when_its_last_term_differs() -> None:
     append = next(parcel for parcel in PARCELS if isinstance(parcel, m.Append) and parcel.entries)
     other = replace(append, entries=tuple(replace(entry, term=Term(4), payload=b"other") for entry in ENTRIES))
     for sent in (append, other, append):
-        _, _, _, parcels = decode.frame(encoder.frame(NodeId(2), [(GroupId(5), sent)]))
+        _, _, _, parcels, _ = decode.frame(encoder.frame(NodeId(2), [(GroupId(5), sent)]))
         assert parcels == {5: [sent]}
 
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -14,6 +17,7 @@ from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.node.network import Network
 from dwd.raft.core.messages import Heartbeat
 from dwd.raft.quorum_loss.epochs import Epochs
+from dwd.raft.rpc.gaps import GAP_MS_MAX
 from dwd.raft.rpc.transport import GrpcTransport
 from dwd.raft.transport import SnapshotRequest
 from dwd.rpc import server as rpc_server
@@ -165,3 +169,29 @@ async def test_stream_is_refused_only_when_the_versions_of_its_ends_are_disjoint
     finally:
         for side in (old, new):
             await side.transport.close()
+
+
+async def test_a_node_whose_loop_is_slow_gets_its_messages_in_fewer_frames(
+    sides: Sides, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    busy, peer = await sides(3, 3)
+    loop, gaps, frames = asyncio.get_running_loop(), busy.transport._hearing.gaps, []
+    monkeypatch.setattr(busy, "received", lambda _node, _group, parcels: frames.append(len(parcels)))
+
+    def hog() -> None:
+        time.sleep(0.03)
+        if not gaps.own_ms:
+            loop.call_soon(hog)
+
+    loop.call_soon(hog)
+    await until(lambda: gaps.own_ms)
+    monkeypatch.setattr(gaps, "measure", AsyncMock())
+    gaps.own_ms = GAP_MS_MAX
+    busy.say(peer)
+    await until(lambda: peer.transport._hearing.gaps.seconds_for(busy.id))
+    began = loop.time()
+    for _ in range(20):
+        peer.say(busy)
+        await asyncio.sleep(0.005)
+    await until(lambda: sum(frames) == 20)
+    assert len(frames) <= 1 + (loop.time() - began) * 1000 / GAP_MS_MAX

@@ -60,10 +60,13 @@ class Frame(_message.Message):
     TARGET_NODE_FIELD_NUMBER: _builtins.int
     PARCELS_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
+    GAP_MS_FIELD_NUMBER: _builtins.int
     source_node: _builtins.int
     target_node: _builtins.int
     epoch: _builtins.int
     """recovery epoch of the sender; a frame without parcels tells it alone"""
+    gap_ms: _builtins.int
+    """the sender is so busy that it reads only one frame of a stream in this time"""
     @_builtins.property
     def parcels(self) -> _containers.RepeatedCompositeFieldContainer[Global___Parcel]: ...
     def __init__(
@@ -73,10 +76,11 @@ class Frame(_message.Message):
         target_node: _builtins.int = ...,
         parcels: _abc.Iterable[Global___Parcel] | None = ...,
         epoch: _builtins.int = ...,
+        gap_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "parcels", b"parcels", "source_node", b"source_node", "target_node", b"target_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "gap_ms", b"gap_ms", "parcels", b"parcels", "source_node", b"source_node", "target_node", b"target_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

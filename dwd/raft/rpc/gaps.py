@@ -1,0 +1,42 @@
+"""Lets a busy node ask its peers for fewer and larger frames.
+
+gRPC gives a stream one message in every few turns of the event loop, and buffers the rest without holding the sender
+up. Where turns are long, as under large uploads, frames would queue without bound, and every answer would come too
+late. So each frame says how long its sender takes to read one, and peers gather their messages for that long.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from dwd.base.ids import NodeId
+
+TURNS_A_FRAME = 4
+"""One more than gRPC needs, so that a queue which has formed shrinks."""
+LATE_SECONDS = 0.01
+GAP_MS_MIN, GAP_MS_MAX = 80, 400
+"""Below the first a node keeps up anyway. The second leaves room for two heartbeats in an election timeout."""
+
+
+class Gaps:
+    """`own_ms` is what this node asks for."""
+
+    def __init__(self) -> None:
+        self.own_ms = 0
+        self.asked_ms: dict[NodeId, int] = {}
+        """What the last frame of each peer asked for."""
+
+    def seconds_for(self, node: NodeId) -> float:
+        """Returns the pause after a frame to the node."""
+        return min(self.asked_ms.get(node, 0), GAP_MS_MAX) / 1000
+
+    async def measure(self, late_seconds: float) -> None:
+        """Times some turns of the loop, if a timer was so late that they may be long."""
+        if late_seconds < LATE_SECONDS and not self.own_ms:
+            return
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        for _ in range(TURNS_A_FRAME):
+            await asyncio.sleep(0)
+        gap_ms = max(int((loop.time() - began) * 1000), self.own_ms // 2)
+        self.own_ms = min(gap_ms, GAP_MS_MAX) if gap_ms >= GAP_MS_MIN else 0
