@@ -165,7 +165,14 @@ def test_named_keys_are_kms_keys_when_clients_say_so(s3: Any, clients: Clients) 
 def test_nothing_lies_open_and_keys_are_nowhere_after_a_rotation(
     s3: Any, clients: Clients, https: Any, over_tls: Cluster
 ) -> None:
-    """After all the tests above: their bytes on no disk, their keys in no log."""
+    """What the tests above write lies on no disk in the clear, and their keys are in no log."""
+    test_a_buckets_default_encrypts_what_says_nothing(s3)
+    for data in (SMALL, LARGE):
+        test_a_customers_key_is_needed_each_time_when_it_was_given(https, data)
+    test_an_upload_in_parts_keeps_a_customers_key_when_it_began_with_it(https)
+    clients.cluster.dwctl("keyring", "create", "rotated").good()
+    catch_up(clients.cluster)
+    s3.put_object(Bucket=BUCKET, Key="named", Body=SMALL, ServerSideEncryption="aws:kms", SSEKMSKeyId="rotated")
     for cluster in (clients.cluster, over_tls):
         cluster.dwctl("keyring", "rotate", "--yes").good()
     assert body(s3, "large") == LARGE
