@@ -9,6 +9,7 @@ import typer
 
 from dwctl import geo_page
 from dwctl.commands import geo_bucket, geo_conflict
+from dwctl.jobs import DryRunFlag, WaitFlag, run_job
 from dwctl.output import confirm, print_line
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Table, for_terminal
@@ -176,6 +177,22 @@ def sync(
     _print_comparisons(found, as_json=as_json)
     if any(one.trouble or one.refused or one.damaged for one in found.comparisons):
         raise typer.Exit(Exit.FAILED)
+
+
+@app.command("drop-copies", epilog="Example: dwctl geo drop-copies photos --dry-run")
+def drop_copies(
+    bucket: Annotated[str, typer.Argument(help="A bucket that this region was taken out of.")],
+    force: Annotated[bool, typer.Option("--force", help="Also drop copies that no holder has or remembers.")] = False,
+    dry_run: DryRunFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Compare this region's copies of a bucket with its holders, and drop them. That also starts by itself."""
+    with admin(context) as client:
+        arguments = {"bucket": bucket}
+        run_job(client, "bucket.leave", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
 
 
 @app.command(epilog="Example: dwctl geo bandwidth us 'Mon-Fri 08:00-18:00 50MB/s' 200MB/s")

@@ -250,7 +250,7 @@ def accounts(context: ContextOption = None, as_json: JsonFlag = False) -> None:
 @app.command("merge-bucket", epilog="Example: dwctl region merge-bucket daily")
 def merge_bucket(
     bucket: Annotated[str, typer.Argument(help="A name that `dwctl region accounts` lists.")],
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be merged.")] = False,
+    dry_run: DryRunFlag = False,
     yes: YesFlag = False,
     context: ContextOption = None,
     as_json: JsonFlag = False,
@@ -265,7 +265,8 @@ def merge_bucket(
             + (f"; it differs in: {', '.join(one.differences)}" if one.differences else "")
             for one in plan.merged
         ]
-        lines.append("this region's policy and lifecycle rules then apply to them; a key in both becomes a conflict")
+        lines.append("this region's policy and lifecycle rules then apply to them; a former owner's notifications end")
+        lines.append("a key that both buckets have written or deleted becomes a conflict, which the later change wins")
         if dry_run:
             sink.value(as_document(plan), "\n".join(lines))
             return

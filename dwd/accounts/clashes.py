@@ -8,8 +8,8 @@ from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.regions import Federation
 from dwd.crdt.clock import region_of
 from dwd.crdt.notes import Notes
-from dwd.meta.core.control.documents import VERSIONING
-from dwd.meta.core.control.shared.accounts import DOCUMENT, LIVE, MERGED_INTO, OWNER
+from dwd.meta.core.control.documents import OBJECT_LOCK, RULES, VERSIONING
+from dwd.meta.core.control.shared.accounts import AT_REST, DOCUMENT, LIVE, MERGED_INTO, OWNER
 from dwd.meta.core.control.shared.commands import Account, MergeBuckets
 from dwd.meta.view import ControlView
 
@@ -45,11 +45,11 @@ def asked_merge(view: ControlView, federation: Federation, other: Account) -> Me
     """Returns the command by which this region's bucket takes the other in. Raises Conflict where that would end a
     protection.
     """
-    if other.notes.values(DOCUMENT + CLASSIFICATION) and CLASSIFICATION in differences(view, other):
+    if ended := [name for name in differences(view, other) if _protects(other.notes, name)]:
         raise Conflict(
-            "geo.classified_clash",
-            f"the other bucket named {other.name} has data classes that this region's lacks",
-            hint="merge in its region instead, or give both buckets the same classes first",
+            "geo.protected_clash",
+            f"the other bucket named {other.name} protects its objects in other ways: {', '.join(ended)}",
+            hint="merge in its region instead, or first give this bucket the same settings",
         )
     if _is_strong(federation, other.name):
         raise Conflict(
@@ -75,6 +75,12 @@ def following_merge(view: ControlView, name: str, here: int) -> MergeBuckets:
 def owner_of(account: Account) -> str:
     """Returns the name of a bucket's owner."""
     return account.notes.values(OWNER)[-1]
+
+
+def _protects(notes: Notes, setting: str) -> bool:
+    if setting == AT_REST:
+        return notes.values(AT_REST)[-1].split(" ")[1] != "0"
+    return setting in {CLASSIFICATION, OBJECT_LOCK, RULES} and bool(notes.values(DOCUMENT + setting))
 
 
 def _merged_into(notes: Notes) -> int:

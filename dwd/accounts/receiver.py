@@ -18,7 +18,14 @@ from dwd.federation.ports import Links
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import encode_value
 from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO
-from dwd.meta.core.control.shared.commands import Account, AccountKind, MergeAccount, ReviveBucket, SumAccounts
+from dwd.meta.core.control.shared.commands import (
+    MERGE_BUCKETS_VERSION,
+    Account,
+    AccountKind,
+    MergeAccount,
+    ReviveBucket,
+    SumAccounts,
+)
 from dwd.objects.at_rest import ObjectKeys
 from dwd.placement.settings import DEFAULT_PROFILE
 from dwd.runtime.abreast import abreast
@@ -87,14 +94,15 @@ class AccountReceiver:
     async def clashing(self) -> set[str]:
         """Returns the names under which this region and another have different buckets that both live."""
         view, unsettled = self._meta.view, (await self._meta.read(SumAccounts(), deadline=self._soon())).unsettled
-        ending = {one.name for one in unsettled if one.identity == view.shared_bucket(one.name)}
+        own = (one for one in unsettled if one.identity == view.shared_bucket(one.name))
+        ending = {one.name for one in own if self._can_merge() or not one.notes.values(MERGED_INTO)}
         return {one.name for one in unsettled if clashes.is_clash(view, one)} - ending
 
     async def _settle(self, federation: Federation, bucket: Account) -> None:
         view = self._meta.view
         here = view.shared_bucket(bucket.name)
         if clashes.is_clash(view, bucket):
-            if command := clashes.unasked_merge(view, federation, bucket):
+            if self._can_merge() and (command := clashes.unasked_merge(view, federation, bucket)):
                 await self._meta.control(command, deadline=self._soon())
                 _log.warning("two regions made a bucket of one name, and the two are one now", bucket=bucket.name)
         elif bucket.notes.values(LIVE):
@@ -133,6 +141,9 @@ class AccountReceiver:
             await self._meta.control(MergeAccount(account=account, box=box, profile=profile), deadline=self._soon())
         except InvalidArgument as error:
             _log.error("an account of another region was refused", error=str(error))
+
+    def _can_merge(self) -> bool:
+        return self._meta.version(CONTROL_GROUP) >= MERGE_BUCKETS_VERSION
 
     def _soon(self) -> float:
         return self._clock.monotonic() + SERVE_SECONDS

@@ -14,6 +14,7 @@ from typing import ClassVar
 from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp
 from dwd.base.regions import Region
+from dwd.crdt.clock import covers
 from dwd.crdt.register import NO_DOT
 from dwd.federation.ports import Ask, Links
 from dwd.geo.courier import LOCAL_SECONDS, Courier
@@ -22,6 +23,7 @@ from dwd.geo.receiver import unknown_bucket
 from dwd.geo.sharing import drop_job, shares_of
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO
 from dwd.meta.core.shard.shared.commands import STEP_ROWS, DropCopies
 from dwd.meta.core.shard.shared.queries import FindEntries
 from dwd.meta.core.shard.shared.rows import Slot
@@ -31,6 +33,7 @@ from dwd.objects.borrowed import open_seeding
 from dwd.objects.context import Context
 
 NOT_WHOLE = "geo.not_whole"
+BUCKET_GONE = "geo.bucket_gone"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +47,11 @@ class Held:
     edits: tuple[Stamp, ...] = ()
     horizon: int = 0
     """Deletions up to this position may be forgotten."""
+
+    def has_deleted(self, one: Sighting) -> bool:
+        """Returns whether this is a tombstone that had seen the version with all its edits."""
+        is_later = (self.dated, self.dot) > one.rank
+        return not self.lives and is_later and all(covers(self.vector, dot) for dot in (one.dot, *one.edits))
 
     def may_have_deleted(self, one: Sighting) -> bool:
         """Returns whether the slot is empty, and a tombstone of the version could have been collected."""
@@ -69,8 +77,8 @@ class CopiesAnswer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AskAboutCopies(Ask[CopiesAnswer]):
-    """Asks what a region holds. Refused: Conflict geo.not_whole. With `leaving`, also while it takes the asker for a
-    holder.
+    """Asks what a region holds. Refused: Conflict geo.not_whole, geo.bucket_gone. With `leaving`, it is also refused
+    while the region takes the asker for a holder.
     """
 
     bulk: ClassVar[bool] = True
@@ -146,6 +154,10 @@ class CopyCheck:
             raise PermissionDenied("federation.witness", "a witness has no say over objects")
         row = (await self._meta.read(GetBucket(name=name), deadline=self._soon())).bucket
         view, federation = self._meta.view, self._meta.view.federation()
+        if view.shared_bucket(name) != identity:
+            notes = view.bucket_notes(name, identity)
+            if notes.seen and not (notes.values(LIVE) or notes.values(MERGED_INTO)):
+                raise Conflict(BUCKET_GONE, f"bucket {name} was deleted")
         if row is None or row != view.bucket(name) or federation is None or view.shared_bucket(name) != identity:
             raise unknown_bucket(name)
         own, settings = federation.own, view.replication(name)

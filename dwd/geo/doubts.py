@@ -124,7 +124,7 @@ async def vouch_for(courier: Courier, owed: list[Debt], sifted: int) -> list[Deb
         ask = AskAboutDoubts(bucket=bucket, identity=courier.identity, doubts=tuple(old[first : first + OFFERED_MAX]))
         for slot in await _objections(courier.links, knowing, ask, clock.monotonic() + ASK_SECONDS):
             anew.pop(slot, None)
-    return [replace(debt, forced=debt.slot in anew) for debt in owed]
+    return [replace(debt, forced=True, parked=False, due_unix_ms=0) if debt.slot in anew else debt for debt in owed]
 
 
 async def _objections(

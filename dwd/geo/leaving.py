@@ -36,6 +36,7 @@ from dwd.meta.usage import usage
 from dwd.runtime.worker import Progress
 
 COMPARE, DROP = STEPS = ("compare", "drop")
+FORCED = b'{"forced":true}'
 LOOK_SECONDS = 5.0
 AGAIN_SECONDS = 3_600.0
 """After a job that has left copies, because it failed or was cancelled."""
@@ -50,7 +51,7 @@ class DropCopiesKind:
         self._meta, self._links, self._clock = meta, links, clock
         self._trees = Trees(meta, clock)
 
-    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         """Raises Unavailable until the holders have everything."""
         if set(arguments) != {"bucket"}:
             raise InvalidArgument("job.arguments", "the job takes one argument: bucket")
@@ -62,13 +63,20 @@ class DropCopiesKind:
             await self._ask(holder, bucket, ())
         names = ", ".join(holder.name for holder in holders)
         line = f"compare each copy of bucket {bucket} with {names}, then drop all of them from this region"
-        return JobPlan(steps=STEPS, lines=(line,), total=await self.copies(bucket), unit="versions")
+        return JobPlan(
+            steps=STEPS,
+            lines=(line,),
+            warnings=("forced: a copy that no holder has is taken to be deleted, and goes too",) if force else (),
+            total=await self.copies(bucket),
+            unit="versions",
+            details=FORCED if force else b"",
+        )
 
     async def run(self, job: RunningJob) -> None:
         bucket, done = job.arguments["bucket"], 0
         first = (await self._holders(bucket))[0]
         async for page in self._trees.pages(first, bucket, self._meta.view.shared_bucket(bucket)):
-            await self._compare(bucket, page, first)
+            await self._compare(bucket, page, first, forced=job.plan.details == FORCED)
             if job.step_name == DROP:
                 await self._drop(job, bucket, page)
             done += sum(not one.deleted for one in page)
@@ -100,8 +108,11 @@ class DropCopiesKind:
             raise _waiting(f"a region of bucket {bucket} is fenced or removed")
         return holders
 
-    async def _compare(self, bucket: str, page: Sequence[Sighting], first: Region) -> None:
-        """Raises Unavailable unless each version is in all holders, or was delivered and has been deleted there."""
+    async def _compare(self, bucket: str, page: Sequence[Sighting], first: Region, *, forced: bool) -> None:
+        """Raises Unavailable unless each version is in all holders, or was delivered and has been deleted there.
+
+        Raises Conflict for one of which no holder can know.
+        """
         holders = await self._holders(bucket)
         for one in page:
             if one.delivery is not Delivery.ACKNOWLEDGED or one.left_out or first not in holders:
@@ -109,14 +120,18 @@ class DropCopiesKind:
         versions = [one for one in page if not one.deleted]
         answers = [await self._ask(holder, bucket, versions) for holder in holders]
         for one, *helds in zip(versions, *answers, strict=True):
-            is_deleted = not any(held.lives for held in helds) and any(
-                _includes(held, one) or held.may_have_deleted(one) for held in helds
-            )
+            is_gone = not any(held.lives for held in helds)
+            if is_gone and not (forced or any(held.dot or held.may_have_deleted(one) for held in helds)):
+                raise Conflict(
+                    "geo.copy_unknown",
+                    f"no holder of bucket {bucket} has {one.slot.key!r}, or remembers deleting it",
+                    hint=f"if such objects were deleted, run `dwctl geo drop-copies {bucket} --force`",
+                )
             for holder, held in zip(holders, helds, strict=True):
                 if _displaces(held, one):
                     await self._fetch_winner(holder, bucket, one)
                     raise _waiting(f"{one.slot.key!r} is in conflict with a write of another region")
-                if not (is_deleted or _includes(held, one)):
+                if not (_includes(held, one) or (is_gone and not held.dot)):
                     raise _waiting(f"region {holder.name} lacks {one.slot.key!r}")
 
     async def _ask(self, holder: Region, bucket: str, versions: Sequence[Sighting]) -> list[Held]:

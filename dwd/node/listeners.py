@@ -162,7 +162,15 @@ async def _start_s3(
     if workers:
         health.add_started("gateway workers", crew.why_not_started)
         fragments = FragmentServer(background.storage.fragments, essentials.clock)
-        desk = Desk(background.network, background.metadata, background.store, s3, fragments, essentials.seam)
+        desk = Desk(
+            background.network,
+            background.metadata,
+            background.store,
+            s3,
+            fragments,
+            essentials.seam,
+            await_first_check=background.regions.await_first_check,
+        )
         await stack.enter_async_context(crew.serving(s3, sockets, desk))
     else:
         _ = s3.start_on(sockets)

@@ -42,7 +42,7 @@ from dwd.geo.lending import Lender
 from dwd.geo.levels import Levels
 from dwd.geo.receiver import Receiver
 from dwd.geo.rollback.guard import GuardedLinks
-from dwd.geo.rollback.watermarks import Watermarks
+from dwd.geo.rollback.watermarks import ASK_SECONDS, Watermarks
 from dwd.geo.rollback.worker import RollbackWatch
 from dwd.geo.seeded import SeedWatch
 from dwd.geo.sender import Sender
@@ -81,7 +81,8 @@ class NodeRegions:
     ) -> None:
         meta, clock = objects.meta, objects.clock
         self._view = meta.view
-        self._workers, self._tasks, self._socket = workers, tasks, objects.regions
+        self._workers, self._tasks = workers, tasks
+        self._first_check = objects.regions.first_check = asyncio.Event()
         self._watermarks = watermarks = Watermarks(meta=meta, links=links, clock=clock)
         purged = GuardedLinks(links, watermarks.require_purged, clock)
         current = GuardedLinks(links, watermarks.require_current, clock)
@@ -193,6 +194,12 @@ class NodeRegions:
             self._once(lambda _: True, partial(self._workers.add, left))
         self._once(lambda known: bool(known.charter.pacts), partial(self._workers.add, self._memory, pace=PACE_FULL))
 
+    async def await_first_check(self) -> None:
+        """Returns once this node has asked the other regions, if any, whether its disks are old. Raises Unavailable."""
+        if self._view.federation() is not None:
+            clock = self.parts.objects.clock
+            await self.parts.objects.regions.await_first_check(clock, deadline=clock.monotonic() + 2 * ASK_SECONDS)
+
     def why_not_ready(self) -> str:
         """Returns a reason until it is known that this region's disks are not old, as far as its peers answer."""
         if self._view.topology_or_none() is None or (federation := self._view.federation()) is None:
@@ -201,7 +208,7 @@ class NodeRegions:
             require_caught_up(self._view, federation)
         except Unavailable as error:
             return error.message
-        return "" if self._socket.first_check is None or self._socket.first_check.is_set() else STARTING
+        return "" if self._first_check.is_set() else STARTING
 
     def _once(self, holds: Callable[[Federation], bool], act: Callable[[], object]) -> None:
         def begin() -> None:
@@ -214,8 +221,7 @@ class NodeRegions:
 
     def _begin(self) -> None:
         parts, view = self.parts, self._view
-        self._socket.first_check = checked = asyncio.Event()
-        _ = self._tasks.spawn(self._watermarks.check_at_start(checked), name=RollbackWatch.name)
+        _ = self._tasks.spawn(self._watermarks.check_at_start(self._first_check), name=RollbackWatch.name)
         for worker in (
             parts.herald,
             parts.failover.gate,

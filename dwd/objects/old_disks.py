@@ -15,7 +15,7 @@ def old_disks(own: Region, peer: Region) -> Unavailable:
     return Unavailable(
         "geo.old_disks",
         f"region {own.name} was started on old disks, and is catching up with region {peer.name}",
-        hint=f"use another region meanwhile; if {peer.name} is lost for good, fail it over or remove it",
+        hint=f"use another region meanwhile; resume a paused one; if {peer.name} is lost, fail it over or remove it",
     )
 
 

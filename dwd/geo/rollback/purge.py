@@ -9,12 +9,12 @@ Hazard: a peer that has lost an old version without noticing is taken to have de
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, PermissionDenied, Unavailable
+from dwd.base.errors import Conflict, PermissionDenied
 from dwd.base.ids import stamp_ms, stamp_of
 from dwd.base.regions import Region
 from dwd.base.versions import NULL_VERSION
@@ -22,14 +22,13 @@ from dwd.crdt.clock import next_dot
 from dwd.crdt.register import Ruling, overwrite
 from dwd.federation.ports import Links
 from dwd.geo.comparison import Comparison, Findings
-from dwd.geo.copies import NOT_WHOLE, AskAboutCopies, Held
+from dwd.geo.copies import BUCKET_GONE, NOT_WHOLE, AskAboutCopies, Held
 from dwd.geo.courier import ASK_SECONDS, LOCAL_SECONDS
 from dwd.geo.receiver import MERGES_AT_ONCE, find_entries
 from dwd.geo.rollback.watermarks import Watermark
 from dwd.geo.tree import Trees
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO
 from dwd.meta.core.shard.shared.commands import MergeRemote
 from dwd.meta.core.shard.shared.rows import SharedEntry
 from dwd.meta.core.shard.shared.survey_queries import Delivery, Sighting
@@ -59,43 +58,46 @@ class Purge:
 
     async def run(self) -> None:
         """Raises DwError where the bucket has to be tried again."""
-        view, name, trees = self.meta.view, self.row.name, Trees(self.meta, self.clock)
-        settings, notes = view.replication(name), view.bucket_notes(name, self.identity)
+        view, name = self.meta.view, self.row.name
+        settings = view.replication(name)
         if not (settings.holds(self.own) and settings.holds_all(self.peer)) or view.pact(name):
             return
-        if notes.values(MERGED_INTO):
-            raise Unavailable("geo.not_shared", f"bucket {name} is being merged with another of its name")
-        if not notes.values(LIVE):
-            async for page in trees.pages(self.peer, name, self.identity):
-                await self._delete([one for one in page if self._was_delivered(one)])
-            return
+        try:
+            await self._ask(())
+            await self._compare()
+        except Conflict as error:
+            if error.code == BUCKET_GONE:  # only this peer's word counts: another may have deleted it while empty
+                async for page in Trees(self.meta, self.clock).pages(self.peer, name, self.identity):
+                    await self._delete([one for one in page if self._was_delivered(one)])
+            elif error.code != NOT_WHOLE:
+                raise
+
+    async def _compare(self) -> None:
         comparison = Comparison(
-            trees=trees,
+            trees=Trees(self.meta, self.clock),
             links=self.links,
             clock=self.clock,
             identity=self.identity,
             mend=False,
-            found=Findings(bucket=name, region=self.peer),
+            found=Findings(bucket=self.row.name, region=self.peer),
             on_unmatched=self._judge,
         )
-        try:
-            await comparison.run(0, pause_at=float("inf"))
-        except Conflict as error:
-            if error.code != NOT_WHOLE:
-                raise
+        await comparison.run(0, pause_at=float("inf"))
 
     async def _judge(self, unmatched: Sequence[Sighting]) -> None:
         """A later write of the peer is merged as usual, unless a deletion before it may have been forgotten."""
-        if not (doubted := [one for one in unmatched if self._was_delivered(one)]):
-            return
+        if doubted := [one for one in unmatched if self._was_delivered(one)]:
+            await self._delete([one for one, held in await self._ask(doubted) if self._was_deleted(one, held)])
+
+    async def _ask(self, doubted: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
         ask = AskAboutCopies(bucket=self.row.name, identity=self.identity, slots=tuple(one.slot for one in doubted))
-        answer = await self.links.ask(self.peer, ask, deadline=self.clock.monotonic() + ASK_SECONDS)
-        await self._delete([one for one, held in answer.paired(doubted) if self._was_deleted(one, held)])
+        return (await self.links.ask(self.peer, ask, deadline=self.clock.monotonic() + ASK_SECONDS)).paired(doubted)
 
     def _was_deleted(self, one: Sighting, held: Held) -> bool:
         """A peer that came after the version was written may never have had its tombstone."""
         came_later = stamp_ms(one.dot) < max(self._added_unix_ms(), self.peer.joined_unix_ms)
-        return held.may_have_deleted(one) or held.may_follow_deletion_of(one) or (came_later and not held.dot)
+        forgotten = held.may_have_deleted(one) or held.may_follow_deletion_of(one) or (came_later and not held.dot)
+        return forgotten or held.has_deleted(one)
 
     def _added_unix_ms(self) -> int:
         return dict(self.meta.view.replication(self.row.name).added).get(self.peer.name, 0)
@@ -103,7 +105,7 @@ class Purge:
     def _was_delivered(self, one: Sighting) -> bool:
         if one.deleted or one.left_out:
             return False
-        sent_later = one.changed <= self.heard.delivered and self._added_unix_ms() < self.heard.unix_ms
+        sent_later = self.heard.covers(one.changed) and self._added_unix_ms() < self.heard.uptimes[-1].until_unix_ms
         return one.delivery is Delivery.ACKNOWLEDGED or sent_later
 
     async def _delete(self, gone: Sequence[Sighting]) -> None:

@@ -4,7 +4,8 @@ A peer that remembers a higher one than the region has stored proves that the re
 
 Invariants:
 * a region stores the next number only after the peer has shown none that is higher, so running on hides nothing;
-* backlogs are read after the number is stored, so they cover all that lies on disks with a lower number.
+* only one copy of a region runs at a time. So what was written during a watermark's uptimes lay on the disks whose
+  backlogs it tells of.
 """
 
 from __future__ import annotations
@@ -19,8 +20,8 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
-from dwd.base.ids import RegionId, Stamp, stamp_of
-from dwd.base.regions import Federation, Region
+from dwd.base.ids import RegionId, Stamp, stamp_ms, stamp_of
+from dwd.base.regions import Federation, Region, RegionState
 from dwd.federation.ports import UNKNOWN_METHOD, Ask, Audience, Links
 from dwd.geo.courier import LOCAL_SECONDS
 from dwd.geo.lag import backlogs
@@ -34,20 +35,37 @@ from dwd.runtime.abreast import abreast
 
 ASK_SECONDS = 3.0
 RETRY_SECONDS = 0.2
+UPTIMES_MAX = 32
 
 _log = structlog.get_logger("dwd.geo")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Uptime:
+    """A time in which the region ran on these disks, or on those that they stem from."""
+
+    from_unix_ms: int
+    until_unix_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Watermark:
-    """How far a region had come."""
+    """How far a region had come. `uptimes` are the latest ones, oldest first."""
 
     number: int = 0
-    first: int = 0
-    """The lowest number that disks of the same history can have. It rises when the region catches up."""
-    unix_ms: int = 0
+    uptimes: tuple[Uptime, ...] = ()
     delivered: Stamp = Stamp(0)  # noqa: RUF009 - a number
-    """The peer had acknowledged every change up to this position."""
+
+    def covers(self, changed: Stamp) -> bool:
+        """Returns whether the peer had acknowledged a change that was made at this position."""
+        in_uptime = any(one.from_unix_ms <= stamp_ms(changed) <= one.until_unix_ms for one in self.uptimes)
+        return in_uptime and changed <= self.delivered
+
+    def extended(self, latest: Uptime) -> Watermark:
+        """Returns it with one more uptime, which takes in those that it overlaps."""
+        earlier = [one for one in self.uptimes if one.until_unix_ms < latest.from_unix_ms]
+        began = min(one.from_unix_ms for one in (latest, *self.uptimes[len(earlier) :]))
+        return replace(self, uptimes=(*earlier, replace(latest, from_unix_ms=began))[-UPTIMES_MAX:])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,7 +99,7 @@ class Watermarks:
         self._told = Records("watermark-told", Watermark, meta=meta, clock=clock)
         self._heard = Records("watermark-heard", Watermark, meta=meta, clock=clock)
         self._behind = Records(BEHIND, Behind, meta=meta, clock=clock)
-        self._started = stamp_of(clock.unix_ms())
+        self._started_unix_ms = clock.unix_ms()
         self._checked: set[RegionId] = set()
         """The peers that this node has asked since it started. Disks change only while it is stopped."""
         links.serve(TellWatermark, self._answer)
@@ -104,8 +122,8 @@ class Watermarks:
 
     async def require_confirmed(self) -> None:
         """Raises Unavailable unless some peer has been asked, and this region is purged."""
-        peers = self._federation().peers()
-        if not self._checked:
+        peers = [one for one in self._federation().peers() if one.state is not RegionState.FENCED]
+        if peers and not self._checked:
             await self._check_all()
         if peers and not self._checked:
             raise Unavailable("federation.unreachable", "no other region has answered since this node started")
@@ -123,10 +141,7 @@ class Watermarks:
                 done.set()
 
     async def check(self, peer: Region, *, deadline: float) -> WatermarkAnswer | None:
-        """Returns None unless the peer proves that the disks are old. Then every node is told by a record.
-
-        In the answer, `delivered` is lowered to what holds of these very disks.
-        """
+        """Returns None unless the peer proves that the disks are old. Then every node is told by a record."""
         answer, told = await self._ask(peer, Watermark(), deadline), await self._last_told(peer)
         if answer.heard.number <= told.number:
             self._checked.add(peer.number)
@@ -139,27 +154,36 @@ class Watermarks:
             _log.warning("this region runs on old disks, and catches up", region=peer.name)
         self._checked.add(peer.number)
         # What was written since the start has not been delivered, even where the clock was set back with the disks.
-        delivered = min(answer.heard.delivered, self._started) if told.number >= answer.heard.first else Stamp(0)
+        delivered = min(answer.heard.delivered, stamp_of(self._started_unix_ms))
         return replace(answer, heard=replace(answer.heard, delivered=delivered))
 
     async def advance(self, peer: Region) -> None:
         """Tells the peer the next watermark, unless the disks are old."""
         if await self.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS) is not None:
             return
-        told = await self._told.update(
-            self._pair(peer), lambda was: replace(was or Watermark(), number=1 + (was.number if was else 0))
-        )
-        now_unix_ms = self._clock.unix_ms()
+        told = await self.note_uptime(peer, step=1)
         owed = [one.oldest for one in await backlogs(self._meta, deadline=self._soon()) if one.region == peer.number]
-        delivered = Stamp(min([stamp_of(now_unix_ms), *owed]) - 1)
-        await self._ask(peer, replace(told, unix_ms=now_unix_ms, delivered=delivered), self._soon())
+        delivered = Stamp(min([stamp_of(told.uptimes[-1].until_unix_ms), *owed]) - 1)
+        await self._ask(peer, replace(told, delivered=delivered), self._soon())
+
+    async def note_uptime(self, peer: Region, *, step: int = 0) -> Watermark:
+        """Stores that the region has run since this node started, and raises the number by `step`."""
+        uptime = Uptime(from_unix_ms=self._started_unix_ms, until_unix_ms=self._clock.unix_ms())
+
+        def change(stored: Watermark | None) -> Watermark:
+            was = stored or Watermark()
+            return replace(was.extended(uptime), number=was.number + step)
+
+        return await self._told.update(self._pair(peer), change)
 
     async def note_purged(self, peer: Region, heard: Watermark) -> None:
-        """Begins a new history. The lost one may have stored one number more than the peer has heard."""
-        first = heard.number + 2
-        await self._told.update(
-            self._pair(peer), lambda was: Watermark(number=max(first, was.number if was else 0), first=first)
-        )
+        """Goes on counting above the lost history, which may have stored one number more than the peer has heard."""
+
+        def change(stored: Watermark | None) -> Watermark:
+            was = stored or Watermark()
+            return replace(was, number=max(was.number, heard.number + 1))
+
+        await self._told.update(self._pair(peer), change)
         await self._behind.put(peer.cluster, Behind(purged=True))
 
     async def end(self, peer: Region, text: str) -> None:

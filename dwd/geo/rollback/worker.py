@@ -6,6 +6,7 @@ again, until a comparison finds that nothing is missing. Clients are refused dur
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 import structlog
@@ -13,14 +14,14 @@ import structlog
 from dwd.accounts.receiver import AccountReceiver
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation
-from dwd.base.ids import CONTROL_GROUP, RegionId
+from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId
 from dwd.base.regions import Region, RegionState
 from dwd.federation.ports import Links
 from dwd.geo.anti_entropy import AntiEntropy, Proof
 from dwd.geo.courier import LOCAL_SECONDS
 from dwd.geo.rollback.purge import Purge
 from dwd.geo.rollback.watermarks import ASK_SECONDS, Behind, Watermark, Watermarks
-from dwd.geo.sharing import readable_replication
+from dwd.geo.sharing import readable_replication, shares_of
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.shared.commands import SumAccounts
 from dwd.meta.core.control.state import Part
@@ -31,19 +32,18 @@ LOOK_SECONDS = 2.0
 HURRY_SECONDS = 0.5
 TELL_SECONDS = 10.0
 """Between two watermarks while objects change. A change of users, keys or buckets is told at once."""
-BLIND_SECONDS = 60.0
-"""The same where some shard has no replica on this node, so that its changes are not seen."""
 
 _log = structlog.get_logger("dwd.geo")
 
 
 @dataclass(slots=True, kw_only=True)
 class _Peer:
-    """What this leader has done about one peer. `accounts` and `positions` are as at the last watermark."""
+    """What this leader has done about one peer. `accounts` and `positions` are as at the last look."""
 
     accounts: int = -1
     positions: tuple[int, ...] = ()
-    told_at: float = float("-inf")
+    looked_at: float = float("-inf")
+    is_due: bool = True
     purged: set[tuple[str, int]] = field(default_factory=set)
     proof: Proof | None = None
 
@@ -98,12 +98,27 @@ class RollbackWatch:
         return Progress.IDLE
 
     async def _tell(self, peer: Region, state: _Peer) -> None:
-        now, accounts = self._clock.monotonic(), self._meta.view.revision({Part.ACCOUNTS})
-        positions = tuple(map(self._meta.position, self._meta.shards()))
-        written = positions != state.positions and now >= state.told_at + TELL_SECONDS
-        if accounts != state.accounts or written or (not all(positions) and now >= state.told_at + BLIND_SECONDS):
-            await self._watermarks.advance(peer)
-            self._peers[peer.number] = _Peer(accounts=accounts, positions=positions, told_at=now)
+        """While the peer does not answer, the uptime is stored all the same."""
+        accounts, written = self._meta.view.revision({Part.ACCOUNTS}), False
+        if self._clock.monotonic() >= state.looked_at + TELL_SECONDS:
+            positions = tuple([await self._position(group) for group in self._meta.shards()])
+            written, state.positions, state.looked_at = positions != state.positions, positions, self._clock.monotonic()
+        state.accounts, state.is_due = accounts, state.is_due or written or accounts != state.accounts
+        if state.is_due:
+            try:
+                await self._watermarks.advance(peer)
+            except DwError:
+                if written:
+                    await self._watermarks.note_uptime(peer)
+                raise
+            state.is_due = False
+
+    async def _position(self, group: GroupId) -> int:
+        """Returns a number that changes when objects of the shard do."""
+        if position := self._meta.position(group):
+            return position
+        shares = await shares_of(self._meta, group, deadline=self._clock.monotonic() + LOCAL_SECONDS)
+        return sum(share.head for share in shares.values())
 
     async def _catch_up(self, own: Region, peer: Region, behind: Behind, state: _Peer) -> None:
         try:
@@ -117,7 +132,7 @@ class RollbackWatch:
             if proven is not None and not proven.behind:  # of two regions on old disks, neither knows better
                 await self._purge(own, peer, proven.heard, state)
             await self._watermarks.note_purged(peer, Watermark() if proven is None else proven.heard)
-        elif RegionState.PAUSED in {own.state, peer.state} or await self._is_level(own, peer, state):
+        elif await self._is_level(own, peer, state):
             await self._end(peer, f"This region has caught up with region {peer.name}")
 
     async def _purge(self, own: Region, peer: Region, heard: Watermark, state: _Peer) -> None:
@@ -145,7 +160,8 @@ class RollbackWatch:
             state.purged.add((row.name, identity))
 
     async def _is_level(self, own: Region, peer: Region, state: _Peer) -> bool:
-        await self._accounts.work()
+        with suppress(DwError):  # what it has left is counted below
+            await self._accounts.work()
         sums = await self._meta.read(SumAccounts(), deadline=self._clock.monotonic() + LOCAL_SECONDS)
         if {one.name for one in sums.unsettled} - await self._accounts.clashing():
             return False

@@ -65,12 +65,14 @@ async def contents(world: World) -> set[tuple[object, ...]]:
 
 async def test_they_become_one_when_one_owner_made_both(world: World) -> None:
     await make_both(world)
-    await world.sites[1].objects.set_versioning(USER, BUCKET, Versioning.ENABLED, deadline=soon())
+    for site, versioning in zip(world.sites, (Versioning.SUSPENDED, Versioning.ENABLED), strict=False):
+        await site.objects.set_versioning(USER, BUCKET, versioning, deadline=soon())
     await world.sites[1].put("versioned", b"v")
     await heal(world)
     assert await contents(world) == {("u", b"eu", b"us", b"us")}
     eu = world.sites[0]
     assert (await eu.get("versioned"), eu.rows("SELECT size FROM displaced")) == (b"v", [(2,)])
+    assert {site.meta.view.bucket(BUCKET).versioning for site in world.sites} == {Versioning.ENABLED}
 
 
 @pytest.mark.parametrize(("keeper", "owner", "cors"), [(0, "u", b"eu"), (1, "ann", None)])
@@ -79,6 +81,8 @@ async def test_an_operator_chooses_whose_owner_and_settings_stay(
 ) -> None:
     await make_both(world, ANN)
     await do(world.sites[0], document("cors", b"eu"))
+    for site in world.sites[:2]:
+        await do(site, document("notification", b"hook"))
     await clash_is_known(world)
     (other,) = (await merge(world.sites[keeper], dry_run=True)).merged
     assert (other.made_in, list(other.differences)) == (("us", "eu")[keeper], ["cors", "owner"])
@@ -87,6 +91,7 @@ async def test_an_operator_chooses_whose_owner_and_settings_stay(
     await world.converge()
     assert await contents(world) == {(owner, b"eu", b"us", b"us")}
     assert {site.meta.view.documents(BUCKET).get("cors") for site in world.sites} == {cors}
+    assert ["notification" in site.meta.view.documents(BUCKET) for site in world.sites[:2]] == [not keeper, keeper]
     with pytest.raises(Conflict, match="do not each have a bucket"):
         await merge(world.sites[keeper])
 
@@ -101,9 +106,10 @@ async def test_the_older_stays_when_two_operators_merge_against_each_other(world
     assert await contents(world) == {("u", b"eu", b"us", b"us")}
 
 
-async def test_data_classes_are_not_merged_away(world: World) -> None:
+@pytest.mark.parametrize("kind", [CLASSIFICATION, "object-lock"])
+async def test_no_protection_is_merged_away(world: World, kind: str) -> None:
     await make_both(world)
-    await do(world.sites[1], document(CLASSIFICATION, b"{}"))
+    await do(world.sites[1], document("versioning", b"enabled"), document(kind, b"{}"))
     await clash_is_known(world)
-    with pytest.raises(Conflict, match="data classes"):
+    with pytest.raises(Conflict, match=f"in other ways: {kind}"):
         await merge(world.sites[0])

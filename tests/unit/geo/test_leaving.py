@@ -13,6 +13,7 @@ from dwd.base.errors import Conflict, Unavailable
 from dwd.base.versions import Versioning
 from dwd.geo.leaving import STEPS
 from dwd.geo.messages import Offer
+from dwd.objects.borrowed import open_seeding
 from tests.twins.meta_nodes import soon
 from tests.twins.regions import BUCKET, USER, Site, World, federation
 from tests.twins.solo_job import SoloJob
@@ -28,9 +29,9 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
         yield made
 
 
-async def drop(site: Site) -> None:
+async def drop(site: Site, *, force: bool = False) -> None:
     kind, arguments = site.parts.leaving, {"bucket": BUCKET}
-    job = SoloJob(await kind.plan(arguments, force=False), arguments)
+    job = SoloJob(await kind.plan(arguments, force=force), arguments)
     job.shard = lambda group, command: site.meta.shard(group, command, deadline=soon())
     for job.step in range(len(STEPS)):
         await kind.run(job)
@@ -121,3 +122,25 @@ async def dropped(site: Site) -> bool:
     with suppress(Unavailable):
         await drop(site)
     return not site.rows(ROWS)
+
+
+async def test_a_copy_of_which_no_holder_knows_goes_only_by_force(world: World) -> None:
+    eu, us, ap = world.sites
+    await move(world, "eu", "ap")
+    await eu.put("k", b"1")
+    await world.converge()
+    await move(world, "eu")
+    await eu.delete("k")
+    await world.eventually(eu.collect_tombstones)
+    await move(world, "us")
+    await world.converge()
+    await world.eventually(lambda: is_whole(us))
+    with pytest.raises(Conflict, match="remembers deleting it"):
+        await drop(ap)
+    await drop(ap, force=True)
+    assert not ap.rows(ROWS)
+
+
+async def is_whole(site: Site) -> bool:
+    view = site.meta.view
+    return not open_seeding(view, site.region, view.replication(BUCKET), BUCKET)

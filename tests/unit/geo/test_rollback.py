@@ -11,12 +11,17 @@ from unittest.mock import patch
 import pytest
 
 from dwd.base.errors import NotFound, Unavailable
+from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Charter, RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.base.units import DAY_MS
+from dwd.crdt.clock import dot_at
+from dwd.crdt.notes import edit_notes
 from dwd.geo.rollback import worker
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
+from dwd.meta.core.control.shared.accounts import LIVE
 from dwd.meta.core.control.shared.charter import encode_charter
+from dwd.meta.core.control.shared.commands import MERGE_BUCKETS_VERSION, Account, AccountKind, MergeAccount
 from dwd.objects.bodies import GivenBody
 from dwd.objects.documents import keep_document
 from dwd.objects.values import ObjectHeaders
@@ -110,6 +115,7 @@ async def test_what_was_deleted_goes_and_what_was_lost_returns(eu: Site, us: Sit
     await asyncio.sleep(2)
     net.cut(eu, us)
     await put(us, "sent later and deleted")
+    await asyncio.sleep(SETTLE_SECONDS)
     restore = us.back_up()
     net.heal(eu, us)
     await asyncio.sleep(SETTLE_SECONDS)
@@ -132,19 +138,22 @@ async def test_what_was_deleted_goes_and_what_was_lost_returns(eu: Site, us: Sit
 
 @in_two_regions
 async def test_unsent_writes_stay_when_the_right_disks_follow_the_wrong_ones(eu: Site, us: Site, net: Nemesis) -> None:
-    wrong = us.back_up()
+    await put(eu, "deleted")
     await asyncio.sleep(SETTLE_SECONDS)
     net.cut(eu, us)
+    wrong = us.back_up()
     await put(us, "unsent")
+    await asyncio.sleep(SETTLE_SECONDS)
     right = us.back_up()
     wrong()
     net.heal(eu, us)
     await caught_up(us)
     await put(us, "later")
-    await asyncio.sleep(SETTLE_SECONDS)
+    await delete(eu, "deleted")
+    await forget_deletions(eu, us)
     right()
     await caught_up(us)
-    assert keys(eu) == keys(us) == {"unsent", "later"}
+    assert (keys(us), us.rows("SELECT key FROM debts WHERE parked")) == ({"unsent", "later"}, [(b"unsent",)])
 
 
 @in_two_regions
@@ -165,6 +174,58 @@ async def test_it_serves_nobody_until_it_has_caught_up_or_the_peer_is_failed_ove
     await us.parts.council.learn(encode_charter(charter), deadline=us.soon())
     await caught_up(us)
     assert (await us.objects.head(USER, BUCKET, "k", deadline=us.soon())).size == 1
+
+
+@in_two_regions
+async def test_objects_stay_when_their_bucket_was_deleted_where_it_was_empty(eu: Site, us: Site, net: Nemesis) -> None:
+    await put(eu, "k")
+    await asyncio.sleep(2)
+    restore = us.back_up()
+    await asyncio.sleep(SETTLE_SECONDS)
+    restore()
+    identity = us.meta.view.shared_bucket(BUCKET)
+    notes = edit_notes(us.meta.view.bucket_notes(BUCKET, identity), {LIVE: None}, dot_at(us.stamp, RegionId(3)))
+    deletion = Account(kind=AccountKind.BUCKET, name=BUCKET, identity=identity, notes=notes)
+    eu.workers.pause("accounts.settle")
+    us.apply(CONTROL_GROUP, MergeAccount(account=deletion))
+    await asyncio.sleep(SETTLE_SECONDS)
+    assert keys(eu) == keys(us) == {"k"}
+
+
+@in_two_regions
+async def test_a_paused_region_is_not_level_until_it_is_resumed(eu: Site, us: Site, net: Nemesis) -> None:
+    async def become(state: RegionState, revision: int) -> None:
+        regions = (eu.region, replace(us.region, state=state))
+        charter = encode_charter(Charter(identity=eu.region.cluster, revision=revision, regions=regions))
+        await eu.parts.council.learn(charter, deadline=eu.soon())
+
+    restore = us.back_up()
+    await put(us, "lost")
+    await asyncio.sleep(SETTLE_SECONDS)
+    await become(RegionState.PAUSED, 2)
+    restore()
+    await asyncio.sleep(SETTLE_SECONDS)
+    assert "catching up" in us.regions.why_not_ready()
+    await become(RegionState.ACTIVE, 3)
+    await asyncio.sleep(SETTLE_SECONDS)
+    await caught_up(us)
+    assert keys(us) == {"lost"}
+
+
+def test_a_clash_holds_nothing_up_before_buckets_can_merge(tmp_path: Path) -> None:
+    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
+        net.cut(eu, us)
+        for site in (eu, us):
+            await site.objects.create_bucket(USER, "daily", deadline=site.soon())
+        net.heal(eu, us)
+        restore = us.back_up()
+        await asyncio.sleep(SETTLE_SECONDS)
+        restore()
+        await caught_up(us)
+        assert us.rows("SELECT 1 FROM events WHERE kind = 'region.caught_up'", control=True)
+
+    with patch("tests.sim.regions.site.NEWEST", MERGE_BUCKETS_VERSION - 1):
+        in_two_regions(scenario)(tmp_path)
 
 
 @in_two_regions

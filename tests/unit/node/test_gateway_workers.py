@@ -220,7 +220,7 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
     databases = SimpleNamespace(meter=daemon)
     node: Any = SimpleNamespace(reports=Reports(), leftovers=Leftovers(), host=None, client=None, databases=databases)
     node.meter = meter
-    Desk(node, node, node, node, node, node).take(Findings.model_validate_json(found.encode()))
+    Desk(node, node, node, node, node, node, await_first_check=node).take(Findings.model_validate_json(found.encode()))
     assert daemon.take() == traffic != {}
     assert meter.take() == found.counts
     assert node.reports.take(9) == [report]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from dwd.base.errors import DwError, OutcomeUnknown, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
@@ -34,8 +34,10 @@ class Desk:
         server: S3Server,
         fragments: FragmentServer,
         seam: Seam,
+        *,
+        await_first_check: Callable[[], Awaitable[None]],
     ) -> None:
-        self._seam = seam
+        self._seam, self._await_first_check = seam, await_first_check
         self.fragments = fragments
         self._network, self._store, self._server = network, store, server
         self._host, self._meta, self._databases = metadata.host, metadata.client, metadata.databases
@@ -101,7 +103,9 @@ class Desk:
         return codec.encode_answer(await self._meta.read_group(self._group(call), query, deadline=call.deadline))
 
     async def _confirm(self, _call: Called) -> bytes:
+        """A worker serves nobody before the first answer, so that also waits for the check for old disks."""
         await self._meta.freshness.ensure()
+        await self._await_first_check()
         return AGE.pack(self._meta.freshness.age_seconds())
 
     def _group(self, call: Called) -> GroupId:

@@ -266,28 +266,48 @@ class AskForWinner(_message.Message):
 Global___AskForWinner: _TypeAlias = AskForWinner  # noqa: Y015
 
 @_typing.final
+class Uptime(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FROM_UNIX_MS_FIELD_NUMBER: _builtins.int
+    UNTIL_UNIX_MS_FIELD_NUMBER: _builtins.int
+    from_unix_ms: _builtins.int
+    until_unix_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        from_unix_ms: _builtins.int = ...,
+        until_unix_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_unix_ms", b"from_unix_ms", "until_unix_ms", b"until_unix_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Uptime: _TypeAlias = Uptime  # noqa: Y015
+
+@_typing.final
 class Watermark(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NUMBER_FIELD_NUMBER: _builtins.int
-    FIRST_FIELD_NUMBER: _builtins.int
-    UNIX_MS_FIELD_NUMBER: _builtins.int
+    UPTIMES_FIELD_NUMBER: _builtins.int
     DELIVERED_FIELD_NUMBER: _builtins.int
     number: _builtins.int
-    first: _builtins.int
-    unix_ms: _builtins.int
     delivered: _builtins.int
+    @_builtins.property
+    def uptimes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Uptime]: ...
     def __init__(
         self,
         *,
         number: _builtins.int = ...,
-        first: _builtins.int = ...,
-        unix_ms: _builtins.int = ...,
+        uptimes: _abc.Iterable[Global___Uptime] | None = ...,
         delivered: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delivered", b"delivered", "first", b"first", "number", b"number", "unix_ms", b"unix_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delivered", b"delivered", "number", b"number", "uptimes", b"uptimes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,17 +7,18 @@ that identity, and its shards offer all objects anew. No row of an object change
 from __future__ import annotations
 
 from dwd.base.errors import Conflict
-from dwd.meta.core.control.documents import OBJECT_LOCK, VERSIONING
+from dwd.crdt.notes import Notes
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.rows import BucketState, Standing
 from dwd.meta.core.control.shared import accounts
 from dwd.meta.core.control.shared.accounts import DOCUMENT, LIVE, MERGED_INTO, OWNER
 from dwd.meta.core.control.shared.commands import AccountKind, MergeBuckets
 from dwd.meta.core.control.shared.merge import show_bucket
+from dwd.meta.core.control.shared.tracking import NOTIFICATION
 from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.tx import At
 
-KEPT_NOTES = tuple(DOCUMENT + kind for kind in (VERSIONING, OBJECT_LOCK))
-"""Settings that can never be removed. The bucket that stays takes them over where it has none."""
+_VERSIONING, _OBJECT_LOCK = DOCUMENT + VERSIONING, DOCUMENT + OBJECT_LOCK
 
 
 def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
@@ -36,11 +37,7 @@ def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
         accounts.edit(control, ending, {LIVE: None, MERGED_INTO: str(command.into)}, at)
     else:
         accounts.mark_unsettled(control, ending)
-    changes: dict[str, str | None] = {
-        note: values[-1]
-        for note in KEPT_NOTES
-        if (values := ending.notes.values(note)) and not staying.notes.values(note)
-    }
+    changes = _taken_over(ending.notes, staying.notes)
     if staying.notes.values(MERGED_INTO):
         changes |= {LIVE: "yes", MERGED_INTO: None}
     if changes:
@@ -50,7 +47,19 @@ def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
     if accounts.identity_of(tx, name) == command.into:
         owner = staying.notes.values(OWNER)[-1]
         tx.run("INSERT OR IGNORE INTO users VALUES (?, 0, ?, ?)", (owner, Standing.DISABLED, at.stamp))
-        tx.run("UPDATE buckets SET owner = ? WHERE name = ?", (owner, name))
+        tx.run("UPDATE buckets SET owner = ?1 WHERE name = ?2 AND owner != ?1", (owner, name))
+        if tx.changed():  # the former owner must not hear of the new owner's objects
+            tx.run("DELETE FROM bucket_documents WHERE bucket = ? AND kind = ?", (name, NOTIFICATION))
         tx.run("UPDATE buckets SET epoch = ? WHERE name = ? AND state = ?", (at.index, name, BucketState.ACTIVE))
         show_bucket(control, staying, at)
         control.touched |= {Part.USERS, Part.BUCKETS, Part.QUOTAS}
+
+
+def _taken_over(ending: Notes, staying: Notes) -> dict[str, str | None]:
+    """Returns the settings that can never be removed, where the staying bucket lacks them. Enabled versioning wins."""
+    changes: dict[str, str | None] = {}
+    for note in (_VERSIONING, _OBJECT_LOCK):
+        theirs, own = ending.values(note)[-1:], staying.values(note)[-1:]
+        if theirs and theirs != own and (not own or (note == _VERSIONING and theirs[0] == ENABLED.decode())):
+            changes[note] = theirs[0]
+    return changes

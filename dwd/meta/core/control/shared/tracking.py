@@ -13,7 +13,8 @@ from dwd.meta.core.control.shared.commands import AccountKind
 from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.tx import At
 
-REGIONAL_DOCUMENTS = frozenset({"notification", SEEDED})
+NOTIFICATION = "notification"
+REGIONAL_DOCUMENTS = frozenset({NOTIFICATION, SEEDED})
 """Documents that stay in their region. Webhooks are remotes of one region, and hear of all regions' writes there."""
 Changes = dict[str, str | None]
 

@@ -142,9 +142,8 @@ def _feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnswer:
     page = [entries.entry_of(row) for row in rows]
     for count, entry in enumerate(page, start=1):
         if entry.source != query.region or entry.changed <= sifted:
-            left_out = filters.leave_out(reader, query.bucket, rules, entry)
-            if left_out or entry.changed <= sifted:  # the latter goes as a debt, which the sender may force
-                parcels.append(Parcel(entry=entry, left_out=left_out))
+            if filters.leave_out(reader, query.bucket, rules, entry):
+                parcels.append(Parcel(entry=entry, left_out=True))
             else:
                 parcels.append(_light_parcel(reader, query.bucket, entry))
             weight += parcels[-1].weight
