@@ -107,7 +107,8 @@ async def begin_listing(
     context: Context, caller: Caller, row: BucketRow, prefix: str, after: str, *, deadline: float
 ) -> None:
     """Returns once this region may list at the request's level. Raises as `require_served` and `StrongReads` do."""
-    await context.regions.await_first_check(context.clock, deadline=deadline)
+    if context.meta.view.federation() is not None:
+        await context.regions.await_first_check(context.clock, deadline=deadline)
     require_served(context, caller, row, listing=True)
     pact = context.meta.view.pact(row.name)
     if pact is not None and _strong_level(caller) is Consistency.STRONG:
