@@ -105,6 +105,7 @@ class Metadata:
                 Tasks("metadata", lambda _name, error: essentials.on_fatal(error)) as tasks,
                 open_trail(essentials, network, host, client, local, peers, audit) as trail,
             ):
+                _ = network.routes.watch(partial(_heed_links, network, host))
                 _ = tasks.spawn(client.freshness.run(), name="freshness")
                 with host.watched():
                     yield cls(
@@ -117,6 +118,11 @@ class Metadata:
             await lanes.close()
             await bulk.close()
             databases.close()
+
+
+def _heed_links(network: Network, host: Host) -> None:
+    if network.routes.has_poor_links():
+        host.note_poor_links()
 
 
 def _transport(essentials: Essentials, network: Network) -> GrpcTransport:

@@ -121,7 +121,7 @@ def _late(group: GroupId, status: NodeStatus, target: ReplicaId) -> DeadlineExce
     if peer is None:
         why = "this node leads no more, and has heard of no new leader"
     elif peer.reluctant:
-        why = "the chosen voter declines: its log disk is slow or full, its clock is wrong, or it is failed over"
+        why = "the chosen voter declines: its log disk is slow or full, its links or clock fail, or it is failed over"
     elif not peer.answers:
         why = "the chosen voter has stopped answering"
     elif peer.match < status.last:

@@ -174,7 +174,7 @@ class Host(HostView):
             guard=self._guard,
             pace=engine.pace,
             departing=lambda: engine.departing,
-            standing_back=lambda: engine.standing_back,
+            standing_back=lambda: engine.standing_back or self._slow_disk.has_poor_links(),
             options=options,
             complaints=complaints,
             log=self._log,
@@ -338,6 +338,10 @@ class Host(HostView):
     def stand_back(self, *, wanted: bool) -> None:
         """Lets the replicas here refuse handovers and stand last in elections. They still win where nobody else can."""
         self._engine.standing_back = wanted
+
+    def note_poor_links(self) -> None:
+        """Has this node give away what it leads, and stand back for a while."""
+        self._slow_disk.note_poor_links()
 
     def fail_waiting(self) -> None:
         """Proposals and reads that wait now fail as when the host stops: it is about to, and a quorum may be gone."""

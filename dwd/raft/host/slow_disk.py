@@ -1,7 +1,7 @@
 """A node whose log disk is slow gives away what it leads, and is the last to take leadership, until it is fast again.
 
 Nodes tell each other once a second what their writes take (`Pace`). A commit waits for the leader's disk or for two
-others, so a slow follower costs nothing and a slow leader everything.
+others, so a slow follower costs nothing and a slow leader everything. The same holds of a node with poor links.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from dwd.raft.transport import NODES, Pace, Transport
 TRANSFER_SECONDS = 2.0
 AGAIN_SECONDS = 10.0
 """Before a group that could not be handed over is tried again."""
+POOR_LINKS_SECONDS = 20.0
 
 _log = structlog.get_logger("dwd.raft")
 
@@ -51,6 +52,15 @@ class SlowDisk:
             SYNC_P99_SECONDS.watch(lambda: pace.sync_seconds(clock.monotonic()) or 0.0),
         )
         self._not_before: dict[GroupId, float] = {}
+        self._poor_links_until = float("-inf")
+
+    def note_poor_links(self) -> None:
+        """Treats the node like one with a slow disk, for a while."""
+        self._poor_links_until = self._clock.monotonic() + POOR_LINKS_SECONDS
+        self._give_away(self._clock.monotonic())
+
+    def has_poor_links(self) -> bool:
+        return self._clock.monotonic() < self._poor_links_until
 
     def look(self, now: float) -> None:
         seconds = self._pace.sync_seconds(now)
@@ -62,7 +72,7 @@ class SlowDisk:
             told = None if seconds is None else round(seconds, 3)
             say("log disk is slow" if self._pace.slow else "log disk is fast again", sync_p99_seconds=told)
             self._not_before.clear()
-        if self._pace.slow:
+        if self._pace.slow or self.has_poor_links():
             self._give_away(now)
 
     def close(self) -> None:
@@ -82,14 +92,15 @@ class SlowDisk:
             if replica.dormant or replica.soft.role is not Role.LEADER or self._not_before.get(group, now) > now:
                 continue
             if len(replica.configurations[-1][1].voters()) > 1:
-                self._not_before[group] = now + AGAIN_SECONDS
+                self._not_before[group] = now + (AGAIN_SECONDS if self._pace.slow else TRANSFER_SECONDS)
                 self._engine.spawn(group, self._hand_over(group), name="slow-disk")
 
     async def _hand_over(self, group: GroupId) -> None:
+        reason = "slow disk" if self._pace.slow else "poor links"
         try:
             await self._transfer(group, self._clock.monotonic() + TRANSFER_SECONDS)
         except DwError as error:
-            _log.info("leadership was not handed over for a slow disk", group=group, error=error.message)
+            _log.info("leadership was not handed over", group=group, reason=reason, error=error.message)
         else:
-            HANDED_OVER.add(1, reason="slow disk")
-            _log.warning("leadership handed over: this node's log disk is slow", group=group)
+            HANDED_OVER.add(1, reason=reason)
+            _log.warning("leadership handed over", group=group, reason=reason)

@@ -38,6 +38,8 @@ PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 16.0
 """Between two tests of a node that stays silent. The pause doubles while no route is found."""
 RETURN_SECONDS, RETURN_TESTS = 2.0, 3
 """The direct route is tested so often while another is in use, and taken again after so many successes in a row."""
+POOR_PEERS, POOR_SECONDS = 3, 10.0
+"""A node that has taken detours to so many peers in that time, or to most of fewer, has poor links itself."""
 
 _log = structlog.get_logger("dwd.rpc")
 
@@ -65,6 +67,7 @@ class _Peer:
     failures: int = 0
     """Tests in a row that found no route."""
     tested_at: float = float("-inf")
+    detoured_at: float = float("-inf")
     is_suspected: bool = False
     is_urgent: bool = False
     tells: bool = False
@@ -99,6 +102,11 @@ class Routes:
     def detours(self) -> dict[NodeId, Route]:
         """Returns the routes that are not direct."""
         return {node: peer.route for node, peer in self._peers.items() if peer.route != DIRECT}
+
+    def has_poor_links(self) -> bool:
+        """Returns whether the fault is probably at this node's end."""
+        since, others = self._clock.monotonic() - POOR_SECONDS, sum(one != self._own for one in self._members())
+        return sum(peer.detoured_at >= since for peer in self._peers.values()) >= min(POOR_PEERS, others // 2 + 1)
 
     def watch(self, changed: Callable[[], None]) -> Callable[[], None]:
         """Has `changed` called whenever a route has changed. Returns what ends that."""
@@ -251,6 +259,8 @@ class Routes:
         except OSError as error:
             _log.warning("no tunnel could be opened", peer=hex_id(node), error=str(error))
             return
+        if route != DIRECT:
+            peer.detoured_at = self._clock.monotonic()
         via = "" if route.via is None else hex_id(route.via)
         _log.warning("the route to a node changed", peer=hex_id(node), via=via, small_packets=route.small_packets)
         for moved in (node, *(other for other, one in self._peers.items() if node in self._hops_of(one.route))):

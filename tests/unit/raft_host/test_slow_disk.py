@@ -114,3 +114,11 @@ async def test_leadership_goes_to_a_faster_disk_and_stays_there_when_the_leaders
         )
         with pytest.raises(DeadlineExceeded, match="the chosen voter declines: its log disk is slow"):
             await taker.host.transfer(GROUP, leader.id, deadline=soon())
+
+
+async def test_a_leader_with_poor_links_hands_over(tmp_path: Path) -> None:
+    async with TestCluster(tmp_path, 3) as cluster:
+        leader = await cluster.leader()
+        await cluster.put("a", "1")
+        leader.host.note_poor_links()
+        assert await cluster.leader(other_than=leader) is not leader

@@ -104,6 +104,7 @@ async def test_a_route_leads_through_two_nodes_when_the_nodes_form_a_line(net: N
     net.cut(B, D)
     await asyncio.gather(net.finds(A, C, Route(via=B)), net.finds(A, D, Route(via=C)))
     assert await net.echo(A, D) == BODY
+    assert [net.routes[one].has_poor_links() for one in (A, B)] == [True, False]
 
 
 async def test_small_packets_are_used_when_large_ones_get_lost(net: Net) -> None:
