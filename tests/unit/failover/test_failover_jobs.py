@@ -291,6 +291,7 @@ async def test_a_fenced_region_opens_although_both_sides_made_a_bucket_of_one_na
     two.wires.heal()
     await until(lambda: own(eu).epoch == 2)
     await opens(eu)
+    await until(lambda: charter(us).numbered(eu.region.number).takes_writes)
     with pytest.raises(SafetyRefused, match="a bucket of their own named today"):
         await Run(us, "failback", region="eu").plan()
 

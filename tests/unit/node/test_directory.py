@@ -18,6 +18,7 @@ from dwd.admin.job_access import JOBS, require_job
 from dwd.base.errors import NotFound, PermissionDenied, Unavailable
 from dwd.base.ids import NodeId, Stamp
 from dwd.blocks.rpc import wire
+from dwd.geo.leaving import DropCopiesKind
 from dwd.meta.core.control.queries import OperatorsAnswer, Topology
 from dwd.meta.core.control.rows import OperatorRow, RemovedNodeRow, Role, Standing
 from dwd.node.directory import Membership
@@ -209,6 +210,7 @@ def test_every_kind_of_job_is_told_whose_it_is() -> None:
 def job_kinds_of_the_daemon() -> tuple[Any, ...]:
     part: Any = MagicMock()
     part.reencode_bytes_per_second, part.clock = 1, SystemClock()
+    part.regions.leaving = DropCopiesKind(meta=part, links=part, clock=part.clock)
     return job_kinds(part, part)
 
 
