@@ -32,6 +32,8 @@ AGAIN_SECONDS = 0.05
 """Between two attempts at a confirmation that somebody waits for, or that is the first of all."""
 WAIT_SECONDS = 1.0
 """How long a caller waits for a copy that is too old: after a pause of this process it is confirmed within that."""
+LED_WAIT_SECONDS = 15.0
+"""A caller waits so long while control has a leader: the cluster is only busy, and a refusal fails uploads."""
 START_SECONDS = 5.0
 """So long after the doors open, callers wait for the first confirmation: the other nodes have yet to call back."""
 HINT = "ask another node, and `dwctl why cluster`; with a majority of voters gone for good: dwctl cluster recover plan"
@@ -68,8 +70,8 @@ class Freshness:
 
     async def ensure(self) -> None:
         """Does what `require` does, but a copy that is merely old is confirmed first, which takes WAIT_SECONDS at
-        most. However
-        many callers do so at once, the host confirms them together; where that was in vain just now none of them waits.
+        most where no leader is heard. However many callers do so at once, the host confirms them together. Where that
+        was in vain just now, none of them waits.
         """
         now = self._clock.monotonic()
         deadline = now + WAIT_SECONDS
@@ -78,6 +80,8 @@ class Freshness:
         if self._confirmed is None:
             deadline = max(deadline, self._patient_until)
         while not self.is_fresh() and self._host.serves(CONTROL_GROUP):
+            if deadline > now and self._is_led():
+                deadline = max(deadline, min(self._clock.monotonic() + ANSWER_SECONDS, now + LED_WAIT_SECONDS))
             left = deadline - self._clock.monotonic()
             if left <= 0:
                 self._waited_in_vain = self._clock.monotonic()
@@ -98,6 +102,10 @@ class Freshness:
         """Whether the copy may be trusted now; who asks needs `ensure` only where not."""
         age = self.age_seconds()
         return age is not None and age <= FRESHNESS_SECONDS and self._host.serves(CONTROL_GROUP)
+
+    def _is_led(self) -> bool:
+        status = self._host.status(CONTROL_GROUP)
+        return bool(status.leader_node) and not status.hindered
 
     async def _confirm(self, seconds: float) -> None:
         began = self._clock.monotonic(), self._clock.unix_ms()

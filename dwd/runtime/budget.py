@@ -24,6 +24,8 @@ from dwd.base.errors import Busy
 WAITING_MAX = 4_096
 LEND_SECONDS = 2.0
 """After so long without an answer a holder's bytes no longer keep others waiting."""
+LATE_SECONDS = 0.02
+"""A waiter that runs so long after its grant shows that the event loop has too much to do."""
 
 
 class Lease:
@@ -108,12 +110,16 @@ class _Holding:
 class _Waiter:
     __slots__ = ("size", "turn")
 
-    def __init__(self, size: int, turn: asyncio.Future[None]) -> None:
+    def __init__(self, size: int, turn: asyncio.Future[float]) -> None:
         self.size, self.turn = size, turn
 
 
 class ByteBudget:
-    """Owned by one event loop. A request larger than `limit` is let through alone. Errors call it `name`."""
+    """Owned by one event loop. A request larger than `limit` is let through alone. Errors call it `name`.
+
+    With `limit_min`, the limit falls towards that while the loop is late. More work at once would then finish no
+    sooner, and only make each turn of the loop longer, until consensus times out.
+    """
 
     def __init__(
         self,
@@ -123,8 +129,10 @@ class ByteBudget:
         name: str = "bytes under way",
         of_one_max: int | None = None,
         waiting_max: int = WAITING_MAX,
+        limit_min: int | None = None,
     ) -> None:
         self._clock, self._limit, self._waiting_max, self._name = clock, limit, waiting_max, name
+        self._window, self._window_min = limit, limit if limit_min is None else limit_min
         self._of_one_max = limit if of_one_max is None else of_one_max
         self._used = self._lent = self._peak = self._waiting = 0
         self._held: dict[Hashable, int] = {}
@@ -158,7 +166,7 @@ class ByteBudget:
     @property
     def free(self) -> int:
         """Bytes that the next one may have without waiting; 0 while others wait."""
-        return 0 if self._waiting else max(0, self._limit - self._used)
+        return 0 if self._waiting else max(0, self._window - self._used)
 
     def soon(self, seconds: float) -> float:
         """A deadline that many seconds from now."""
@@ -203,7 +211,7 @@ class ByteBudget:
     async def _wait(self, size: int, deadline: float, line: Hashable) -> None:
         if self._waiting >= self._waiting_max:
             raise Busy("budget.queue_full", f"{self._name}: {self._waiting} requests wait for their turn")
-        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        turn: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         waiter = _Waiter(size, turn)
         self._lines.setdefault(line, deque()).append(waiter)
         self._waiting += 1
@@ -212,7 +220,7 @@ class ByteBudget:
             return
         try:
             async with asyncio.timeout(max(0.0, deadline - self._clock.monotonic())):
-                await turn
+                granted_at = await turn
         except BaseException as error:
             if turn.done() and not turn.cancelled():
                 self._release(size, line)  # its turn came as it gave up
@@ -221,6 +229,14 @@ class ByteBudget:
             if isinstance(error, TimeoutError):
                 raise Busy("budget.no_turn", f"{self._name}: no turn came in time", hint="try again later") from error
             raise
+        self._adapt(self._clock.monotonic() - granted_at)
+
+    def _adapt(self, late_seconds: float) -> None:
+        if late_seconds >= LATE_SECONDS:
+            self._window = max(self._window_min, self._window // 2)
+        elif self._window < self._limit:
+            self._window = min(self._limit, self._window + max(1, self._limit // 32))
+            self._admit()
 
     def _forget(self, waiter: _Waiter, line: Hashable) -> None:
         if waiter in self._lines.get(line, ()):
@@ -235,7 +251,7 @@ class ByteBudget:
         self._waiting -= 1
 
     def _fits(self, size: int, line: Hashable) -> bool:
-        return (not self._used or self._used + size <= self._limit) and self._may_have(size, line)
+        return (not self._used or self._used + size <= self._window) and self._may_have(size, line)
 
     def _may_have(self, size: int, line: Hashable) -> bool:
         """Whether the line does not have its share yet."""
@@ -272,7 +288,7 @@ class ByteBudget:
             if queue:
                 self._lines[line] = queue
             self._grant(waiter.size, line)
-            waiter.turn.set_result(None)
+            waiter.turn.set_result(self._clock.monotonic())
 
     def _next_line(self) -> tuple[Hashable, deque[_Waiter]] | None:
         return next((each for each in self._lines.items() if self._may_have(each[1][0].size, each[0])), None)

@@ -30,7 +30,7 @@ from dwd.raft.core.state import State
 from dwd.raft.core.types import NO_REPLICA, ReadId, Role
 from dwd.raft.core.waiting_reads import WaitingRead
 
-SLOW_LEADER_TIMEOUTS = 3
+SLOW_LEADER_TIMEOUTS = 4
 
 
 def read_index(state: State, read: ReadId) -> None:
@@ -171,10 +171,13 @@ def _answer(state: State, waiting: WaitingRead, index: LogIndex) -> None:
 
 
 def tick_leader(state: State) -> None:
+    """A round may outlast an election timeout. Without a majority the leader steps down anyway, and with a slow one,
+    giving up would throw every answer away.
+    """
     reads = state.leader_reads
     if reads.joined or reads.waiting:
         reads.round_ticks += 1
-        if reads.round_ticks > state.options.election_ticks_min:
+        if reads.round_ticks > SLOW_LEADER_TIMEOUTS * state.options.election_ticks_min:
             refuse_leader_reads(state)
 
 

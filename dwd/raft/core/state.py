@@ -68,6 +68,8 @@ class Timers:
     """The leader that was lost last: it is not waited for."""
     quiet: int = 0
     """While positive this replica may have made a promise before it started: it votes for nobody (`lease.py`)."""
+    lateness: int = 0
+    """It grows while ticks come late, and falls while they do not (`tick.py`)."""
 
 
 @dataclass(slots=True, kw_only=True)

@@ -16,9 +16,15 @@ HINDERED_PATIENCE = 3
 PROOF_HEARTBEATS = 2
 """Within so many intervals of heartbeats a leader must hear of a majority after its process stood still."""
 
+BUSY_PATIENCE = 3
+"""How many times longer a leader waits for a majority while its ticks keep coming late: answers wait in its queues."""
+LATE_TICK, BUSY_LATENESS, LATENESS_MAX = 4, 10, 40
+"""Each late tick adds the first to `Timers.lateness`, and each other takes 1 away. One pause makes nobody busy."""
+
 
 def tick(state: State, *, hindered: bool, missed: int) -> None:
     state.hindered = hindered
+    state.timers.lateness = min(LATENESS_MAX, max(0, state.timers.lateness + (LATE_TICK if missed else -1)))
     relay.tick(state)
     if state.role is Role.LEADER:
         _note_pause(state, missed)
@@ -90,8 +96,11 @@ def _note_pause(state: State, missed: int) -> None:
 
 def _has_quorum(state: State) -> bool:
     """Whether a majority answered since the last look (check-quorum)."""
-    progress, own, options = state.progress, state.replica, state.options
-    return holds_majority(state.configurations.halves, lambda voter: voter == own or progress[voter].answers(options))
+    progress, own = state.progress, state.replica
+    patience = state.options.election_ticks_min * (BUSY_PATIENCE if state.timers.lateness >= BUSY_LATENESS else 1)
+    return holds_majority(
+        state.configurations.halves, lambda voter: voter == own or progress[voter].silent_ticks <= patience
+    )
 
 
 def _tick_peer(state: State, *, hindered: bool) -> None:

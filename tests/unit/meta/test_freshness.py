@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -206,3 +207,20 @@ async def test_first_callers_wait_for_the_cluster_when_the_doors_have_just_opene
             await started.ensure()
         started.doors_open()
         await started.ensure()
+
+
+@pytest.mark.parametrize(("leader", "hindered", "is_served"), [(1, "", True), (0, "", False), (1, "full", False)])
+async def test_caller_outwaits_a_slow_leader_but_no_missing_one(leader: int, hindered: str, *, is_served: bool) -> None:
+    clock, tries = MovedClock(), []
+
+    async def read_index(_group: GroupId, *, deadline: float) -> LogIndex:
+        tries.append(deadline)
+        clock.pass_seconds(2)
+        if len(tries) < 3:
+            raise Unavailable("raft.read_unconfirmed", "not yet")
+        return LogIndex(1)
+
+    status = SimpleNamespace(leader_node=leader, hindered=hindered, quarantined=None, failed=None)
+    host: Any = SimpleNamespace(read_index=read_index, serves=lambda _: True, status=lambda _: status)
+    with nullcontext() if is_served else pytest.raises(Unavailable, match="too old"):
+        await Freshness(host, clock).ensure()

@@ -101,3 +101,12 @@ def test_a_follower_does_not_stand_when_it_was_its_own_process_that_stood_still(
     node.tick(missed=LONG)
     assert node.status().role is Role.FOLLOWER
     assert node.status().leader == 2
+
+
+def test_leader_whose_ticks_keep_coming_late_waits_longer_for_its_majority_but_not_for_ever() -> None:
+    node, passed = leader(), 0
+    while node.status().role is Role.LEADER:
+        node.tick(missed=1)
+        settle(node)
+        passed += 2
+    assert 3 * OPTIONS.election_ticks_min < passed <= 4 * OPTIONS.election_ticks_min

@@ -9,6 +9,7 @@ import pytest
 from dwd.base.errors import Busy
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
+from tests.twins.manual_clock import ManualClock
 from tests.twins.waiting import until
 
 
@@ -142,3 +143,20 @@ async def test_only_overdue_leases_are_lent_when_they_share_a_timer() -> None:
     leases[2].give()
     await until(lambda: budget.lent >= 16)
     assert (budget.used, budget.lent) == (1 + 2, 8 + 16)
+
+
+async def test_limit_falls_while_waiters_run_late_and_rises_when_they_do_not() -> None:
+    clock = ManualClock()
+    budget = ByteBudget(clock, 32, limit_min=8)
+
+    async def wait_once(late_seconds: float) -> int:
+        lease = await budget.take(32, deadline=budget.soon(600))
+        waiter = Holder(budget, 1, 600)
+        await settle()
+        lease.give()
+        clock.advance(late_seconds)
+        waiter.leave.set()
+        await waiter.task
+        return budget.free
+
+    assert [await wait_once(late) for late in (0, 0.1, 0.1, 0.1, 0, 0)] == [32, 16, 8, 8, 9, 10]
