@@ -18,6 +18,8 @@ from tests.partitions.hosts import Host, sent_by
 from tests.partitions.results import Result
 
 GAP_SECONDS_MAX = 3.0
+LOSSY_GAP_SECONDS_MAX = 6.0
+"""Under random loss, TCP's backoff makes a gap beyond the aim a matter of chance. The table still shows it."""
 HEAL_SECONDS = 10.0
 PAUSE_SECONDS = 0.1
 """Between two requests of a client. Five daemons share the machine with the clients."""
@@ -30,6 +32,7 @@ class Plan:
     drops: dict[Host, list[str]] = field(default_factory=dict)
     apart: tuple[Host, ...] = ()
     found: str = ""
+    gap_seconds_max: float = GAP_SECONDS_MAX
 
     def between(self, one: Host, others: list[Host], which: str = "") -> Plan:
         self.drops.setdefault(one, []).append(f"{sent_by(*others)} {which}")
@@ -57,7 +60,9 @@ FAULTS = {
     "ring": ring,
     "line": line,
     "mtu 1400": lambda h: Plan(found="wrong-mtu").between(h[0], h[1:], "meta length > 1400"),
-    "15 % loss": lambda h: Plan().between(h[0], h[1:], "numgen random mod 100 < 15"),
+    "15 % loss": lambda h: Plan(gap_seconds_max=LOSSY_GAP_SECONDS_MAX).between(
+        h[0], h[1:], "numgen random mod 100 < 15"
+    ),
 }
 """Each is given the hosts, with the leader of the shard first."""
 
@@ -124,8 +129,8 @@ async def _hold(name: str, hosts: list[Host], history: History, keys: Keys, bega
     gap, where = max((_gap(history, node, start, end), node) for node in served)
     during = [one for one in history.operations if one.node in served and start <= one.end <= end]
     failed = sum(one.outcome in {Outcome.REFUSED, Outcome.UNKNOWN} for one in during)
-    if gap > GAP_SECONDS_MAX:
-        wrong.append(f"{where} completed nothing for more than {GAP_SECONDS_MAX:.0f} s")
+    if gap > plan.gap_seconds_max:
+        wrong.append(f"{where} completed nothing for more than {plan.gap_seconds_max:.0f} s")
     wrong += [
         f"{node} wrote nothing"
         for node in served
