@@ -20,7 +20,7 @@ from dwd.base.clock import Clock
 from dwd.base.compliance import Check, CheckId, Finding, NotRefused, Scope, State
 from dwd.base.errors import Conflict, DwError
 from dwd.compliance.core.catalogue import checks_of
-from dwd.compliance.core.history import CONFIRM_MS, Sheet, Standing
+from dwd.compliance.core.history import CONFIRM_MS, GAP_MS, Sheet, Standing
 from dwd.compliance.core.switches import place_of
 from dwd.compliance.floors import unmet
 from dwd.compliance.guards import switches_of
@@ -34,6 +34,8 @@ T = TypeVar("T")
 RETEST_MS = 6 * 3_600_000
 RETRY_MS = 300_000
 """A self-test that did not pass is run again after so long."""
+OUTAGE_MS = 900_000
+"""All self-tests run again after a gap of this length. After each short gap, they would cause the next one."""
 STEP_SECONDS = 30.0
 _SWITCHED_OFF = Finding(
     state=State.VIOLATED,
@@ -60,7 +62,8 @@ class Assessor:
         """Runs the self-tests that are due, or all of them. Raises what changing control raises."""
         async with self._turn:
             old = await self.ledger.find(scope) if test else self.ledger.known(scope)
-            before = _by_check(old, self._clock.unix_ms())
+            is_recent = old is not None and self._clock.unix_ms() - old.value.looked_ms <= OUTAGE_MS
+            before = {one.check: one for one in old.value.standings} if old and is_recent else {}
             found = [await self._standing(one, scope, before.get(one), test=test) for one in checks_of(scope.framework)]
             if scope not in switches_of(self._meta.view).scopes:  # it was disabled meanwhile, so nothing was refused
                 return Sheet(scope=scope, looked_ms=self._clock.unix_ms(), standings=())
@@ -84,7 +87,8 @@ class Assessor:
     async def _keep(self, scope: Scope, old: Kept[Sheet] | None, found: list[Standing]) -> Sheet:
         now = self._clock.unix_ms()
         before = _by_check(old, now)
-        sheet = Sheet(scope=scope, looked_ms=now, standings=tuple(_dated(one, before, now) for one in found))
+        standings = tuple(_dated(one, before, now) for one in found)
+        sheet = Sheet(scope=scope, looked_ms=now, standings=standings, valid_ms=GAP_MS)
         if old is None or old.value.standings != sheet.standings or now - old.value.looked_ms >= CONFIRM_MS:
             changed = [one for one in sheet.standings if _differs(before.get(one.check), one)]
             await self.ledger.write(scope, old, sheet, *_events(changed, before))

@@ -2,6 +2,7 @@
 
     compliance.sheet/FRAMEWORK/BUCKET/           how the checks stand; BUCKET is * for the cluster
     compliance.history/FRAMEWORK/BUCKET/TIME     how they stood from then on
+    compliance.search/FRAMEWORK/BUCKET/          how far the search for plaintext is; it goes with the sheet
 
 Invariants: a sheet and the entries that lead to it change together, and only on top of the sheet that was read.
 """
@@ -32,7 +33,7 @@ from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
 from dwd.meta.records import CALL_SECONDS, Kept, Records, numbered
 
-SHEETS, HISTORY = "compliance.sheet", "compliance.history"
+SHEETS, HISTORY, SEARCHES = "compliance.sheet", "compliance.history", "compliance.search"
 ENTRIES_KEPT = 2_000
 """Of one scope. Only a change makes an entry, and the audit trail keeps every change for its whole retention."""
 CLUSTER = "*"
@@ -48,30 +49,31 @@ class Ledger:
 
     def known(self, scope: Scope) -> Kept[Sheet] | None:
         """Returns the sheet as this node's copy has it."""
-        return next(iter(self._sheets.known(self._meta.view, _folder(scope))), None)
+        return next(iter(self._sheets.known(self._meta.view, folder_of(scope))), None)
 
     async def find(self, scope: Scope) -> Kept[Sheet] | None:
-        return await self._sheets.find(_folder(scope))
+        return await self._sheets.find(folder_of(scope))
 
     async def sheets(self, prefix: str = "") -> list[Sheet]:
         return [kept.value async for kept in self._sheets.each(prefix)]
 
     async def write(self, scope: Scope, old: Kept[Sheet] | None, new: Sheet | None, *events: RecordEvent) -> None:
         """Replaces a sheet; None closes the scope. Raises Conflict meta.record_changed where another was faster."""
-        folder, now = _folder(scope), new.looked_ms if new else self._clock.unix_ms()
+        folder, now = folder_of(scope), new.looked_ms if new else self._clock.unix_ms()
         entries = entries_between(old.value if old else None, new, now)
         records = (
             SetRecord(
                 path=f"{SHEETS}/{folder}", body=to_json(new) if new else b"", expected=old.revision if old else ABSENT
             ),
             *(SetRecord(path=f"{HISTORY}/{folder}{numbered(one.at_ms)}", body=to_json(one)) for one in entries),
+            *(() if new else (SetRecord(path=f"{SEARCHES}/{folder}", body=b""),)),
         )
         command = SetRecords(records=records, events=events)
         await self._meta.control(command, deadline=self._clock.monotonic() + CALL_SECONDS)
         await self.find(scope)
 
     async def trim(self, scope: Scope) -> None:
-        await self._entries.trim(ENTRIES_KEPT, prefix=_folder(scope))
+        await self._entries.trim(ENTRIES_KEPT, prefix=folder_of(scope))
 
     async def standings(self, scope: Scope) -> tuple[Standing, ...]:
         now = self._clock.unix_ms()
@@ -92,7 +94,7 @@ class Ledger:
     async def enabled_since(self, scope: Scope) -> int:
         """Returns when this very scope was last enabled, as far as its history goes back; 0 if it is not enabled."""
         since = 0
-        async for kept in self._entries.each(_folder(scope)):
+        async for kept in self._entries.each(folder_of(scope)):
             since = (since or kept.value.at_ms) if kept.value.marks or kept.value.gap else 0
             await asyncio.sleep(0)
         return since
@@ -118,14 +120,14 @@ class Ledger:
                 timelines[folder].insert(0, Entry(at_ms=from_ms, gap=True))
         for sheet in await self._bearing_on(scope):
             if sheet.is_stale(self._clock.unix_ms()):
-                timelines[_folder(sheet.scope)].append(Entry(at_ms=sheet.looked_ms + 1, gap=True))
+                timelines[folder_of(sheet.scope)].append(Entry(at_ms=sheet.looked_ms + 1, gap=True))
         return list(timelines.values())
 
 
-def _folder(scope: Scope) -> str:
+def folder_of(scope: Scope) -> str:
     return f"{scope.framework}/{scope.bucket or CLUSTER}/"
 
 
 def _prefixes(scope: Scope) -> tuple[str, ...]:
     """A bucket is also under what the cluster enables, and the cluster stands for all its buckets."""
-    return (_folder(scope), _folder(Scope(framework=scope.framework))) if scope.bucket else (f"{scope.framework}/",)
+    return (folder_of(scope), folder_of(Scope(framework=scope.framework))) if scope.bucket else (f"{scope.framework}/",)

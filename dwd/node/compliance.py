@@ -21,7 +21,7 @@ from dwd.compliance.checks.classes import ClassChecks
 from dwd.compliance.checks.continuity import ContinuityChecks
 from dwd.compliance.checks.crypto import CryptoChecks
 from dwd.compliance.checks.data import DataChecks
-from dwd.compliance.checks.table import class_checks, own_checks
+from dwd.compliance.checks.table import Sampled, class_checks, own_checks
 from dwd.compliance.checks.trail import TrailChecks
 from dwd.compliance.enforcer import Enforcer
 from dwd.compliance.guards import refuse_signature_v2, switches_of
@@ -64,6 +64,7 @@ def enforcing(background: Background, monitor: Monitor) -> tuple[ComplianceParts
     checks |= class_checks(ClassChecks(view=view, objects=background.dr.objects), _crypto(background))
     reviews = reviews_of(background, register)
     checks |= reviewing(background, reviews)
+    checks = {name: Sampled(check, essentials.settings.node.name) for name, check in checks.items()}
     assessor = Assessor(checks, meta=meta, clock=clock, trail=trail)
     parts = ComplianceParts(assessor=assessor, canary=canary, register=register, sessions=sessions, watch=watch)
     return parts, reviews

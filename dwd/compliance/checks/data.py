@@ -7,24 +7,20 @@ from dataclasses import dataclass
 
 from dwd.access.keeping import stored_block
 from dwd.access.public import ALL_BLOCKED
-from dwd.base.compliance import CheckId, Finding, NotRefused, Scope, State
+from dwd.base.compliance import CheckId, Finding, Scope, State
 from dwd.base.ids import job_name
 from dwd.base.units import first_few
 from dwd.compliance.canary import NAME, Canary, Persona, canary_key
 from dwd.compliance.checks.access import read
 from dwd.compliance.checks.buckets import buckets_of, sample_of
+from dwd.compliance.checks.plaintext import PlaintextSearch
 from dwd.compliance.safeguards import OUTLETS, how_to_encrypt
 from dwd.meta.core.control.rows import Encryption
 from dwd.meta.view import ControlView
 from dwd.objects.context import Context
-from dwd.objects.encryption import EncryptionMode
-from dwd.objects.listing import list_objects
-from dwd.objects.values import ListRequest
 from dwd.s3client.core.requests import Request
 from dwd.transfer.mirrors import mirrors
-from dwd.transfer.own_bucket import CALL_SECONDS, TRANSFER
 
-OBJECTS_SAMPLED = 1_000
 _AFTER_THE_BODY = frozenset({"s3.bad_digest", "objects.precondition_failed", "objects.no_such_key", ""})
 _NOT_ITS_MD5 = "AAAAAAAAAAAAAAAAAAAAAA=="
 
@@ -43,22 +39,13 @@ class DataChecks:
         async for row in buckets_of(self.view, scope):
             if row.at_rest.encryption is Encryption.OFF:
                 return _violated(f"the bucket {row.name} does not encrypt", how_to_encrypt(row.name))
-        return None
+        return await PlaintextSearch(self.objects).probe(scope)
 
     async def encryption(self, scope: Scope) -> str:
-        """Turning encryption on leaves older objects as they are, so some are looked at too."""
         bucket = await sample_of(self.view, scope)
         answer = await self.canary.call("Keys/SetBucketAtRest", {"name": bucket, "encryption": "off"})
         proof = answer.require(CheckId.ENCRYPTION, "turning encryption off")
-        wanted, deadline = (
-            ListRequest(bucket=bucket, limit=OBJECTS_SAMPLED),
-            self.objects.clock.monotonic() + CALL_SECONDS,
-        )
-        sample = (await list_objects(self.objects, TRANSFER, wanted, deadline=deadline)).objects
-        if any(one.encryption.mode is EncryptionMode.NONE for one in sample):
-            message = f"{bucket} holds objects from before it was encrypted"
-            raise NotRefused("compliance.unencrypted", message, hint="store them again, and delete their old versions")
-        return f"{proof}, and the first {len(sample):,} objects of {bucket} are encrypted" if sample else proof
+        return f"{proof}, and {await PlaintextSearch(self.objects).prove(scope)}"
 
     async def outlets(self, scope: Scope) -> Finding | None:
         outward = {one.wish.between.here: job_name(one.job.job) for one in mirrors(self.view) if one.wish.outward}

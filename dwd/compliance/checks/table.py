@@ -28,6 +28,21 @@ class Pair:
         return await self.attempt(scope)
 
 
+@dataclass(frozen=True, slots=True)
+class Sampled:
+    """Implements `Check`. Its proof says where it was tried, so that no report claims more."""
+
+    check: Check
+    node: str
+
+    async def probe(self, scope: Scope) -> Finding | None:
+        return await self.check.probe(scope)
+
+    async def self_test(self, scope: Scope) -> str:
+        where = f"node {self.node}" if scope.bucket else f"node {self.node} and at most one bucket"
+        return f"{await self.check.self_test(scope)} (the refusal was sampled on {where})"
+
+
 def own_checks(
     access: AccessChecks, data: DataChecks, trail: TrailChecks, continuity: ContinuityChecks
 ) -> dict[CheckId, Check]:

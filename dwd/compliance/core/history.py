@@ -8,9 +8,11 @@ from typing import Protocol
 
 from dwd.base.compliance import CheckId, Scope, State
 
-CONFIRM_MS = 600_000
+CONFIRM_MS = 55_000
 """A sheet that has not changed is written again after so long, as proof that somebody still looks."""
-GAP_MS = 900_000
+GAP_MS = 120_000
+"""A sheet that is older counts for nothing, and the time since it was written is a gap."""
+GAP_MS_OF_1_1 = 900_000
 NOBODY_LOOKED = "nobody looked"
 NOT_ENABLED = "the framework was not enabled"
 _RANKS = {state: rank for rank, state in enumerate(State)}
@@ -76,9 +78,11 @@ class Sheet:
     scope: Scope
     looked_ms: int
     standings: tuple[Standing, ...]
+    valid_ms: int = GAP_MS_OF_1_1
+    """Daemons up to 1.1 leave it out, and confirm a sheet every 10 minutes."""
 
     def is_stale(self, now_ms: int) -> bool:
-        return now_ms - self.looked_ms > GAP_MS
+        return now_ms - self.looked_ms > self.valid_ms
 
     def marks(self) -> tuple[Mark, ...]:
         return tuple(Mark(check=one.check, state=one.state, why=one.why) for one in self.standings)

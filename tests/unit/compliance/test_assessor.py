@@ -7,7 +7,7 @@ import pytest
 from dwd.base.compliance import CheckId, Finding, NotRefused, Scope, State
 from dwd.base.errors import Unavailable
 from dwd.compliance import ledger
-from dwd.compliance.assessor import RETEST_MS, RETRY_MS, Assessor
+from dwd.compliance.assessor import OUTAGE_MS, RETEST_MS, RETRY_MS, Assessor
 from dwd.compliance.core.history import GAP_MS, NOT_ENABLED, Standing
 from tests.unit.compliance.conftest import PHI, Clinic
 
@@ -57,11 +57,11 @@ async def test_check_is_enforced_only_when_its_self_test_ran_and_was_refused(cli
     others = [one for one in await assessor.ledger.standings(PHI) if one.check is not CheckId.TLS]
     assert {one.state for one in others} == {State.NOT_ASSESSED}
     kept, tests = assessor.ledger.known(PHI), check.tests
-    clinic.clock.advance(60)
+    clinic.clock.advance(30)
     await rounds.work()
     assert (assessor.ledger.known(PHI), check.tests) == (kept, tests)
-    for _ in range(RETEST_MS // GAP_MS):
-        clinic.clock.advance(GAP_MS / 1000)
+    for _ in range(RETEST_MS // OUTAGE_MS):
+        clinic.clock.advance(OUTAGE_MS / 1000)
         await rounds.work()
     assert check.tests == tests + 1
 
@@ -145,3 +145,17 @@ async def test_framework_that_is_switched_off_by_hand_is_violated_and_not_forgot
     await clinic.enable()
     await rounds.work()
     assert (await tls(assessor)).state is State.ENFORCED
+
+
+async def test_outage_of_three_minutes_is_a_gap_and_repeats_no_self_test(clinic: Clinic) -> None:
+    check, clock = Told(), clinic.clock
+    assessor, rounds = clinic.assessing({CheckId.TLS: check})
+    await clinic.enable()
+    began = clock.unix_ms()
+    for seconds in (*[30] * 9, 180, 30):
+        await rounds.work()
+        clock.advance(seconds)
+    spans = (await assessor.ledger.spans(PHI, from_ms=began, to_ms=clock.unix_ms()))[CheckId.TLS]
+    assert [one.gap for one in spans] == [False, True, False]
+    assert 180_000 - 1 <= spans[1].to_ms - spans[1].from_ms <= 240_000
+    assert check.tests == 1

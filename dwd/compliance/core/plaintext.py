@@ -1,0 +1,32 @@
+"""The position and the result of a search for plaintext."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Search:
+    """The fields `clean_*` describe the last search that ended without a find. Rows include delete markers."""
+
+    began_ms: int = 0
+    """It is 0 while no search is under way."""
+    bucket: str = ""
+    first: bytes = b""
+    below: int = 0
+    rows: int = 0
+    steps: int = 0
+    found: bool = False
+    clean_ms: int = 0
+    clean_rows: int = 0
+    clean_steps: int = 0
+
+    @property
+    def is_running(self) -> bool:
+        return self.began_ms > 0
+
+    def begun(self, now_ms: int) -> Search:
+        return replace(self, began_ms=now_ms)
+
+    def ended(self) -> Search:
+        return Search(clean_ms=self.began_ms, clean_rows=self.rows, clean_steps=self.steps + 1)
