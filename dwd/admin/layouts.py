@@ -17,6 +17,8 @@ from dwd.admin.context import AdminContext
 from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import LayoutEpoch
 from dwd.base.policy import Policy
+from dwd.fleet.core.goals import goals_lost
+from dwd.fleet.gather import policies_in_use
 from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, StageLayout
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import LayoutRow
@@ -187,6 +189,9 @@ async def _judged(context: AdminContext, before: Layout | None, after: Layout, *
         loads.append(Load(profile=default, data_bytes=0))
     movement = Movement(before, after, loads)
     warnings, refusals = await asyncio.to_thread(_speaks_against, movement)
+    if before is not None:
+        view = context.meta.view
+        refusals += await asyncio.to_thread(tuple, goals_lost(policies_in_use(view), view.topology(), before, after))
     return Planned(
         before=before,
         after=after,

@@ -7,12 +7,14 @@ a drained one back.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
+from functools import partial
 
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.ids import DeviceId, LayoutEpoch
+from dwd.base.policy import Goal
 from dwd.base.units import format_bytes
+from dwd.fleet.core.goals import goals_lost
 from dwd.fleet.device_facts import decode_device, device_of, encode_device, named
 from dwd.fleet.gather import ASK_SECONDS, Survey
 from dwd.fleet.moving import POLL_SECONDS, POLL_SHARE, READ_SECONDS, STALL_SECONDS, repair_blocker
@@ -22,7 +24,7 @@ from dwd.meta.core.control.commands import ApplyLayout, SetDeviceDraining
 from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import DeviceRow
-from dwd.placement.core.layout import encode_layout
+from dwd.placement.core.layout import Layout, encode_layout
 from dwd.placement.core.placement import plan_layout
 from dwd.placement.settings import AUTOMATIC_LAYOUT
 from dwd.placement.topology import DeviceHealth, DeviceView, layout_devices
@@ -45,7 +47,7 @@ class DeviceDrainKind:
         takers = [view for view in self._survey.topology.devices().values() if _takes(view, row.device)]
         if not takers:
             raise SafetyRefused("device.no_other", "no other device takes data", hint="add a device or a node first")
-        warnings = await self._room(takers, held, force=force)
+        warnings = await self._room(takers, held, force=force) + await self._goals(row.device, force=force)
         name = named(topology, row)
         return JobPlan(
             steps=("stop giving it anything new", "move its data"),
@@ -67,6 +69,25 @@ class DeviceDrainKind:
         if not force:
             raise SafetyRefused("device.no_room", said, hint="add capacity, or --force to move what fits")
         return (said,)
+
+    async def _goals(self, device: DeviceId, *, force: bool) -> tuple[str, ...]:
+        """Raises SafetyRefused where a survival goal needs the device."""
+        survey, present = self._survey, self._survey.layout()
+        goals = {policy: bucket for policy, bucket in survey.policies().items() if policy.goal is not Goal.NONE}
+        if present is None or not goals:
+            return ()
+        after = await self._layout_without(present, device)
+        lost = await survey.aside(partial(tuple, goals_lost(goals, survey.meta.view.topology(), present, after)))
+        if lost and not force:
+            raise SafetyRefused("device.breaks_goal", "; ".join(lost), hint="add a device first, or pass --force")
+        return lost
+
+    async def _layout_without(self, present: Layout, device: DeviceId) -> Layout:
+        members = [view for view in self._survey.topology.devices().values() if view.device != device]
+        wanted = sorted(layout_devices(members), key=lambda found: found.device)
+        return await self._survey.aside(
+            partial(plan_layout, wanted, epoch=LayoutEpoch(present.epoch + 1), previous=present)
+        )
 
     async def run(self, job: RunningJob) -> None:
         device, name = decode_device(job.plan)
@@ -90,12 +111,9 @@ class DeviceDrainKind:
             return
         if all(placed.device != device for placed in present.devices):
             return
-        members = [view for view in survey.topology.devices().values() if view.device != device]
-        wanted = sorted(layout_devices(members), key=lambda found: found.device)
-        epoch = LayoutEpoch(present.epoch + 1)
-        layout = await asyncio.to_thread(plan_layout, wanted, epoch=epoch, previous=present)
+        layout = await self._layout_without(present, device)
         try:
-            await job.control(ApplyLayout(epoch=epoch, layout=encode_layout(layout)))
+            await job.control(ApplyLayout(epoch=layout.epoch, layout=encode_layout(layout)))
         except Conflict as error:
             if error.code != "meta.layout_epoch":
                 raise  # another layout came meanwhile: the next look tells whether it names the device

@@ -17,6 +17,7 @@ from dwd.fleet.ports import Fleet
 from dwd.healing.whereabouts import Remaining, remaining_on
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import NodeRow
+from dwd.meta.view import ControlView
 from dwd.placement.core.layout import Layout
 from dwd.placement.core.movement import Load
 from dwd.placement.goals import policy_of
@@ -76,9 +77,7 @@ class Survey:
         )
 
     def policies(self) -> dict[Policy, str]:
-        """Returns each policy that buckets have, with the first bucket that has it."""
-        topology = self.meta.view.topology()
-        return {policy_of(row, topology): row.name for row in reversed(self.meta.view.buckets())}
+        return policies_in_use(self.meta.view)
 
     def devices(self, node: NodeId) -> tuple[DeviceId, ...]:
         """All that the node has or had, given up or not."""
@@ -103,3 +102,9 @@ class Survey:
         deadline = self.clock.monotonic() + ASK_SECONDS
         stored = await stored_by_profile(self.meta, layout, deadline=deadline)
         return tuple(Load(profile=profile, data_bytes=size) for profile, size in stored.items() if size)
+
+
+def policies_in_use(view: ControlView) -> dict[Policy, str]:
+    """Returns each policy that buckets have, with the first bucket that has it."""
+    topology = view.topology()
+    return {policy_of(row, topology): row.name for row in reversed(view.buckets())}

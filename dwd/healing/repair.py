@@ -167,6 +167,7 @@ class Repairer:
         """Repair up to ORDER_BLOCKS_MAX blocks, and tell what became of each. Raises Unavailable without a layout."""
         layout, now_ms = self._topology.layout(), self._clock.unix_ms()
         world = world_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
+        world = world.for_exposed_blocks() if urgent else world
         batch = _Batch(group=group, layout=layout, urgent=urgent, began=stamp_of(now_ms), deadline=deadline)
         accounts, works = [Account() for _ in blocks], []
         for owned, account in zip(blocks, accounts, strict=True):

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import structlog
 
@@ -201,7 +201,7 @@ class Walker:
         free = self._free.get(group)
         if not free:
             return world
-        return World(epoch=world.epoch, down=world.down - free, dead=world.dead - free, leaving=world.leaving)
+        return replace(world, down=world.down - free, dead=world.dead - free)
 
     def _keep(self, groups: Sequence[GroupId]) -> None:
         """What was found of a shard before it was led elsewhere says nothing now."""

@@ -1,4 +1,4 @@
-"""Finds the survival goals that the departure of a node would break."""
+"""Finds the survival goals that the departure of a node, or another layout, would break."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from collections import Counter
 from collections.abc import Collection, Hashable, Iterator, Mapping
 
 from dwd.base.ids import NodeId
-from dwd.base.policy import Goal
+from dwd.base.policy import Goal, Policy
 from dwd.fleet.core.facts import Facts
 from dwd.fleet.core.quorum import GroupChange
+from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import NodeRow
 from dwd.placement.core.layout import Layout
 from dwd.placement.core.losses import domains_by_device, takings
@@ -26,17 +27,34 @@ def broken_goals(facts: Facts, after: Layout | None, changes: Collection[GroupCh
     rows = {row.node: row for row in facts.topology.nodes}
     for policy, bucket in facts.goals.items():
         goal = policy.goal
-        would = f"bucket {bucket} is to survive the loss of a {goal}, and"
-        if after is not None:
-            layouts = (after,) if facts.layout is None else (facts.layout, after)
-            domains = domains_by_device(after.devices, goal)
-            for profile in dict.fromkeys(choice_on(policy, layout, facts.topology).profile for layout in layouts):
-                if max(takings(after, profile.fragments, domains).then.values()) > profile.parity:
-                    yield f"{would} its blocks of {profile.scheme} would not"
-                    break
+        if after is not None and (scheme := _unsafe_scheme(policy, facts.topology, facts.layout, after)):
+            yield f"{_promise(bucket, goal)} its blocks of {scheme} would not"
         stopped = (one.name for one in changes if goal is not Goal.DEVICE and _stops(one.voting_after, rows, goal))
         if name := next(stopped, ""):
-            yield f"{would} the quorum of {name} would not"
+            yield f"{_promise(bucket, goal)} the quorum of {name} would not"
+
+
+def goals_lost(policies: Mapping[Policy, str], topology: Topology, before: Layout, after: Layout) -> Iterator[str]:
+    """Yields a sentence for each goal that one layout keeps and the next does not. `policies` name a bucket each."""
+    for policy, bucket in policies.items():
+        if policy.goal is Goal.NONE or _unsafe_scheme(policy, topology, None, before):
+            continue
+        if scheme := _unsafe_scheme(policy, topology, before, after):
+            yield f"{_promise(bucket, policy.goal)} its blocks of {scheme} would not"
+
+
+def _unsafe_scheme(policy: Policy, topology: Topology, before: Layout | None, after: Layout) -> str:
+    domains = domains_by_device(after.devices, policy.goal)
+    for profile in dict.fromkeys(
+        choice_on(policy, one, topology).profile for one in (before, after) if one is not None
+    ):
+        if max(takings(after, profile.fragments, domains).then.values()) > profile.parity:
+            return str(profile.scheme)
+    return ""
+
+
+def _promise(bucket: str, goal: Goal) -> str:
+    return f"bucket {bucket} is to survive the loss of a {goal}, and"
 
 
 def _stops(voters: Collection[NodeId], rows: Mapping[NodeId, NodeRow], level: Goal) -> bool:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, IntEnum
 
 from dwd.base.blocks import StoredBlock
@@ -55,6 +55,12 @@ class World:
     dead: frozenset[DeviceId]
     leaving: frozenset[DeviceId]
     """Up, and take nothing new: their fragments are read and moved away."""
+    spared: frozenset[DeviceId] = frozenset()
+    """They would be dead, were their nodes not in maintenance."""
+
+    def for_exposed_blocks(self) -> World:
+        """Maintenance saves rebuilds, but not at the price of a block that one more loss makes unreadable."""
+        return replace(self, dead=self.dead | self.spared) if self.spared else self
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,6 +101,11 @@ def world_of(epoch: LayoutEpoch, devices: Mapping[DeviceId, DeviceView], now_ms:
         down=frozenset(v.device for v in views if v.health is not DeviceHealth.UP),
         dead=frozenset(v.device for v in views if is_dead(v, now_ms, dead_after_ms)),
         leaving=frozenset(v.device for v in views if v.health is DeviceHealth.UP and not v.writable),
+        spared=frozenset(
+            v.device
+            for v in views
+            if v.health is DeviceHealth.DOWN and v.down_since_ms + dead_after_ms <= now_ms < v.spared_until_ms
+        ),
     )
 
 
@@ -123,6 +134,7 @@ def judge(
     there = {index: device for index, device in where.items() if device not in world.down and device in nodes}
     domain = _domain(intended, nodes, scheme.parity)
     margin = _margin(there.values(), domain, scheme.data)
+    world = world.for_exposed_blocks() if margin == 0 and scheme.parity else world
     takers = {device for device in nodes if device not in world.down and device not in world.leaving}
     fragments = _Fragments(row=row, world=world, nodes=nodes, takers=takers, where=where)
     cause: Cause | None = None

@@ -235,6 +235,7 @@ def kinds(node: JobNode) -> list[JobKind]:
     meta: Any = node
     fleet: Any = WorldFleet(node)
     survey = Survey(meta=meta, topology=ControlTopology(node.id, meta), fleet=fleet, clock=node.clock)
+    meta.buckets = tuple
     return [DeviceDrainKind(survey), DeviceUndrainKind(survey), DeviceRetireKind(survey), ScrubKind(meta, fleet)]
 
 

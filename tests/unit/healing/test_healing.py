@@ -519,3 +519,21 @@ async def test_background_work_stays_within_its_bytes_when_repair_scrub_and_veri
         assert one < memory.peak <= 2 * one, "more blocks were repaired at once than there is room for"
         assert all(0 < budget.peak <= budget.limit or node == 7 for node, budget in held.items())
         assert not any(budget.used or budget.waiting for budget in (memory, *held.values()))
+
+
+@pytest.mark.parametrize(("profile", "is_rebuilt"), [("rs-4-1", True), ("rs-3-2", False)])
+async def test_maintenance_holds_back_a_rebuild_unless_the_block_is_exposed(
+    tmp_path: Path, profile: str, *, is_rebuilt: bool
+) -> None:
+    async with MemoryCluster(tmp_path) as cluster:
+        heal, now_ms = Heal(cluster), cluster.clock.unix_ms()
+        block = await heal.put(profile=profile)
+        away = next(
+            one for one in locations(heal.walker._topology, block).values() if one not in cluster.devices_of(NODE)
+        )
+        cluster.kill(cluster.topology.views[away].node)
+        cluster.topology.set_health(away, DeviceHealth.DOWN, since_ms=now_ms - 2 * DEAD_AFTER_MS)
+        cluster.topology._change(away, spared_until_ms=now_ms + 3_600_000)
+        await heal.heal()
+        assert (away not in locations(heal.walker._topology, heal.catalogue.rows[block.block]).values()) is is_rebuilt
+        assert await heal.get(block) == BIG
