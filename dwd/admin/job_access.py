@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from dwd.admin.access import ADMINS, CONTENTS, RUNNING, denied
+from dwd.admin.context import AdminContext
 from dwd.meta.core.control.rows import Role
+from dwd.upgrade.core.values import FINALIZE, ROLLBACK
+from dwd.upgrade.rollback import is_raised
 
 JOBS: Mapping[str, frozenset[Role]] = {
     "authority.drop": ADMINS,
@@ -67,3 +70,12 @@ def require_job(role: Role, kind: str, arguments: Collection[str] = ()) -> None:
         raise denied(role, f"has no say over jobs of kind {kind[:64]}", roles)
     if kind in {"upgrade.regions", "upgrade.roll"} and "auto_finalize" in arguments:
         require_job(role, "upgrade.finalize")
+
+
+async def require_start(context: AdminContext, role: Role, kind: str, arguments: Collection[str]) -> None:
+    """Raises as `require_job` does. Undoing a finalised upgrade loses data, so it needs the right to finalise."""
+    require_job(role, kind, arguments)
+    if kind == ROLLBACK and role not in JOBS[FINALIZE]:
+        upgrade = await context.upgrades.book.newest()
+        if upgrade is not None and is_raised(upgrade):
+            raise denied(role, "may not roll back an upgrade that was finalised", JOBS[FINALIZE])

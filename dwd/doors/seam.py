@@ -8,13 +8,13 @@ Invariants: a check that fails by a bug refuses the request; an observer that fa
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from typing import Protocol
 
 import structlog
 
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, PermissionDenied
 from dwd.doors.request import ALWAYS_RECORDED, CHANGES, Audit, Effect, Request
 
 BROKEN_OFF = "doors.broken_off"
@@ -100,6 +100,15 @@ class Seam:
         request.refused = True
         request.fail(error)
         self.finish(request)
+
+    @contextmanager
+    def refusing(self, request: Request) -> Iterator[None]:
+        """Finishes the request as refused where the checks inside raise PermissionDenied."""
+        try:
+            yield
+        except PermissionDenied as error:
+            self.refuse(request, error)
+            raise
 
     @asynccontextmanager
     async def passing(self, request: Request) -> AsyncIterator[None]:

@@ -57,7 +57,7 @@ class RollbackKind:
         _require_not_back(upgrade)
         _require_neighbours(upgrade)
         await self._require_no_finalizing(upgrade)
-        lowers = _is_raised(upgrade)
+        lowers = is_raised(upgrade)
         lowering = await self._lowering(upgrade) if lowers else ()
         await self._require_installed(upgrade)
         if lowers and not force and Release.parse(upgrade.source) < FIRST_RUNNER:
@@ -112,7 +112,7 @@ class RollbackKind:
 
         def change(old: Upgrade) -> Upgrade:
             _require_not_back(old)
-            if old.job != seen.job or _is_raised(old) != details.lowers:
+            if old.job != seen.job or is_raised(old) != details.lowers:
                 raise Conflict("job.plan_changed", "the upgrade has moved on since the plan", hint="look at it anew")
             reason = f"{own.asked_by if own else 'an operator'} asked for it"
             return replace(
@@ -198,7 +198,8 @@ def _require_neighbours(upgrade: Upgrade) -> None:
         raise SafetyRefused("release.skipped", message, hint=hint)
 
 
-def _is_raised(upgrade: Upgrade) -> bool:
+def is_raised(upgrade: Upgrade) -> bool:
+    """Returns whether going back has to lower the active version."""
     return upgrade.lowering or upgrade.phase in {Phase.FINALIZING, Phase.FINALIZED}
 
 

@@ -10,7 +10,7 @@ from typing import Any
 import grpc
 
 from dwd.admin.context import TRANSFER_SECONDS, AdminContext
-from dwd.admin.job_access import COSTLY_PLANS, require_job
+from dwd.admin.job_access import COSTLY_PLANS, require_job, require_start
 from dwd.admin.rpc.events import event_message
 from dwd.admin.rpc.look import look
 from dwd.admin.scopes import require_job_in_scope
@@ -65,7 +65,7 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
         )
 
     async def StartJob(self, request: pb.StartJobRequest, context: Context) -> pb.StartJobReply:
-        require_job(self._context.role_of(peer_of(context)), request.kind, request.arguments)
+        await require_start(self._context, self._context.role_of(peer_of(context)), request.kind, request.arguments)
         job, existed = await self._context.jobs.start(
             request.kind,
             dict(request.arguments),

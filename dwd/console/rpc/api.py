@@ -18,7 +18,7 @@ from dwd.admin.access import METHODS, PREFIX, require_method
 from dwd.admin.rpc.door import calls
 from dwd.admin.rpc.door.grpc_door import identify
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.errors import DwError, InvalidArgument, PermissionDenied
 from dwd.doors.request import Door, Effect, Request
 from dwd.doors.seam import Seam
 from dwd.meta.core.control.rows import Role
@@ -72,9 +72,11 @@ class Api:
         async with shared.asking:
             if self._clock.monotonic() >= shared.until:
                 try:
-                    _, behaviour = await self._admitted(peer, role, method)
-                    with calling(peer):
+                    call, behaviour = await self._admitted(peer, role, method)
+                    with calling(peer), self._seam.refusing(call):
                         shared.answer = await behaviour(_request(method, fields))
+                except PermissionDenied:  # each viewer's refusal has a record of its own
+                    raise
                 except DwError as error:  # it is shared too, or all who wait would fail one after the other
                     shared.answer = error
                 shared.until = self._clock.monotonic() + SHARED_SECONDS
@@ -107,11 +109,8 @@ class Api:
     async def _admitted(self, peer: Peer, role: Role, method: str) -> tuple[Request, Callable[[Any], Any]]:
         call = calls.call_of(self.visit, method)
         identify(call, peer, role)
-        try:
+        with self._seam.refusing(call):
             require_method(role, PREFIX + method)
-        except DwError as error:
-            self._seam.refuse(call, error)
-            raise
         if not METHODS[PREFIX + method].without_control:
             await self._ensure_fresh()
         service, _, name = method.partition("/")

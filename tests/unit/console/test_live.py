@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from markupsafe import Markup
 
-from dwd.base.errors import Busy, Unavailable
+from dwd.base.errors import Busy, PermissionDenied, Unavailable
 from dwd.console import sessions
 from dwd.console.live import STREAMS_MAX, STREAMS_PER_SESSION_MAX, Live
 from dwd.console.sessions import LIFE_SECONDS, SESSIONS_PER_PERSON_MAX
@@ -179,3 +179,12 @@ async def test_framework_of_compliance_ends_an_idle_session_sooner(rig: Rig) -> 
     ann, rig.logoff_seconds = await rig.signed_in(), 60
     rig.clock.advance(60)
     assert not await ann.is_signed_in()
+
+
+async def test_each_refused_look_is_recorded(rig: Rig) -> None:
+    ann, bob, seen = await rig.signed_in(), await rig.signed_in("bob"), []
+    rig.seam.observers.append(seen.append)
+    rig.admin.trouble = PermissionDenied("access.scope", "not yours")
+    for browser in (ann, bob):
+        await browser.get()
+    assert [one.who for one in seen if one.refused] == ["operator/ann", "operator/bob"]

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Mapping
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Iterable, Mapping
+from contextlib import asynccontextmanager
 from typing import Any
 
 from dwd.admin import operators, tokens
 from dwd.admin.access import METHODS, PREFIX, require_method
 from dwd.admin.context import AdminContext
-from dwd.admin.job_access import require_job
+from dwd.admin.job_access import require_job, require_start
 from dwd.admin.rpc.door import calls
 from dwd.admin.rpc.door.grpc_door import identify
 from dwd.admin.rpc.dr.runbook_lint import known_verbs, request_of
@@ -69,26 +69,30 @@ class LocalAdmin:
         return Actor(name=name, role=role, person=person_behind(context.meta.view, name))
 
     def require(self, actor: Actor, verb: str) -> None:
-        if verb in self.verbs.methods:
-            require_method(actor.role, PREFIX + verb)
-        else:
-            require_method(actor.role, PREFIX + "Jobs/StartJob")
+        method = verb if verb in self.verbs.methods else "Jobs/StartJob"
+        require_method(actor.role, PREFIX + method)
+        if method != verb:
             require_job(actor.role, verb)
 
-    def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
-        require_job(actor.role, kind, arguments)  # some arguments need more than the verb does
+    @asynccontextmanager
+    async def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AsyncIterator[None]:
         call = self._call_of(actor, "Jobs/StartJob")
         calls.describe(call, request_of(call.action, {"kind": kind, "arguments": arguments}))
-        return self._seam.passing(call)
+        with self._seam.refusing(call):
+            await require_start(self._context, actor.role, kind, arguments)  # arguments may need more than the verb
+        async with self._seam.passing(call):
+            yield
 
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
-        require_method(actor.role, PREFIX + method)
+        call = self._call_of(actor, method)
+        with self._seam.refusing(call):
+            require_method(actor.role, PREFIX + method)
         freshness = self._context.meta.freshness
         if not METHODS[PREFIX + method].without_control and not freshness.is_fresh():
             await freshness.ensure()
         service, _, name = method.partition("/")
         behaviour = getattr(self._servicers[service], name)
-        call, message = self._call_of(actor, method), request_of(method, request)
+        message = request_of(method, request)
         with calling(self._peer(actor)):
             answer = as_document(await calls.unary(self._seam, call, message, lambda given: behaviour(given, None)))
         if call.audit is Audit.STRICT and call.effect is Effect.READ and "metadata" in answer:

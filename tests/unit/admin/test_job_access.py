@@ -1,0 +1,40 @@
+"""Rights to jobs that depend on the state of the cluster, and the record of a refusal."""
+
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from dwd.admin.job_access import require_start
+from dwd.admin.rpc.dr.local_admin import LocalAdmin
+from dwd.base.errors import PermissionDenied
+from dwd.doors.seam import Seam
+from dwd.dr.core.admin_port import Actor
+from dwd.meta.core.control.rows import Role
+from dwd.upgrade.core.values import ROLLBACK, Phase
+
+
+def context_in(phase: Phase) -> SimpleNamespace:
+    book = SimpleNamespace(newest=AsyncMock(return_value=SimpleNamespace(phase=phase, lowering=False)))
+    view = SimpleNamespace(operators=lambda: SimpleNamespace(operators=()))
+    return SimpleNamespace(upgrades=SimpleNamespace(book=book), meta=SimpleNamespace(view=view))
+
+
+async def test_only_an_admin_rolls_back_what_was_finalised() -> None:
+    await require_start(context_in(Phase.ROLLING_BACK), Role.OPERATOR, ROLLBACK, ())
+    await require_start(context_in(Phase.FINALIZED), Role.ADMIN, ROLLBACK, ())
+    with pytest.raises(PermissionDenied, match="finalised"):
+        await require_start(context_in(Phase.FINALIZED), Role.OPERATOR, ROLLBACK, ())
+
+
+async def test_refusals_of_a_runbook_are_recorded() -> None:
+    seam, seen = Seam(), []
+    seam.observers.append(seen.append)
+    admin = LocalAdmin(context_in(Phase.FINALIZED), (), seam)
+    otto = Actor(name="operator/otto", role=Role.OPERATOR, person="operator/otto")
+    with pytest.raises(PermissionDenied):
+        await admin.call(otto, "RegionUpgrades/AllowRegionUpgrade", {})
+    with pytest.raises(PermissionDenied):
+        async with admin.starting(otto, ROLLBACK, {}):
+            pass
+    assert [(one.who, one.refused) for one in seen] == [("operator/otto", True)] * 2
