@@ -7,8 +7,8 @@ thread while it fails or hangs: samples then stay in memory alone, and answers h
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager, nullcontext, suppress
 from functools import partial
 from typing import Protocol, TypeVar
 
@@ -34,6 +34,8 @@ HUNG_SECONDS = 25.0
 READS_MAX = 32
 WINDOWS_MAX = 50_000
 """Bounds the queries of one call times their points."""
+RANGES_AT_ONCE = 4
+"""So many calls with several points are evaluated at once, which bounds their memory together. Alerts ask for one."""
 SKEW_SECONDS_MIN = 5.0
 """A smaller difference to the asker's clock may be the time that its call took."""
 SLOTS_A_WINDOW = 60
@@ -53,6 +55,23 @@ class Turns(Protocol):
     """Runs work on the event loop, a piece at a time."""
 
     def __call__(self, work: Work[T], /) -> Awaitable[T]: ...
+
+
+@asynccontextmanager
+async def range_slot(slots: asyncio.Semaphore, span: Span, seconds: float) -> AsyncIterator[None]:
+    """Holds a slot where the span has several points. Raises Busy if none comes free in time."""
+    if span.points == 1:
+        yield
+        return
+    try:
+        async with asyncio.timeout(seconds) if slots.locked() else nullcontext():
+            await slots.acquire()
+    except TimeoutError:
+        raise Busy("metrics.busy", "too many queries of the history are running", hint="try again") from None
+    try:
+        yield
+    finally:
+        slots.release()
 
 
 class LocalHistory:
@@ -78,6 +97,7 @@ class LocalHistory:
         self._failure = ""
         self._writing_since: float | None = None
         self._reads = 0
+        self._ranges = asyncio.Semaphore(RANGES_AT_ONCE)
         self._drop_after: int | None = None
 
     @property
@@ -108,6 +128,12 @@ class LocalHistory:
         """Returns this node's partial answers. Raises InvalidArgument (too large), Busy and DeadlineExceeded."""
         if len(queries) * span.points > WINDOWS_MAX:
             raise too_large(queries[0])
+        async with range_slot(self._ranges, span, deadline - self._clock.monotonic()):
+            return await self._evaluate(node, queries, span, asker_unix_ms, deadline)
+
+    async def _evaluate(
+        self, node: str, queries: Sequence[Query], span: Span, asker_unix_ms: int, deadline: float
+    ) -> list[Partial]:
         ends, held = self._ends(span, asker_unix_ms), Held()
         evaluations = [Evaluation(query=q, node=node, windows=_windows(q, span, ends), held=held) for q in queries]
         old = {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -10,10 +11,11 @@ import pytest
 
 from dwd.admin.rpc.metrics.cluster import PROBE_SECONDS, ClusterHistory
 from dwd.admin.rpc.metrics.servicer import MetricsServicer
-from dwd.base.errors import DeadlineExceeded, DwError
+from dwd.base.errors import Busy, DeadlineExceeded, DwError
 from dwd.base.ids import NodeId
 from dwd.observability import metrics
-from dwd.observability.history.query import NOW, Answer, Combine, Query, Read
+from dwd.observability.history.local import RANGES_AT_ONCE
+from dwd.observability.history.query import NOW, Answer, Combine, Query, Read, Span
 from dwd.pb.admin.v1 import metrics_pb2 as pb
 from tests.twins.history_node import HistoryNode
 
@@ -103,3 +105,24 @@ async def test_refusal_says_what_can_be_asked(
     with pytest.raises(DwError) as refused:
         await servicer.QueryMetrics(pb.QueryMetricsRequest(queries=[pb.MetricQuery(**query)]), NO_CONTEXT)
     assert (hint in refused.value.hint, three.calls) == (True, [])
+
+
+async def test_few_ranges_are_evaluated_at_once_and_alerts_wait_for_none(three: Three, monkeypatch) -> None:
+    node, running, go_on = three.nodes["n1"], [], asyncio.Event()
+
+    async def evaluate(_node, _queries, span, *_):
+        running.append(span)
+        return [] if span is NOW or await go_on.wait() else None
+
+    def tell(span, seconds):
+        return node.local.tell("n1", (), span, 0, node.clock.monotonic() + seconds)
+
+    monkeypatch.setattr(node.local, "_evaluate", evaluate)
+    hour = Span(seconds=3_600)
+    waiting = asyncio.gather(*(tell(hour, 600) for _ in range(RANGES_AT_ONCE + 1)))
+    await asyncio.sleep(0)
+    with pytest.raises(Busy):
+        await tell(hour, 0)
+    assert (await tell(NOW, 0), len(running)) == ([], RANGES_AT_ONCE + 1)
+    go_on.set()
+    assert len(await waiting) == RANGES_AT_ONCE + 1

@@ -19,7 +19,7 @@ from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.work import Work
 from dwd.observability.history.evaluation import Partial, merge
-from dwd.observability.history.local import LocalHistory
+from dwd.observability.history.local import RANGES_AT_ONCE, LocalHistory, range_slot
 from dwd.observability.history.query import Answer, Query, Series, Span
 from dwd.pb.admin.v1 import metrics_pb2 as pb
 from dwd.pb.admin.v1 import metrics_pb2_grpc
@@ -54,9 +54,14 @@ class ClusterHistory:
         self._calls = calls
         self._clock = clock
         self._silent: set[NodeId] = set()
+        self._ranges = asyncio.Semaphore(2 * RANGES_AT_ONCE)
 
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
         require_few(len(queries))
+        async with range_slot(self._ranges, span, deadline - MERGE_SECONDS - self._clock.monotonic()):
+            return await self._ask_all(queries, span, deadline)
+
+    async def _ask_all(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
         names, now_ms = self._names(), self._clock.unix_ms()
         request = pb.TellMetricsRequest(asked=request_message(queries, span), now_unix_ms=now_ms)
         told = await asyncio.gather(
