@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from decimal import Decimal
 from typing import Any
 
 SCHEMA_VERSION = 1
@@ -25,7 +26,19 @@ def yaml_text(document: Mapping[str, Any]) -> str:
     """Returns what the JSON holds, with the marker that begins a document: a verb may print many."""
     import yaml
 
-    return yaml.safe_dump(json.loads(json_line(document)), sort_keys=False, explicit_start=True).rstrip("\n")
+    class Dumper(yaml.SafeDumper):
+        """Writes a Decimal with all its digits, and otherwise the values that JSON has."""
+
+    Dumper.add_representer(Decimal, lambda to, value: to.represent_scalar("tag:yaml.org,2002:float", f"{value:f}"))
+    return yaml.dump(_plain(versioned(document)), Dumper=Dumper, sort_keys=False, explicit_start=True).rstrip("\n")
+
+
+def _plain(value: object) -> object:
+    if isinstance(value, dict):
+        return {str(name): _plain(one) for name, one in value.items()}
+    if isinstance(value, list | tuple):
+        return [_plain(one) for one in value]
+    return value if isinstance(value, Decimal) else json.loads(json.dumps(value))
 
 
 def csv_lines(rows: Iterable[Sequence[str]]) -> str:

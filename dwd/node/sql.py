@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
@@ -54,6 +55,7 @@ async def serving_sql(background: Background, context: AdminContext, s3: S3Serve
 
     usage = Usage(meta, meta.view, clock)
     suspicions = Suspicions(background.metadata.trail, meta, context.monitor.store.allowances, clock)
+    await asyncio.to_thread(shutil.rmtree, essentials.paths.sql, ignore_errors=True)  # spills that a crash has left
     engine = WorkerPool(essentials.paths.sql, clock)
     async with AsyncExitStack() as stack:
         stack.callback(suspicions.close_period)

@@ -35,6 +35,12 @@ class Asker:
     """Raises Unauthenticated once their key, token or certificate is no longer in force."""
     scopes: tuple[TokenScope, ...] = ()
     """Where a user's token reaches. Without any it reaches everywhere."""
+    accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] | None = None
+    """A door that keeps the result collects here how to judge each access of the query again."""
+
+    def remember(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
+        if self.accesses is not None:
+            self.accesses[name] = judge
 
     def require(self, need: Need, bucket: str, start: str = "") -> None:
         """Raises PermissionDenied unless their role and their token allow it for the keys that begin with `start`."""

@@ -1,7 +1,7 @@
 """Prints a result as it arrives, in the form that the command line chose.
 
-Invariants: only YAML holds a whole result in memory. Numbers keep all their digits, except in YAML. The output of a
-query that fails after its first rows is not well-formed.
+Invariants: only YAML holds a whole result in memory. Numbers keep all their digits. The output of a query that fails
+after its first rows is not well-formed.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import json
 import re
 import sys
 from collections.abc import Sequence
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from dwctl import forms
@@ -130,10 +131,14 @@ class _Yaml(_Lines):
 
     def end(self, summary: sql_pb2.QuerySummary) -> None:
         columns = [as_document(column) for column in self._columns]
-        self._sink.value({"columns": columns, "rows": self._rows, "summary": as_document(summary)}, "")
+        print_exact(forms.yaml_text({"columns": columns, "rows": self._rows, "summary": as_document(summary)}))
 
     def _add_lines(self, lines: str) -> None:
-        self._rows += map(json.loads, lines[:-1].split("\n"))
+        self._rows += (json.loads(line, parse_float=_exactly) for line in lines[:-1].split("\n"))
+
+
+def _exactly(digits: str) -> float | Decimal:
+    return float(digits) if Decimal(repr(float(digits))) == Decimal(digits) else Decimal(digits)
 
 
 class _Table(_Lines):

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 from dwd.access.token_scopes import Need, roles_for
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import MIB, format_bytes, format_duration
+from dwd.doors.request import Effect
 from dwd.gateway.exchange import Reply
 from dwd.rest.authentication import Authenticator
 from dwd.rest.core.models import json_content, schemas_of
@@ -65,7 +68,7 @@ FETCH = Operation(
 
 
 def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) -> tuple[Endpoint, ...]:
-    """The query and all that it reads pass the seam as requests of their own, so these two only look."""
+    """The query and all that it reads pass the seam as requests of their own, so running it only looks."""
 
     async def run(exchange: Exchange) -> Reply:
         kind = _accepted(exchange.head.headers.get("accept") or JSON)
@@ -73,20 +76,23 @@ def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) 
         if kind == ARROW and wish.mode != "run":
             raise InvalidArgument("rest.not_acceptable", "Arrow carries only rows", hint=f"accept {JSON}")
         statement = wish.statement(Encoding.ARROW if kind == ARROW else Encoding.JSON)
-        answer = queries.run(token_asker(exchange.bearer, exchange.request, authenticator), statement)
+        accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] = {}
+        asker = token_asker(exchange.bearer, exchange.request, authenticator)
+        answer = queries.run(replace(asker, accesses=accesses) if kind == JSON else asker, statement)
         headers = {"Content-Type": kind, **_NO_CACHE}
         if kind == JSON:
             async with answer as parts:
-                return Reply(headers=headers, body=await pages.first(parts, exchange.request, wish.page_rows))
+                page = await pages.first(parts, exchange.request, wish.page_rows, accesses.values())
+                return Reply(headers=headers, body=page)
         stream = streamed(answer, exchange, arrow=kind == ARROW)
         await anext(stream)
         return Reply(headers=headers, stream=stream)
 
     async def fetch(exchange: Exchange) -> Reply:
-        page = pages.next(exchange.variables["cursor"], exchange.request)
+        page = await pages.next(exchange.variables["cursor"], exchange.request)
         return Reply(headers={"Content-Type": JSON, **_NO_CACHE}, body=page)
 
-    return Endpoint(operation=RUN, handle=run), Endpoint(operation=FETCH, handle=fetch)
+    return Endpoint(operation=RUN, handle=run), Endpoint(operation=FETCH, handle=fetch, effect=Effect.QUERY)
 
 
 def _accepted(header: str) -> str:

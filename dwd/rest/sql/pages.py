@@ -4,15 +4,18 @@ A query runs to its end before its first page leaves. So it holds no slot while 
 to a query that fails later.
 
 Invariants: a result is given only to the token that asked for it. Fetching a page again gives the same page.
+No page leaves once the right to something that the query has read was withdrawn.
 """
 
 from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from contextlib import suppress
 from dataclasses import dataclass
 
+from dwd.base.errors import NotFound
 from dwd.base.numbers import parse_number
 from dwd.base.units import MIB, format_bytes
 from dwd.doors.request import Request
@@ -31,7 +34,12 @@ USER_KEPT_MAX = 4
 KEPT_SECONDS = 300.0
 """A result stays this long after each fetch."""
 AGE_SECONDS_MAX = 900.0
-"""Its pages are not judged again, so fetching must not keep it without end. HIPAA's logoff comes as late."""
+"""Fetching must not keep it without end. HIPAA's logoff comes as late."""
+JUDGED_SECONDS = 1.0
+"""A judgement holds for so long, or for as long as it took."""
+JUDGEMENT_BYTES = 1_024
+"""What keeping one access is reckoned to cost."""
+Accesses = Collection[Callable[[], Awaitable[object]]]
 _STREAM = "add LIMIT, or ask for a stream with `Accept: application/x-ndjson`"
 
 
@@ -45,9 +53,15 @@ class _Result:
     page_rows: int
     made_at: float
     """By the clock of the event loop."""
+    accesses: Accesses
+    judged_until: float = 0.0
     timer: asyncio.TimerHandle | None = None
     fetched: bool = False
     """Its last page has left, so it stays only while there is room."""
+
+    @property
+    def size(self) -> int:
+        return len(self.lines) + JUDGEMENT_BYTES * len(self.accesses)
 
 
 class Pages:
@@ -58,7 +72,7 @@ class Pages:
         self._kept: dict[str, _Result] = {}
         """The one that was used last comes last."""
 
-    async def first(self, parts: AsyncIterator[Part], request: Request, page_rows: int) -> bytes:
+    async def first(self, parts: AsyncIterator[Part], request: Request, page_rows: int, accesses: Accesses) -> bytes:
         """Takes a whole answer, and returns its first page. Raises what the query raises, and Busy."""
         columns, lines = list[SqlResultColumn](), bytearray()
         while not isinstance(part := await anext(parts), Summary):
@@ -76,6 +90,7 @@ class Pages:
             summary=summary_of(part, request.id),
             lines=lines,
             page_rows=page_rows,
+            accesses=accesses,
             made_at=asyncio.get_running_loop().time(),
         )
         name = secrets.token_hex(12)
@@ -85,8 +100,8 @@ class Pages:
             self._keep(name, result)
         return page
 
-    def next(self, cursor: str, request: Request) -> bytes:
-        """Returns the page that a cursor names. Raises NotFound sql.no_such_cursor."""
+    async def next(self, cursor: str, request: Request) -> bytes:
+        """Returns the page that a cursor names. Raises NotFound sql.no_such_cursor, and PermissionDenied."""
         name, _, digits = cursor.partition("-")
         result, start = self._kept.get(name), parse_number(digits)
         if (
@@ -98,6 +113,8 @@ class Pages:
             raise Failure.NO_SUCH_CURSOR.error("this node keeps no such cursor for this token")
         self._drop(name)
         self._keep(name, result)
+        request.target = f"query {result.summary.id}"
+        await _judge_again(result)
         return _page(name, result, start)
 
     def _make_room(self, new: _Result) -> None:
@@ -105,9 +122,7 @@ class Pages:
         own = [name for name, one in self._kept.items() if one.user == new.user]
         if len(own) >= USER_KEPT_MAX:
             self._drop(min(own, key=lambda name: not self._kept[name].fetched))
-        while (
-            len(self._kept) >= KEPT_MAX or sum(len(one.lines) for one in (new, *self._kept.values())) > KEPT_BYTES_MAX
-        ):
+        while len(self._kept) >= KEPT_MAX or sum(one.size for one in (new, *self._kept.values())) > KEPT_BYTES_MAX:
             spare = next((name for name, one in self._kept.items() if one.fetched), None)
             if spare is None:
                 raise Failure.BUSY.error("this node has no room for another result in pages", hint=_STREAM)
@@ -122,6 +137,16 @@ class Pages:
     def _drop(self, name: str) -> None:
         if (timer := self._kept.pop(name).timer) is not None:
             timer.cancel()
+
+
+async def _judge_again(result: _Result) -> None:
+    clock = asyncio.get_running_loop().time
+    if (began := clock()) < result.judged_until:
+        return
+    for judge in result.accesses:
+        with suppress(NotFound):  # deleting a file withdraws no right
+            await judge()
+    result.judged_until = clock() + max(JUDGED_SECONDS, clock() - began)
 
 
 def _page(name: str, result: _Result, start: int) -> bytes:

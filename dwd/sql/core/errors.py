@@ -155,3 +155,9 @@ def position(error: DwError) -> int:
     """Returns the character of the caller's text that an error points at, counted from 1, or 0."""
     found = error.fields.get("position")
     return found if isinstance(found, int) and found > 0 else 0
+
+
+def stale_table(table: str, verb: str) -> Unavailable:
+    """A result has no place for a warning, so a table that may lack its newest rows is refused."""
+    message = f"the table {table} may lack its newest rows, because its group has no quorum"
+    return Unavailable("sql.stale_table", message, hint=f"`{verb}` shows what this node has, and says how old it is")

@@ -6,7 +6,9 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 
+from dwd.access.actions import Action
 from dwd.access.token_scopes import Need
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, PermissionDenied
@@ -37,6 +39,12 @@ class ObjectAccess:
         async with self.seam.passing(_request(asker, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)):
             asker.require(Need.LOOK, glob.bucket, glob.prefix)
             yield self._pages(asker, glob)
+        asker.remember((LIST_FILES, glob.bucket, glob.prefix), partial(self._list_again, asker, glob))
+
+    async def _list_again(self, asker: Asker, glob: Glob) -> None:
+        await self.seam.admit(_request(asker, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix))
+        caller = caller_of(asker, self.clock, listing_parameters(glob))
+        await self.objects.bucket(caller, glob.bucket, action=Action.LIST_BUCKET, deadline=self._deadline())
 
     async def open(self, asker: Asker, bucket: str, key: str) -> ObjectReader:
         """Returns the reader once the record of the access is as durable as the bucket demands."""
@@ -45,6 +53,7 @@ class ObjectAccess:
             await self._wait_for_rate(asker)
             reader = await self._open(asker, bucket, key)
             request.size, request.version = reader.info.size, reader.info.version
+        asker.remember((READ_FILE, bucket, key), partial(self.open_again, asker, bucket, key))
         return reader
 
     async def open_again(self, asker: Asker, bucket: str, key: str) -> ObjectReader:

@@ -16,6 +16,7 @@ from dwd.access.token_scopes import Need
 from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
+from dwd.base.ids import stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.units import KIB
 from dwd.classification.auditing import is_regulated
@@ -66,6 +67,8 @@ class KeptView:
     view: View
     created_by: str
     created_unix_ms: int
+    owner: str = ""
+    """Who owned its bucket then. Releases up to 1.1 did not keep it."""
 
 
 def new_view(name: str, pattern: str, said_format: str, comment: str, *, taken: Collection[str]) -> View:
@@ -103,7 +106,8 @@ class Views:
         """Raises AlreadyExists, and InvalidArgument where there is no room."""
         if len(to_json(view)) > COLUMNS_BYTES_MAX:
             view = replace(view, columns=())
-        made = KeptView(view=view, created_by=by, created_unix_ms=self._clock.unix_ms())
+        row = self._meta.view.bucket(_glob(view.pattern).bucket)
+        made = KeptView(view=view, created_by=by, created_unix_ms=self._clock.unix_ms(), owner=row.owner if row else "")
         kept = [made, *(one for one in await self.all() if one.view.name != view.name)]
         if len(kept) > VIEWS_MAX or sum(len(to_json(one)) for one in kept) > VIEWS_BYTES_MAX:
             message = f"a cluster keeps at most {VIEWS_MAX} views, of {VIEWS_BYTES_MAX // KIB} KiB in all"
@@ -129,7 +133,8 @@ class Views:
         found = []
         for kept in self._records.known(self._meta.view):
             view, glob = kept.value.view, _glob(kept.value.view.pattern)
-            if in_scope(glob.bucket) and await self._may_find(asker, glob):
+            is_theirs = asker.role is not None or not self._has_changed_hands(kept.value)
+            if is_theirs and in_scope(glob.bucket) and await self._may_find(asker, glob):
                 found.append(await self.as_seen(asker, view))
             await asyncio.sleep(0)  # policies take time to judge, and nothing above need have waited
         return tuple(found)
@@ -143,6 +148,13 @@ class Views:
         """Names of columns are contents. Those of a regulated bucket are told only by a query, which is recorded."""
         bucket, control = _glob(view.pattern).bucket, self._meta.view
         return not (is_regulated(control, bucket) or is_under_a_framework(control, bucket))
+
+    def _has_changed_hands(self, kept: KeptView) -> bool:
+        """Returns whether somebody else has made a bucket of that name since. The view tells of the earlier one."""
+        row = self._meta.view.bucket(_glob(kept.view.pattern).bucket)
+        if row is None or kept.owner:
+            return row is not None and row.owner != kept.owner
+        return stamp_ms(row.created) > kept.created_unix_ms
 
     async def _may_find(self, asker: Asker, glob: Glob) -> bool:
         return await self._may(asker, Need.LOOK, glob) or (not glob.rest and await self._may(asker, Need.READ, glob))

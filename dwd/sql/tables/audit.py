@@ -9,6 +9,7 @@ from dwd.base.audit.acts import TEXT_FIELDS, split_act
 from dwd.base.audit.records import Record
 from dwd.base.ids import NodeId, hex_id
 from dwd.custody.history import History
+from dwd.sql.core.errors import stale_table
 from dwd.sql.core.pages import Row
 from dwd.sql.core.scans import Scan
 
@@ -19,11 +20,12 @@ _COLUMN_OF = {field: "who" if field == "user" else field for field in TEXT_FIELD
 
 
 async def audit_rows(history: History, nodes: Mapping[NodeId, str], scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
-    """Raises what `History` raises."""
+    """Raises what `History` raises, and Unavailable while the trail has no quorum."""
     since, until = scan.period()
     texts = {field: scan.only(_COLUMN_OF[field]) for field in MATCHED}
     query = Query(since_ms=since, until_ms=until, newest_first=True, **texts)
-    await history.head()
+    if (await history.head())[1]:
+        raise stale_table("audit", "dwctl audit")
     cursor, more = 0, since < until
     while more:
         page = await history.query(query, cursor=cursor, limit=PAGE_RECORDS)

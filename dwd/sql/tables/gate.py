@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from enum import Enum, auto
 from typing import Protocol
@@ -28,6 +29,10 @@ class Gate(Protocol):
 
     def reaches(self, bucket: str) -> bool:
         """Returns whether the asker's scope has anything in the bucket."""
+        ...
+
+    def remember(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
+        """See `Asker.remember`."""
         ...
 
     def passing(

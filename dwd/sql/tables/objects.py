@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from dwd.access.actions import Action
 from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, VersionRefused
@@ -65,6 +66,8 @@ class ObjectScan:
             cases = [case for case in self._scan.filter if holds(case.get("bucket", ALL), bucket)]
             for keys in united(one for case in cases for one in _keys_of(case)):
                 query: ScanObjects | None = await self._admitted(bucket, keys)
+                name = (self._scan.table, bucket, keys.prefix, *self._scan.columns)
+                self._gate.remember(name, partial(self._admitted, bucket, keys))
                 while query is not None:
                     page, query = await self._page(query, keys.prefix)
                     if page.rows:

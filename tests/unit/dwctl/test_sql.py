@@ -208,3 +208,9 @@ def test_verbs_that_watch(words: list[str], method: str, told: str) -> None:
     ran = play(["sql", *words], node := SampleNode())
     assert node.called == [method]
     assert told in ran.out + ran.err
+
+
+def test_yaml_keeps_every_digit_of_a_decimal() -> None:
+    told = ask("--output", "yaml").out
+    assert "- 12345678901234567890.10\n" in told
+    assert "- 7.0\n" in told

@@ -16,6 +16,7 @@ import pytest
 from dwd.access.token_scopes import Need
 from dwd.base.errors import PermissionDenied, Unavailable
 from dwd.base.units import MIB
+from dwd.doors.request import Effect
 from dwd.gateway import sending
 from dwd.meta.core.control.api_token_rows import TokenRole
 from dwd.meta.core.control.rows import Standing
@@ -213,3 +214,30 @@ async def test_query_ends_when_its_client_hangs_up(api: Api, accept: str) -> Non
     await asyncio.gather(asking, return_exceptions=True)
     await until(lambda: api.node.queries.history)
     assert api.node.queries.history[0].state == "cancelled"
+
+
+async def test_each_fetch_is_judged_again_and_recorded(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pages, "JUDGED_SECONDS", 0)
+    run, withdrawn, seen = api.node.queries.run, [], []
+
+    async def judge() -> None:
+        if withdrawn:
+            raise PermissionDenied("objects.access_denied", "no more")
+
+    def reading(asker, statement):
+        asker.remember(("file",), judge)
+        return run(asker, statement)
+
+    monkeypatch.setattr(api.node.queries, "run", reading)
+    cursor = await api.cursor()
+    api.node.seam.observers.append(seen.append)
+    assert (await api.page(cursor)).status == 200
+    assert [(one.effect, one.target) for one in seen if one.target] == [
+        (Effect.QUERY, f"query {api.node.queries.history[0].id}")
+    ]
+    withdrawn.append(True)
+    async with asyncio.timeout(30):
+        status = 200
+        while status == 200:
+            status = (await api.page(cursor)).status
+    assert status == 403

@@ -8,16 +8,19 @@ from dwd.admin.context import AdminContext
 from dwd.admin.events.reading import read_history
 from dwd.base.ids import event_name
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
+from dwd.sql.core.errors import stale_table
 from dwd.sql.core.pages import Row
 from dwd.sql.core.scans import Scan
 
 
 async def event_rows(context: AdminContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     since, until = scan.period()
-    before, more, stale = 0, since < until, False
+    before, more = 0, since < until
     while more:
         query = ListEvents(before=before, since_unix_ms=since, latest=True)
-        page, stale = await read_history(context, query, led=not stale)
+        page, stale = await read_history(context, query)
+        if stale:
+            raise stale_table("events", "dwctl events")
         yield (_row(event) for event in reversed(page.events) if event.unix_ms < until)
         before, more = page.events[0].event if page.events else 0, page.more
 

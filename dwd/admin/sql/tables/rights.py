@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import NamedTuple
@@ -72,6 +72,9 @@ class AskerGate:
     @property
     def caller(self) -> Caller:
         return self._asker.caller
+
+    def remember(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
+        self._asker.remember(name, judge)
 
     def reaches(self, bucket: str) -> bool:
         return covers(self._scope, bucket) and reaches(self._asker.scopes, bucket)

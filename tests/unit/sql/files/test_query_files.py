@@ -242,3 +242,21 @@ async def test_queries_read_one_small_piece_at_a_time_while_clients_are_served(l
     lake.clock.now += 2 * yielding.AHEAD_SECONDS_MAX
     lake.seam.finish(Request(door=Door.S3, action="GetObject", effect=Effect.READ))
     assert lake.seam.observers == [lake.told.append], "nothing watches requests once queries have stopped"
+
+
+@pytest.mark.parametrize("left", [{"get": "open/*"}, {"prefix": "open/*"}])
+async def test_accesses_of_a_kept_result_are_refused_once_a_right_is_withdrawn(lake: Lake, left: dict) -> None:
+    await lake.put("open/k")
+    await lake.allow_ann(get="open/*", prefix="open/*")
+    ann = user("ann", accesses={})
+    files = lake.files(ann)
+    await files.read((await files.find("bkt/open/*"))[0].path, 0, 1)
+
+    async def judge() -> None:
+        for one in ann.accesses.values():
+            await one()
+
+    await judge()
+    await lake.allow_ann(**left)
+    with pytest.raises(PermissionDenied):
+        await judge()

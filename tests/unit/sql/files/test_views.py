@@ -11,7 +11,7 @@ from dwd.sql.core.catalogue import View
 from dwd.sql.files import views as module
 from dwd.sql.files.views import Views, new_view
 from dwd.sql.ports import Asker
-from tests.twins.meta_nodes import CLOCK
+from tests.twins.meta_nodes import CLOCK, soon
 from tests.unit.sql.files.conftest import OWNER, Lake, operator, user
 
 
@@ -77,3 +77,12 @@ async def test_view_tells_no_more_than_its_files_would(lake: Lake, monkeypatch: 
     assert await seen(user("ann")) == "EXACT listed"
     monkeypatch.setattr(module, "is_regulated", lambda _view, _bucket: True)
     assert await seen(OWNER) == "closed exact listed open"
+
+
+async def test_view_is_hidden_from_the_owner_of_a_later_bucket_of_its_name(lake: Lake) -> None:
+    views, service, ann = Views(lake.node.meta, lake.node.service, CLOCK), lake.node.service, user("ann")
+    await views.create(view("pay", "bkt/pay/*"), replacing=False, by="op")
+    for owner, seen in ((OWNER, 1), (ann, 0)):
+        await service.delete_bucket(OWNER.caller, "bkt", deadline=soon())
+        await service.create_bucket(owner.caller, "bkt", deadline=soon())
+        assert len(await views.visible(owner, lambda _: True)) == seen

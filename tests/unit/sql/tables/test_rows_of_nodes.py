@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from dwd.admin.rpc.sql import ledger
+from dwd.admin.sql.tables import events
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.ids import BlockId, GroupId, NodeId
 from dwd.base.units import DAY_MS, UNIX_MS_MAX
@@ -22,6 +23,7 @@ from dwd.observability.history.query import Answer, Query, Span
 from dwd.sql.core.pages import Row
 from dwd.sql.core.ranges import Range, complement, point, time_value
 from dwd.sql.core.scans import Scan
+from dwd.sql.tables.audit import audit_rows
 from dwd.sql.tables.metrics import metric_rows, spans
 from tests.twins.history_node import MIDNIGHT_MS, HistoryNode
 from tests.twins.manual_clock import ManualClock
@@ -141,3 +143,14 @@ async def test_ledger_gives_each_repair_once_when_pages_end_inside_a_millisecond
         monkeypatch.setattr(ledger, "wanted_repairs", lambda asked: replace(knows_no_pages(asked), before_ms=0))
         with pytest.raises(Unavailable, match="being upgraded"):
             await every(ledger.ledger_rows(context, scan))
+
+
+async def test_audit_and_events_are_refused_when_their_copy_may_be_old(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def stale(*_: object) -> tuple[None, bool]:
+        return None, True
+
+    monkeypatch.setattr(events, "read_history", stale)
+    scan = SimpleNamespace(period=lambda: (0, 1), only=lambda _: "")
+    for rows in (events.event_rows(None, scan), audit_rows(SimpleNamespace(head=stale), {}, scan)):
+        with pytest.raises(Unavailable, match="may lack its newest rows"):
+            await every(rows)
