@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, for_terminal, table
 from dwctl.text import when
+from dwd.base.redundancy import single_copies
 from dwd.base.units import format_bytes, format_duration, natural
 
 if TYPE_CHECKING:
@@ -30,9 +31,11 @@ def title(found: heal_pb2.HealStatusReply) -> str:
     if found.uncounted_shards or not found.HasField("degraded"):
         return "not known yet: the blocks are being counted"
     if not found.degraded and not found.todo_bytes:
+        single = single_copies(found.single_copy_buckets, len(found.nodes))
+        state = f"nothing to repair, but {single}" if single else "all blocks are fully redundant"
         if found.stranded:
-            return f"all blocks are fully redundant; {found.stranded} cannot leave their devices before others come"
-        return "all blocks are fully redundant and where they belong"
+            return f"{state}; {found.stranded} cannot leave their devices before others come"
+        return state if single else f"{state} and where they belong"
     rate = (
         f"{format_bytes(int(found.rate_bytes))}/s, {found.rate_blocks:.1f} blocks/s" if found.rate_blocks else "at rest"
     )

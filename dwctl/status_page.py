@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, for_terminal, table
 from dwctl.text import when
-from dwd.base.units import format_bytes, format_duration, natural, time_left
+from dwd.base.redundancy import single_copies
+from dwd.base.units import counted, format_bytes, format_duration, natural, time_left
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType
@@ -65,6 +66,10 @@ def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
         return f"redundancy: unknown{_last(found, was)}"
     if not blocks.HasField("blocks_degraded"):
         return f"{blocks.blocks:,} blocks: their redundancy is being counted, {blocks.gc_pending:,} to collect"
+    if single := single_copies(blocks.single_copy_buckets, len(found.nodes)):
+        at_risk = f"{blocks.blocks_at_risk:,} one loss from unreadable, " if blocks.blocks_at_risk else ""
+        counts = f"{blocks.blocks_degraded:,} degraded, {at_risk}{blocks.gc_pending:,} to collect"
+        return f"{blocks.blocks:,} blocks: {counts}; {single}"
     return (
         f"{blocks.blocks:,} blocks: {blocks.blocks_degraded:,} not fully redundant, "
         f"{blocks.blocks_at_risk:,} one loss from unreadable, {blocks.gc_pending:,} to collect"
@@ -103,7 +108,12 @@ def reasons(found: admin_pb2.ClusterStatusReply) -> list[str]:
 
 
 def title(found: admin_pb2.ClusterStatusReply) -> str:
-    return f"cluster {found.cluster_name or found.cluster_id} is {found.health}"
+    """Critical alerts come first. `health` judges only nodes, groups, devices and blocks."""
+    cluster = f"cluster {found.cluster_name or found.cluster_id}"
+    if not found.alerts.critical:
+        return f"{cluster} is {found.health}"
+    firing = f"has {counted(found.alerts.critical, 'critical alert')} firing"
+    return f"{cluster} {firing}" if found.health == "healthy" else f"{cluster} is {found.health} and {firing}"
 
 
 def tables(found: admin_pb2.ClusterStatusReply) -> tuple[Table, Table, Table]:
@@ -117,7 +127,8 @@ def for_people(found: admin_pb2.ClusterStatusReply, *, width: int, height: int |
     from rich.console import Group
     from rich.text import Text
 
-    lines = [Text(title(found), style=HEALTH_COLOURS.get(found.health, "yellow")), *map(Text, head(found))]
+    colour = "bold red" if found.alerts.critical else HEALTH_COLOURS.get(found.health, "yellow")
+    lines = [Text(title(found), style=colour), *map(Text, head(found))]
     lines += [Text(f"  - {reason}", style="yellow") for reason in reasons(found)]
     sections: list[tuple[Table, list[RenderableType]]] = [
         (made, [Text(""), for_terminal(made, width)]) for made in tables(found)

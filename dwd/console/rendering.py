@@ -13,6 +13,7 @@ from pathlib import Path
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
+from dwd.base.redundancy import single_copies
 from dwd.console.formats import FILTERS, url, with_query
 from dwd.console.options import STATIC
 from dwd.console.page import Values
@@ -46,7 +47,9 @@ class Renderer:
             auto_reload=False,
         )
         self._templates.filters.update(FILTERS)
-        self._templates.globals.update(url=url, with_query=with_query, static=self._address)
+        self._templates.globals.update(
+            url=url, with_query=with_query, static=self._address, single_copies=single_copies
+        )
         self._templates.globals["ui"] = self._templates.get_template("ui.html").module
 
     async def render(self, template: str, macro: str, values: Values, **shared: object) -> Markup:

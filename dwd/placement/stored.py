@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
+from dwd.base.errors import Unavailable
 from dwd.meta.client import MetaClient
 from dwd.meta.usage import usage
+from dwd.meta.view import ControlView
 from dwd.placement.core.layout import Layout
 from dwd.placement.core.profiles import Profile
 from dwd.placement.goals import policy_of
 from dwd.placement.policies import choice_on
+from dwd.placement.topology import Topology
 
 
 async def stored_by_profile(meta: MetaClient, layout: Layout, *, deadline: float) -> dict[Profile, int]:
@@ -20,3 +25,14 @@ async def stored_by_profile(meta: MetaClient, layout: Layout, *, deadline: float
     async for held in usage(meta, profiles, deadline=deadline):
         stored[profiles[held.bucket]] += held.stored
     return stored
+
+
+def single_copy_buckets(view: ControlView, topology: Topology) -> int:
+    """Counts the buckets whose profile, on the newest layout, has no redundancy."""
+    try:
+        layout = topology.layout()
+    except Unavailable:
+        return 0
+    settings = view.topology()
+    policies = Counter(policy_of(row, settings) for row in view.buckets())
+    return sum(count for policy, count in policies.items() if not choice_on(policy, layout, settings).profile.parity)

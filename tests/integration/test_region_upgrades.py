@@ -73,7 +73,7 @@ def test_clients_follow_the_weights_and_never_fail_when_both_regions_are_upgrade
     ):
         start = ("upgrade", "regions", "start", NEXT, "--hold", "4s", "--approve-at", "5,50", *QUICKLY, "--no-wait")
         assert "upgrade.not_allowed" in world.dwctl("eu", *start).err
-        us.ask("upgrade", "regions", "allow", NEXT)
+        us.ask("upgrade", "regions", "allow", NEXT, *ALONE)
         with Writers(eu.document["s3"], balancer.url, "shop") as writers:
             writers.await_more(10)
             eu.ask(*start)

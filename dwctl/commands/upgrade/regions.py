@@ -89,10 +89,15 @@ def approve(
 
 
 @app.command(epilog="Example: dwctl upgrade regions allow 1.2.0 --context us")
-def allow(release: beginning.ReleaseArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+def allow(
+    release: beginning.ReleaseArgument,
+    waive: Annotated[list[str] | None, typer.Option(metavar="CHECK", help="Let it waive this check here.")] = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
     """Let another region upgrade this one to a release, and steer its clients meanwhile."""
     with knowing(context) as client:
-        request = client.region_upgrades_pb.AllowRegionUpgradeRequest(target=release)
+        request = client.region_upgrades_pb.AllowRegionUpgradeRequest(target=release, waivable=waive or ())
         found = client.change(client.region_upgrades.AllowRegionUpgrade, request)
     output(as_json).value(as_document(found), _here(found.here))
 
@@ -119,7 +124,8 @@ def _job_lines(found: region_upgrades_pb2.RegionUpgrade) -> list[str]:
 def _here(here: region_upgrades_pb2.RegionConsent) -> str:
     steered = f", steered by {here.steered_by}" if here.steered_by else ""
     allows = f"other regions may upgrade it to {here.allows}" if here.allows else "no other region may upgrade it"
-    return f"this region has a weight of {here.percent} %{steered}; {allows}"
+    waiving = f", and waive {', '.join(here.waivable)}" if here.waivable else ""
+    return f"this region has a weight of {here.percent} %{steered}; {allows}{waiving}"
 
 
 def _row(leg: region_upgrades_pb2.RegionLeg) -> tuple[str, ...]:

@@ -26,6 +26,7 @@ from dwd.healing.ledger import LIMIT_MAX, Entry, RepairState, Wanted
 from dwd.meta.core.control.rows import NodeRow
 from dwd.pb.admin.v1 import heal_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2_grpc
+from dwd.placement.stored import single_copy_buckets
 from dwd.rpc.calls import call
 from dwd.rpc.guard import peer_of
 
@@ -111,7 +112,9 @@ async def cluster_healing(context: AdminContext) -> pb.HealStatusReply:
     """Asks every node at once how healing stands, and adds up what they tell."""
     asked = pb.HealStatusRequest(local=True)
     answers = await everywhere(context, lambda: status_here(context), lambda stub: call_quickly(stub.HealStatus, asked))
-    return whole_status(context, answers)
+    total = whole_status(context, answers)
+    total.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
+    return total
 
 
 def status_here(context: AdminContext) -> pb.HealStatusReply:

@@ -22,7 +22,8 @@ def judge(reply: pb.ClusterStatusReply) -> None:
         reasons.append(RECOVER)
     reply.reasons.extend(reasons)
     if reply.redundancy.HasField("blocks_degraded"):
-        reply.redundancy.fully_redundant = not reply.redundancy.blocks_degraded and not leaderless
+        has_single_copies = reply.redundancy.single_copy_buckets or len(reply.nodes) == 1
+        reply.redundancy.fully_redundant = not (reply.redundancy.blocks_degraded or leaderless or has_single_copies)
     reply.health = "unavailable" if leaderless else "degraded" if reasons else "healthy"
     reply.reasons.extend(
         f"node {n.name or n.id} is {n.standing}" for n in reply.nodes if n.standing not in {"", "active"}

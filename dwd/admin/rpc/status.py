@@ -26,6 +26,7 @@ from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
+from dwd.placement.stored import single_copy_buckets
 from dwd.raft.core.types import MemberRole, Role
 from dwd.raft.status import GroupStatus
 from dwd.rpc.calls import call
@@ -105,6 +106,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
         reply.alerts.CopyFrom(await count_alerts(context.alerts))
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
+    reply.redundancy.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
     add_answers(reply, topology, context.meta.groups(), heard, buckets=buckets_known(context))
     upgrade = upgrade_standing(context.meta, context.clock, (one.version for one in reply.nodes))
     reply.upgrade = "" if upgrade.waits is Waits.NOTHING else upgrade.summary

@@ -20,7 +20,8 @@ from dwd.meta.core.control.job_rows import JobArgument
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import CALL_SECONDS, RecordKeeper, Records, until_uncontended
 from dwd.upgrade.book import UpgradeBook
-from dwd.upgrade.core.arguments import order_of
+from dwd.upgrade.core.arguments import bad_arguments, order_of
+from dwd.upgrade.core.preflight import WAIVABLE
 from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Upgrade
 from dwd.upgrade.preflight import PREFLIGHT_SECONDS
 from dwd.upgrade.regions.core import claims
@@ -81,10 +82,14 @@ class Steward:
         found = await self._consents.find(OWN)
         return found.value if found else Consent()
 
-    async def allow(self, target: str, *, by: str) -> Consent:
+    async def allow(self, target: str, *, by: str, waivable: Sequence[str] = ()) -> Consent:
         """Lets other regions upgrade this one to the release. Raises InvalidArgument, NotFound."""
+        if unknown := [one for one in waivable if one not in WAIVABLE]:
+            raise bad_arguments(f"{unknown[0][:40]!r} cannot be waived", f"these can: {', '.join(sorted(WAIVABLE))}")
         release, _ = str(Release.parse(target)), self._own()
-        return await self._change(lambda old: replace(old, target=release, by=by))
+        return await self._change(
+            lambda old: replace(old, target=release, by=by, waivable=tuple(sorted(set(waivable))))
+        )
 
     async def withdraw(self) -> Consent:
         """Takes this region out of any upgrade of regions, and gives it its full weight. Its own upgrade goes on."""
@@ -99,6 +104,7 @@ class Steward:
         claims.require_consent(await self.consent(), target, asker=asker, own=self._own())
         if phase is not None:
             return RegionPlan(warnings=(f"its upgrade has begun, and its phase is {phase.value!r}",))
+        claims.require_waivers(await self.consent(), order_of(arguments).waived, asker=asker, own=self._own())
         try:
             plan, _ = await self._jobs().plan(ROLL, arguments, force=False)
         except DwError as error:
@@ -115,9 +121,11 @@ class Steward:
         progress = await self._progress(claim)
         if progress.phase or progress.rolls:
             return progress
+        arguments = _by_name(request.arguments) | {"target": claim.warrant.target}
+        claims.require_waivers(await self.consent(), order_of(arguments).waived, asker=asker, own=self._own())
         await self._jobs().start(
             ROLL,
-            _by_name(request.arguments) | {"target": claim.warrant.target},
+            arguments,
             agreed="",
             force=False,
             asked_by=f"{job_name(JobId(claim.warrant.job))} of region {asker.name}",

@@ -8,10 +8,12 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
+from dwctl import heal_page
 from dwctl.session import as_document
 from dwctl.status_page import for_people
 from dwctl.tables import Column, plain, shown, table
 from dwd.pb.admin.v1 import admin_pb2 as pb
+from dwd.pb.admin.v1 import heal_pb2
 from tests.unit.dwctl.conftest import Node, Ran
 
 IDS = [f"{number:016x}" for number in range(0xA0, 0xAC)]
@@ -199,3 +201,21 @@ def test_exit_code_tells_health_when_asked_to(node: Node, dwctl: Callable[..., R
     node.answers["ClusterStatus"] = reply
     assert dwctl("cluster", "status", "--check", "--json").code == code
     assert dwctl("cluster", "status", "--json").code == 0
+
+
+def test_page_does_not_open_with_healthy_while_critical_alerts_fire() -> None:
+    reply = found()
+    reply.alerts.critical = 2
+    assert page(reply, 120).splitlines()[0].strip() == "cluster lab has 2 critical alerts firing"
+    reply.health = "degraded"
+    assert "is degraded and has 2 critical alerts firing" in page(reply, 120)
+
+
+@pytest.mark.parametrize(("nodes", "single", "said"), [(1, 0, "of the metadata"), (3, 4, "of the data in 4 buckets")])
+def test_a_single_copy_is_not_called_redundant(nodes: int, single: int, said: str) -> None:
+    reply = found(nodes)
+    reply.redundancy.MergeFrom(pb.Redundancy(blocks=4, blocks_degraded=0, single_copy_buckets=single))
+    heal = heal_pb2.HealStatusReply(degraded=0, single_copy_buckets=single, nodes=[heal_pb2.HealNode()] * nodes)
+    for text in (page(reply, 200), heal_page.title(heal)):
+        assert f"only one copy {said}" in text
+        assert "redundant" not in text

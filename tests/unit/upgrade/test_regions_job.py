@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import Conflict, PermissionDenied, SafetyRefused, Unavailable, VersionRefused
+from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyRefused, Unavailable, VersionRefused
 from dwd.base.ids import JobId
 from dwd.failover import lookout
 from dwd.failover.core.verdicts import Partition
@@ -21,7 +21,7 @@ from dwd.jobs.book import JobBook
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.jobs.leased import JobOptions
 from dwd.jobs.runner import JobRunner
-from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
+from dwd.meta.core.control.job_rows import JobArgument, JobRow, JobState, JobWish
 from dwd.meta.core.control.state import Part
 from dwd.meta.records import Records, numbered
 from dwd.runtime.clock import SystemRng
@@ -56,7 +56,7 @@ class PlayedRoll:
         self.plans = 0
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        assert arguments == {"target": TARGET}
+        assert dict(arguments, waive="disk") == {"target": TARGET, "waive": "disk"}
         self.plans += 1
         if self.blocker:
             raise SafetyRefused("upgrade.blocked", self.blocker)
@@ -387,3 +387,15 @@ async def test_each_region_rolls_once_when_the_runner_is_replaced_at_every_reque
     row = await eu.ended()
     assert (row.state, row.epoch > 2 * len(LADDER)) == (JobState.DONE, True), row
     assert (us.roll.weights, eu.roll.weights, ordered(eu.world, "us")) == ([0], [0], LADDER)
+
+
+async def test_region_refuses_a_waiver_that_its_consent_does_not_name(tmp_path: Path) -> None:
+    async with places(tmp_path, "eu", "us") as (eu, us):
+        wish = PlanRegion(arguments=(JobArgument(name="target", value=TARGET), JobArgument(name="waive", value="disk")))
+        region = us.steward._own()
+        with pytest.raises(PermissionDenied, match="waive"):
+            await eu.steward.ask(region, wish)
+        with pytest.raises(InvalidArgument, match="cannot be waived"):
+            await us.steward.allow(TARGET, by="bob", waivable=["all"])
+        await us.steward.allow(TARGET, by="bob", waivable=["disk"])
+        assert not (await eu.steward.ask(region, wish)).upgraded

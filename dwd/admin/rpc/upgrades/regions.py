@@ -40,7 +40,9 @@ class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
         return await self._status()
 
     async def AllowRegionUpgrade(self, request: pb.AllowRegionUpgradeRequest, context: Context) -> pb.RegionUpgrade:
-        await self._context.region_upgrades.steward.allow(request.target, by=str(peer_of(context)))
+        await self._context.region_upgrades.steward.allow(
+            request.target, by=str(peer_of(context)), waivable=request.waivable
+        )
         return await self._status()
 
     async def WithdrawFromRegionUpgrade(
@@ -53,6 +55,7 @@ class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
         parts = self._context.region_upgrades
         consent, itinerary = await parts.steward.consent(), await parts.itineraries.newest()
         here = pb.RegionConsent(allows=consent.target, allowed_by=consent.by, percent=await parts.weight.percent())
+        here.waivable.extend(consent.waivable)
         if (claim := consent.live_claim) is not None:
             here.steered_by = f"{job_name(JobId(claim.warrant.job))} of region {claim.region}"
         if itinerary is None:

@@ -694,6 +694,7 @@ class Redundancy(_message.Message):
     BLOCKS_AT_RISK_FIELD_NUMBER: _builtins.int
     GC_PENDING_FIELD_NUMBER: _builtins.int
     FULLY_REDUNDANT_FIELD_NUMBER: _builtins.int
+    SINGLE_COPY_BUCKETS_FIELD_NUMBER: _builtins.int
     blocks: _builtins.int
     """these are absent where they are not known"""
     blocks_degraded: _builtins.int
@@ -702,6 +703,9 @@ class Redundancy(_message.Message):
     """one more loss makes them unreadable"""
     gc_pending: _builtins.int
     fully_redundant: _builtins.bool
+    """false also where buckets or the metadata have a single copy"""
+    single_copy_buckets: _builtins.int
+    """their profile has no redundancy"""
     def __init__(
         self,
         *,
@@ -710,10 +714,11 @@ class Redundancy(_message.Message):
         blocks_at_risk: _builtins.int | None = ...,
         gc_pending: _builtins.int | None = ...,
         fully_redundant: _builtins.bool | None = ...,
+        single_copy_buckets: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending", "single_copy_buckets", b"single_copy_buckets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__blocks: _TypeAlias = _typing.Literal["blocks"]  # noqa: Y015
     _WhichOneofArgType__blocks: _TypeAlias = _typing.Literal["_blocks", b"_blocks"]  # noqa: Y015

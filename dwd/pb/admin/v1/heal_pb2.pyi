@@ -70,6 +70,7 @@ class HealStatusReply(_message.Message):
     BY_SHARD_FIELD_NUMBER: _builtins.int
     STRANDED_FIELD_NUMBER: _builtins.int
     MOVES_HELD_FIELD_NUMBER: _builtins.int
+    SINGLE_COPY_BUCKETS_FIELD_NUMBER: _builtins.int
     answered_by: _builtins.str
     blocks: _builtins.int
     """Of all shards; what is optional here is absent where it is not known, for a shard's leader did not answer or counts yet.
@@ -107,6 +108,8 @@ class HealStatusReply(_message.Message):
     """not degraded, on devices that are to leave, and cannot be moved before other devices come"""
     moves_held: _builtins.bool
     """rebalancing waits for an error budget"""
+    single_copy_buckets: _builtins.int
+    """their profile has no redundancy"""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___HealNode]: ...
     @_builtins.property
@@ -161,10 +164,11 @@ class HealStatusReply(_message.Message):
         by_shard: _builtins.bool = ...,
         stranded: _builtins.int | None = ...,
         moves_held: _builtins.bool = ...,
+        single_copy_buckets: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "at_risk", b"at_risk", "blocks", b"blocks", "degraded", b"degraded", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "alarms", b"alarms", "answered_by", b"answered_by", "at_risk", b"at_risk", "blocks", b"blocks", "by_shard", b"by_shard", "classes", b"classes", "degraded", b"degraded", "devices", b"devices", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "failures", b"failures", "healed_blocks", b"healed_blocks", "moves_held", b"moves_held", "nodes", b"nodes", "objective_minutes", b"objective_minutes", "oldest_exposed_ms", b"oldest_exposed_ms", "pace", b"pace", "parked", b"parked", "parked_count", b"parked_count", "rate_blocks", b"rate_blocks", "rate_bytes", b"rate_bytes", "read_bytes", b"read_bytes", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "violated", b"violated", "waiting", b"waiting", "written_bytes", b"written_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "alarms", b"alarms", "answered_by", b"answered_by", "at_risk", b"at_risk", "blocks", b"blocks", "by_shard", b"by_shard", "classes", b"classes", "degraded", b"degraded", "devices", b"devices", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "failures", b"failures", "healed_blocks", b"healed_blocks", "moves_held", b"moves_held", "nodes", b"nodes", "objective_minutes", b"objective_minutes", "oldest_exposed_ms", b"oldest_exposed_ms", "pace", b"pace", "parked", b"parked", "parked_count", b"parked_count", "rate_blocks", b"rate_blocks", "rate_bytes", b"rate_bytes", "read_bytes", b"read_bytes", "single_copy_buckets", b"single_copy_buckets", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "violated", b"violated", "waiting", b"waiting", "written_bytes", b"written_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__at_risk: _TypeAlias = _typing.Literal["at_risk"]  # noqa: Y015
     _WhichOneofArgType__at_risk: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk"]  # noqa: Y015

@@ -62,16 +62,22 @@ class AllowRegionUpgradeRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TARGET_FIELD_NUMBER: _builtins.int
+    WAIVABLE_FIELD_NUMBER: _builtins.int
     target: _builtins.str
     """the release, like 1.1.0"""
+    @_builtins.property
+    def waivable(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the pre-flight checks that other regions may waive here"""
+
     def __init__(
         self,
         *,
         target: _builtins.str = ...,
+        waivable: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["target", b"target", "waivable", b"waivable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -172,6 +178,7 @@ class RegionConsent(_message.Message):
     ALLOWED_BY_FIELD_NUMBER: _builtins.int
     STEERED_BY_FIELD_NUMBER: _builtins.int
     PERCENT_FIELD_NUMBER: _builtins.int
+    WAIVABLE_FIELD_NUMBER: _builtins.int
     allows: _builtins.str
     """the release that other regions may upgrade it to; empty for none"""
     allowed_by: _builtins.str
@@ -179,6 +186,10 @@ class RegionConsent(_message.Message):
     """the job and its region; empty for none"""
     percent: _builtins.int
     """what load balancers are told now"""
+    @_builtins.property
+    def waivable(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the pre-flight checks that other regions may waive here"""
+
     def __init__(
         self,
         *,
@@ -186,10 +197,11 @@ class RegionConsent(_message.Message):
         allowed_by: _builtins.str = ...,
         steered_by: _builtins.str = ...,
         percent: _builtins.int = ...,
+        waivable: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed_by", b"allowed_by", "allows", b"allows", "percent", b"percent", "steered_by", b"steered_by"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed_by", b"allowed_by", "allows", b"allows", "percent", b"percent", "steered_by", b"steered_by", "waivable", b"waivable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

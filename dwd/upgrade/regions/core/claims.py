@@ -30,6 +30,17 @@ def require_consent(consent: Consent, target: str, *, asker: Region, own: Region
         )
 
 
+def require_waivers(consent: Consent, waived: Sequence[str], *, asker: Region, own: Region) -> None:
+    """Consent to a release is no consent to skip the checks that guard this region. Raises PermissionDenied."""
+    if asker.number != own.number and not set(waived) <= set(consent.waivable):
+        flags = " ".join(f"--waive {check[:40]}" for check in waived[:16])
+        raise PermissionDenied(
+            "upgrade.not_allowed",
+            f"region {own.name} does not let other regions waive these checks",
+            hint=f"an admin of {own.name} allows it: `dwctl upgrade regions allow {consent.target} {flags}`",
+        )
+
+
 def claimed(consent: Consent, warrant: Warrant, *, asker: Region, own: Region, after_upgrade: int) -> Claim:
     """Returns the claim of the job. A later job of the same region takes over. Raises PermissionDenied, Conflict."""
     old = consent.claim

@@ -103,6 +103,8 @@ class Consent:
     target: str = ""
     """The release that other regions may upgrade this one to; empty for none."""
     by: str = ""
+    waivable: tuple[str, ...] = ()
+    """The pre-flight checks that other regions may waive here."""
     claim: Claim | None = None
 
     @property

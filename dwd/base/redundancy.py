@@ -1,0 +1,12 @@
+"""Words for data that has no redundancy by design, which dwctl and the console share."""
+
+from __future__ import annotations
+
+from dwd.base.units import counted
+
+
+def single_copies(buckets: int, nodes: int) -> str:
+    """Returns a clause that says what is stored only once. It is empty where nothing is."""
+    if buckets:
+        return f"there is only one copy of the data in {counted(buckets, 'bucket')}"
+    return "there is only one copy of the metadata and the small objects" if nodes == 1 else ""
