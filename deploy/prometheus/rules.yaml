@@ -585,6 +585,16 @@ groups:
       description: The trail's group has no quorum, the node is cut off from it, or it cannot keep up. Access that must be audited first is refused. Other acts wait in the node's spool, until that is full.
       command: dwctl raft status 1000000
       runbook: docs/how-to/mend-the-audit-trail.md
+  - alert: AuditTrailFull
+    expr: max by (cluster, node) (dwd_audit_full) > 0
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $labels.node }} refuses access to audited buckets, because the audit trail is short of space'
+      description: The trail is near or at `audit.quota`, or a data disk is close to the reserve for the metadata. Audited buckets refuse anonymous and presigned requests first, and then all. Other buckets go on.
+      command: dwctl audit status
+      runbook: docs/how-to/mend-the-audit-trail.md
   - alert: AuditGap
     expr: sum by (cluster, node) (((dwd_audit_lost_total unless dwd_audit_lost_total offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_audit_lost_total[1h])) >= 1
     keep_firing_for: 10m

@@ -24,6 +24,11 @@ CHAIN_BREAKS = counter(
     "{finding}",
     needed_by=Audience.ON_CALL,
 )
+FULL = gauge(
+    "dwd.audit.full",
+    "1 while this node refuses anonymous access to audited buckets for lack of space, and 2 while it refuses all",
+    needed_by=Audience.ON_CALL,
+)
 _UNAVAILABLE = gauge(
     "dwd.audit.unavailable", "1 while the trail does not take the acts of this node", needed_by=Audience.ON_CALL
 )

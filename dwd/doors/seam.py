@@ -29,6 +29,7 @@ Observer = Callable[[Request], None]
 
 _ADMIN, _STRICT = Effect.ADMIN, Audit.STRICT
 """A global is looked up faster than a member of an enum."""
+_UNDER_QUOTA = (Effect.POLICY, Effect.QUERY)
 _log = structlog.get_logger("dwd.doors")
 
 
@@ -55,6 +56,8 @@ class Seam:
         self.masks: list[Callable[[Request], DwError | None]] = []
         """They run when authentication has failed. What one returns is answered instead, to hide the reason."""
         self.demands: list[Demand] = []
+        self.quotas: list[Check] = []
+        """They run last, and only for requests that may leave a record in the audit trail."""
         self.observers: list[Observer] = []
         """They see each request and each part once, also those that were refused."""
         self.suspects: list[Callable[[], frozenset[str]]] = []
@@ -75,6 +78,8 @@ class Seam:
             for demand in self.demands:
                 if (audit := demand(request)) > request.audit:
                     request.audit = audit
+        if request.audit or request.effect in _UNDER_QUOTA:
+            await _run(self.quotas, request)
             if request.audit is _STRICT and self.witness is not None and _changes(request):
                 await self.witness.begin(request)
 

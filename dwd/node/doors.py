@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
+from dwd.audit.core.space import Limit
 from dwd.audit.ports import Trail
 from dwd.audit.witness.levels import Levels
 from dwd.audit.witness.witness import TrailWitness
@@ -25,10 +26,13 @@ def is_guarded(view: ControlView, bucket: str) -> bool:
 
 
 @contextmanager
-def witnessing(seam: Seam, trail: Trail, view: ControlView, clock: Clock) -> Iterator[TrailWitness]:
+def witnessing(
+    seam: Seam, trail: Trail, view: ControlView, clock: Clock, refused: Callable[[], Limit]
+) -> Iterator[TrailWitness]:
     """Has the trail told of requests. Yields the worker that ends the periods of counts."""
-    witness, levels = TrailWitness(trail, clock), Levels()
+    witness, levels = TrailWitness(trail, clock, refused), Levels()
     seam.witness = witness
+    seam.quotas.append(witness.limit)
     seam.observers.append(witness.observe)
     seam.demands.append(lambda request: levels.of(view.topology(), request.bucket))
     seam.demands.append(partial(demand, view))

@@ -53,6 +53,7 @@ from dwd.node.slo import counting
 from dwd.node.sql import serving_sql
 from dwd.node.tls import ReloadingTls, tls_for
 from dwd.node.token_listener import token_server
+from dwd.node.trail import trail_quota
 from dwd.objects.credentials import ControlCredentials
 from dwd.observability.health import Health
 from dwd.rest.server import RestServer
@@ -134,7 +135,10 @@ def _open_seam(
     network: Network, metadata: Metadata, background: Background, context: AdminContext, stack: AsyncExitStack
 ) -> GrpcDoor:
     seam = background.essentials.seam
-    background.workers.add(stack.enter_context(witnessing(seam, metadata.trail, metadata.client.view, context.clock)))
+    quota = stack.enter_context(trail_quota(background.essentials, metadata.client, metadata.databases))
+    witness = stack.enter_context(witnessing(seam, metadata.trail, metadata.client.view, context.clock, quota.limit))
+    background.workers.add(quota)
+    background.workers.add(witness)
     seam.checks[:0] = (partial(check, metadata.client.view) for check in (require_scope, require_custody))
     door = GrpcDoor(seam, context.role_of)
     network.server.guard_with(door)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import ExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager
+from functools import partial
 
 from dwd.audit import metrics
 from dwd.audit.founding import Founder
 from dwd.audit.parts import TrailParts
+from dwd.audit.quota import Quota
 from dwd.audit.recorder import Recorder
 from dwd.audit.replicas import Replicas
 from dwd.audit.spool import Spool
@@ -17,6 +19,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.local import LocalGroups
 from dwd.meta.peers import Peers
 from dwd.meta.rpc.audits import GrpcAudits
+from dwd.meta.store.databases import Databases
 from dwd.node.essentials import Essentials
 from dwd.node.network import Network
 from dwd.raft.core.types import NO_REPLICA
@@ -54,3 +57,15 @@ async def open_trail(
         stack.enter_context(metrics.exported(recorder.standing))
         async with recorder.running(essentials.on_fatal):
             yield parts
+
+
+@contextmanager
+def trail_quota(essentials: Essentials, meta: MetaClient, databases: Databases) -> Iterator[Quota]:
+    """Yields the worker, and feeds its gauge meanwhile."""
+    disk = partial(essentials.files.free_bytes, essentials.paths.data)
+    quota = Quota(node=essentials.identity.node_id, meta=meta, databases=databases, disk=disk, clock=essentials.clock)
+    unwatch = metrics.FULL.watch(lambda: [(int(quota.limit()), {})])
+    try:
+        yield quota
+    finally:
+        unwatch()

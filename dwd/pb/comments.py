@@ -171,6 +171,7 @@ COMMENTS = {
     'dwd.admin.v1.AuditStatus.relocking': 'some segments do not have the retention or the hold yet',
     'dwd.admin.v1.AuditStatus.rooted': 'the last record under a signed root',
     'dwd.admin.v1.AuditStatus.sealed': 'the last record in a sealed segment',
+    'dwd.admin.v1.AuditStatus.shortages': 'one sentence for each voter that is short of space',
     'dwd.admin.v1.AuditStatus.stale': 'as in AuditPage',
     'dwd.admin.v1.Authority': 'A certificate authority of the cluster.',
     'dwd.admin.v1.Authority.alarm': 'as of a certificate',

@@ -125,4 +125,5 @@ def _sentences(found: audit_pb2.AuditStatus) -> Iterator[str]:
         yield f"hold:      {found.hold}"
     if found.relocking:
         yield "locks:     being changed, segment by segment"
+    yield from (f"space:     {shortage}" for shortage in found.shortages)
     yield f"key:       {found.public_key}"

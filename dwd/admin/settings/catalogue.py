@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dwd.attestation.settings import INCIDENT_SILENCE, REVIEW_INTERVAL
+from dwd.audit.quota import QUOTA as AUDIT_QUOTA
 from dwd.audit.witness.levels import OBJECTS as AUDIT_OBJECTS
 from dwd.classification.core.class_settings import ALLOWED_NUMBERS, DETECT_PERCENT
 from dwd.compliance.settings import LOGOFF
@@ -26,6 +27,7 @@ from dwd.survival.core.dead import AUTOPILOT, GRACE
 
 _DECLARED: tuple[AnySetting, ...] = (
     AUDIT_OBJECTS,
+    AUDIT_QUOTA,
     ALLOWED_NUMBERS,
     AUTOMATIC_LAYOUT,
     AUTOPILOT,

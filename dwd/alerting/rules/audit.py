@@ -29,6 +29,22 @@ RULES = (
         runbook=_RUNBOOK,
     ),
     Rule(
+        name="AuditTrailFull",
+        condition=Threshold(
+            level("dwd.audit.full", NODE), Is.ABOVE, 0, "Level {value}: 1 is anonymous access, 2 is all"
+        ),
+        severity=Severity.CRITICAL,
+        for_seconds=0,
+        clear_seconds=MINUTE,
+        summary="{node} refuses access to audited buckets, because the audit trail is short of space",
+        meaning="The trail is near or at `audit.quota`, or a data disk is close to the reserve for the metadata.",
+        impact="Audited buckets refuse anonymous and presigned requests first, and then all. Other buckets go on.",
+        diagnosis="See which node is short of what, and which bucket makes most records.",
+        command="dwctl audit status",
+        mitigation="Free the disk, raise `audit.quota`, lower `audit.hot_period`, or audit less of that bucket.",
+        runbook=_RUNBOOK,
+    ),
+    Rule(
         name="AuditGap",
         condition=Rate(gain("dwd.audit.lost", NODE, seconds=HOUR), 1, "Acts that were lost: {value}"),
         severity=Severity.CRITICAL,

@@ -42,15 +42,16 @@ class RefusalCounts:
         self._sources: dict[Source, _Tally] = {}
         self._singles = 0
 
-    def add(self, request: Request, at_ms: int) -> Act | None:
-        """Returns the act to record, unless the refusal was only counted."""
+    def add(self, request: Request, at_ms: int, *, brief: bool = False) -> Act | None:
+        """Returns the act to record, unless the refusal was only counted. A `brief` one is always only counted."""
         source: Source = (request.door, request.who, request.address, request.code)
-        nameless = source not in self._sources and (len(self._sources) >= SOURCES_MAX or self._bytes_left <= 0)
+        crowded = len(self._sources) >= SOURCES_MAX or self._bytes_left <= 0
+        nameless = (brief and is_anonymous(request)) or (crowded and source not in self._sources)
         if nameless:
             source = (request.door, "", "", request.code)
         tally = self._sources.get(source) or self._sources.setdefault(source, _Tally())
         has_room = self._singles < SINGLES_MAX and self._bytes_left >= self._bytes_max / 2
-        if has_room and tally.singles < SINGLES_PER_SOURCE and not nameless:
+        if has_room and tally.singles < SINGLES_PER_SOURCE and not (nameless or brief):
             tally.singles += 1
             self._singles += 1
             return self._charged(act_of(request, outcome_of(request), at_ms))
@@ -78,3 +79,8 @@ class RefusalCounts:
     def _charged(self, act: Act) -> Act:
         self._bytes_left -= len(encode_act(act))
         return act
+
+
+def is_anonymous(request: Request) -> bool:
+    """Anybody may hold a presigned URL."""
+    return request.presigned or not request.who

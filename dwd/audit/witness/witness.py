@@ -1,19 +1,21 @@
 """Tells the trail of requests.
 
 Invariants: a strict request changes nothing before a record of it is durable, and gets no answer but a refusal without
-one. No other request is refused for the trail's sake.
+one. Other requests are refused only while the trail is short of space, and only if they would be recorded.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 
+from dwd.audit.core.space import Limit
 from dwd.audit.ports import Trail
 from dwd.audit.witness.acts import act_of, outcome_of
-from dwd.audit.witness.refusals import STRANGERS_BYTES_MAX, RefusalCounts
+from dwd.audit.witness.refusals import STRANGERS_BYTES_MAX, RefusalCounts, is_anonymous
 from dwd.base.audit.acts import Kind, Outcome
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, Unavailable
@@ -30,6 +32,8 @@ KEY_USES_MAX = 16_384
 IN_VAIN_MAX = 1_000
 STRANGERS_IN_VAIN_MAX = 20
 """So many changes of one caller, and of all strangers, may be announced in a period and then be refused."""
+WHILE_FULL_MAX = 20
+"""While the trail is full, a caller may make so many queries and changes of buckets' rules in a period."""
 _NEEDS = {Effect.WRITE: Audit.WRITES, Effect.DELETE: Audit.WRITES, Effect.READ: Audit.ALL, Effect.LIST: Audit.ALL}
 _WITH_SESSIONS = frozenset({Door.CONSOLE, Door.RUNBOOK})
 
@@ -43,18 +47,33 @@ _FAILED_CLOSED = counter(
 
 
 class TrailWitness:
-    """Implements `dwd.doors.seam.Witness`. `observe` is an observer, and as a worker it ends the periods."""
+    """Implements `dwd.doors.seam.Witness`. `limit` is a quota, `observe` an observer, and `work` ends the periods."""
 
     name = "audit.witness"
     idle_seconds = REFUSALS_SECONDS / 4
 
-    def __init__(self, trail: Trail, clock: Clock) -> None:
-        self._trail, self._clock = trail, clock
+    def __init__(self, trail: Trail, clock: Clock, refused: Callable[[], Limit] = lambda: Limit.NONE) -> None:
+        self._trail, self._clock, self._refused = trail, clock, refused
+        self._while_full = Counter[str]()
         self._known, self._strangers = RefusalCounts(), RefusalCounts(STRANGERS_BYTES_MAX)
         """Apart, so that strangers cannot crowd out what known callers were refused."""
         self._in_vain = Counter[str]()
         self._uses: set[tuple[str, str]] = set()
         self._refusals_since = self._uses_since = clock.monotonic()
+
+    def limit(self, request: Request) -> None:
+        """Raises Busy audit.full for a request whose record the trail has no space for."""
+        if not self._is_limited(request) or request.canary or not _is_wanted(request):
+            return
+        if request.effect in ALWAYS_RECORDED and not is_anonymous(request):
+            self._while_full[request.who] += 1
+            if request.role == "admin" or self._while_full[request.who] <= WHILE_FULL_MAX:
+                return
+        raise Busy(
+            "audit.full",
+            "this request must be recorded, and the audit trail is short of space",
+            hint="try again later; operators see the cause in `dwctl audit status`",
+        )
 
     async def begin(self, request: Request) -> None:
         if self._in_vain[request.who] >= (IN_VAIN_MAX if request.who else STRANGERS_IN_VAIN_MAX):
@@ -100,8 +119,12 @@ class TrailWitness:
         """Records the counts of refusals. The node calls it once more when it stops."""
         self._refusals_since = self._clock.monotonic()
         self._in_vain.clear()
+        self._while_full.clear()
         for act in (*self._known.close(), *self._strangers.close()):
             self._trail.note(act)
+
+    def _is_limited(self, request: Request) -> bool:
+        return self._refused() >= (Limit.ANONYMOUS if is_anonymous(request) else Limit.EVERYBODY)
 
     async def _demand(self, request: Request, outcome: Outcome) -> None:
         with suppress(Unavailable):
@@ -127,7 +150,9 @@ class TrailWitness:
         if request.begun:
             self._in_vain[request.who] += 1
             self._trail.note(act_of(request, outcome_of(request), self._clock.unix_ms()))
-        elif act := (self._known if request.who else self._strangers).add(request, self._clock.unix_ms()):
+            return
+        counts = self._known if request.who else self._strangers
+        if act := counts.add(request, self._clock.unix_ms(), brief=self._is_limited(request)):
             self._trail.note(act)
 
 

@@ -11,6 +11,7 @@ import grpc
 
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.audit.messages import PAGE_BYTES_MAX, anchor_message, page_message, query_of
+from dwd.audit.quota import shortages
 from dwd.base.choices import parse_choice
 from dwd.base.errors import DwError, InvalidArgument, InvariantViolation
 from dwd.base.remarks import kept_remark
@@ -121,6 +122,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
 
     async def _status(self, state: VaultState) -> pb.AuditStatus:
         (head, stale), years = await self._history.head(), self._custody.vault.years()
+        short = shortages(self._context.meta, self._context.clock)
         return pb.AuditStatus(
             public_key=(await self._history.reader.public_key()).hex(),
             newest=head.last,
@@ -134,6 +136,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             relocking=bool(state.bucket) and (state.relock_after is not None or state.years < years),
             anchors=(anchor_message(kept.name, kept.value) for kept in self._custody.anchors.known()),
             stale=stale,
+            shortages=(f"on {name}, {one.reason}" for name, one in short.items()),
         )
 
 

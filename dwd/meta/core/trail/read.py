@@ -18,10 +18,8 @@ from dwd.base.units import MIB
 from dwd.meta.core.query import Query
 from dwd.meta.core.trail.chunks import INDEXED, PACKED_HEAD, split_acts, term_of
 from dwd.meta.core.trail.commands import GetTrailHead, ListRoots, RootsAnswer, Selection, SelectRecords, TrailHead
-from dwd.meta.core.trail.rows import TrailRow, root_numbered, roots_between, roots_made, trail_row
+from dwd.meta.core.trail.rows import TrailRow, root_numbered, roots_between, roots_made, trail_row, voters_of
 from dwd.meta.core.tx import INTEGER_MAX, Reader, Row
-from dwd.raft.core.configuration_codec import decode_configuration
-from dwd.raft.core.types import MemberRole
 
 LONG = (SelectRecords, ListRoots)
 """These are answered off the event loop."""
@@ -62,11 +60,11 @@ def _head(reader: Reader) -> TrailHead:
     newest = reader.row("SELECT * FROM chunks ORDER BY first DESC LIMIT 1")
     if (row.first - 1 if newest is None else newest[0] + len(_checked(reader, row, newest)[0]) - 1) != row.last:
         raise _broken(row.last)
-    index, members = reader.row("SELECT log_index, configuration FROM position") or (0, b"")
+    (index,) = reader.row("SELECT log_index FROM position") or (0,)
     signed = root_numbered(reader, row.signed)
     return TrailHead(
         index=index,
-        holders=tuple(one.node for one in decode_configuration(members).members if one.role is MemberRole.VOTER),
+        holders=voters_of(reader),
         first=row.first,
         last=row.last,
         hash=row.hash,

@@ -6,8 +6,10 @@ from dataclasses import dataclass
 
 from dwd.base.audit.records import GENESIS
 from dwd.base.audit.roots import Root
-from dwd.base.ids import ClusterId
+from dwd.base.ids import ClusterId, NodeId
 from dwd.meta.core.tx import Reader
+from dwd.raft.core.configuration_codec import decode_configuration
+from dwd.raft.core.types import MemberRole
 
 
 @dataclass(slots=True)
@@ -21,6 +23,27 @@ class TrailRow:
     cut: int = 0
     peaks: bytes = b""
     signed: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrailSize:
+    """The bytes of one replica's pages in use and of its free pages, and the voters that have such a replica."""
+
+    used: int = 0
+    reusable: int = 0
+    voters: tuple[NodeId, ...] = ()
+
+
+def trail_size(reader: Reader) -> TrailSize:
+    """Replicas differ in this, so no command may depend on it."""
+    (pages,), (free,) = reader.row("PRAGMA page_count") or (0,), reader.row("PRAGMA freelist_count") or (0,)
+    (page_bytes,) = reader.row("PRAGMA page_size") or (0,)
+    return TrailSize(used=(pages - free) * page_bytes, reusable=free * page_bytes, voters=voters_of(reader))
+
+
+def voters_of(reader: Reader) -> tuple[NodeId, ...]:
+    (members,) = reader.row("SELECT configuration FROM position") or (b"",)
+    return tuple(one.node for one in decode_configuration(members).members if one.role is MemberRole.VOTER)
 
 
 def trail_row(reader: Reader) -> TrailRow:

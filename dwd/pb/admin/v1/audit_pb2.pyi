@@ -405,6 +405,7 @@ class AuditStatus(_message.Message):
     RELOCKING_FIELD_NUMBER: _builtins.int
     ANCHORS_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
+    SHORTAGES_FIELD_NUMBER: _builtins.int
     public_key: _builtins.str
     """Ed25519, in hex"""
     newest: _builtins.int
@@ -427,6 +428,10 @@ class AuditStatus(_message.Message):
     """as in AuditPage"""
     @_builtins.property
     def anchors(self) -> _containers.RepeatedCompositeFieldContainer[Global___AuditAnchor]: ...
+    @_builtins.property
+    def shortages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """one sentence for each voter that is short of space"""
+
     def __init__(
         self,
         *,
@@ -442,10 +447,11 @@ class AuditStatus(_message.Message):
         relocking: _builtins.bool = ...,
         anchors: _abc.Iterable[Global___AuditAnchor] | None = ...,
         stale: _builtins.bool = ...,
+        shortages: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anchors", b"anchors", "bucket", b"bucket", "hold", b"hold", "newest", b"newest", "oldest_hot", b"oldest_hot", "public_key", b"public_key", "relocking", b"relocking", "retention_years", b"retention_years", "rooted", b"rooted", "roots", b"roots", "sealed", b"sealed", "stale", b"stale"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anchors", b"anchors", "bucket", b"bucket", "hold", b"hold", "newest", b"newest", "oldest_hot", b"oldest_hot", "public_key", b"public_key", "relocking", b"relocking", "retention_years", b"retention_years", "rooted", b"rooted", "roots", b"roots", "sealed", b"sealed", "shortages", b"shortages", "stale", b"stale"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,108 @@
+"""A trail that is short of space refuses what it would have to record, and nothing else."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwd.audit import metrics
+from dwd.audit.core.space import Limit, Shortage, Usage, judge, limit_of
+from dwd.audit.quota import QUOTA, Quota, shortages
+from dwd.audit.witness.witness import WHILE_FULL_MAX
+from dwd.base.errors import Busy
+from dwd.base.units import GIB, MIB
+from dwd.doors.request import Audit, Door, Effect, Request
+from dwd.doors.seam import Seam
+from dwd.meta.core.control.commands import SetSetting
+from dwd.node.doors import witnessing
+from tests.twins.alert_bench import Bench
+from tests.twins.manual_clock import ManualClock
+from tests.twins.memory_trail import MemoryTrail
+from tests.twins.meta_nodes import CLOCK, soon
+from tests.twins.proofs import proves
+from tests.twins.trail_nodes import TrailNode, act, settled, trail_nodes
+from tests.twins.waiting import until
+from tests.unit.alerting.rules.test_causes import alerts  # noqa: F401 - a fixture
+
+
+@pytest.mark.parametrize(
+    ("used", "reusable", "free", "quota", "limit"),
+    [
+        (1, 0, 90, None, Limit.NONE),
+        (8, 0, 90, 10, Limit.ANONYMOUS),
+        (10, 0, 90, 10, Limit.EVERYBODY),
+        (50, 0, 50, None, Limit.EVERYBODY),
+        (5, 0, 6, None, Limit.ANONYMOUS),
+        (0, 0, 0.9, None, Limit.EVERYBODY),
+        (0, 9, 0.9, None, Limit.ANONYMOUS),
+        (0, 9, 0.4, None, Limit.EVERYBODY),
+    ],
+)
+def test_limit_on_a_disk_of_100_gib(used: int, reusable: int, free: float, quota: int | None, limit: Limit) -> None:
+    usage = Usage(used=used * GIB, reusable=reusable * GIB, free=int(free * GIB), total=100 * GIB)
+    assert judge(usage, quota and quota * GIB)[0] is limit
+
+
+def test_known_callers_go_on_when_a_minority_of_voters_is_full() -> None:
+    full = Shortage(limit=Limit.EVERYBODY, voters=3)
+    assert [limit_of([full] * count) for count in range(3)] == list(Limit)
+
+
+async def is_served(seam: Seam, effect: Effect, bucket: str, **fields: Any) -> bool:
+    try:
+        async with seam.passing(Request(door=Door.S3, action="Any", effect=effect, bucket=bucket, **fields)):
+            return True
+    except Busy:
+        return False
+
+
+@pytest.mark.parametrize("limit", list(Limit))
+async def test_only_what_would_be_recorded_is_refused_and_strangers_first(tmp_path: Path, limit: Limit) -> None:
+    seam, trail, levels = Seam(), MemoryTrail(), {"all": Audit.ALL, "writes": Audit.WRITES, "strict": Audit.STRICT}
+    seam.demands.append(lambda request: levels.get(request.bucket, Audit.OFF))
+    async with trail_nodes(tmp_path, 1, founded=False) as (node,):
+        with witnessing(seam, trail, node.node.client.view, ManualClock(), lambda: limit):
+            reads = [await is_served(seam, Effect.READ, "all", address=f"10.0.0.{host}") for host in range(50)]
+            assert (set(reads), len(trail.records)) == (({False}, 0) if limit else ({True}, 50))
+            assert await is_served(seam, Effect.READ, "all", who="user/ann", presigned=True) == (not limit)
+            assert await is_served(seam, Effect.WRITE, "strict", who="user/ann") == (limit < Limit.EVERYBODY)
+            changes = [await is_served(seam, Effect.POLICY, "other", who="user/ann") for _ in range(30)]
+            assert sum(changes) == (WHILE_FULL_MAX if limit is Limit.EVERYBODY else 30)
+            assert await is_served(seam, Effect.READ, "writes")
+            assert await is_served(seam, Effect.WRITE, "other")
+            assert await is_served(seam, Effect.ADMIN, "strict", who="operator/eve")
+    assert any(one.detail.startswith("count=5") for one in trail.acts) == bool(limit)
+
+
+def quota_of(one: TrailNode) -> Quota:
+    node = one.node
+    return Quota(node=node.id, meta=node.client, databases=node.databases, disk=lambda: (GIB, GIB), clock=CLOCK)
+
+
+@proves("AuditTrailFull")
+async def test_every_node_heeds_a_full_voter_until_it_is_trimmed(alerts: Bench, tmp_path: Path) -> None:  # noqa: F811
+    async with trail_nodes(tmp_path, 2, holders=1) as nodes:
+        voter, other = map(quota_of, nodes)
+        metrics.FULL.watch(lambda: [(int(other.limit()), {})])
+        await nodes[0].node.client.control(SetSetting(name=QUOTA.name, value=str(MIB)), deadline=soon())
+
+        async def heard(*, short: bool) -> Limit:
+            await settled(nodes)
+            await voter.work()
+            await until(lambda: bool(shortages(nodes[1].node.client, CLOCK)) == short)
+            await other.work()
+            return other.limit()
+
+        assert await heard(short=False) is Limit.NONE
+        await alerts.is_quiet("AuditTrailFull")
+        for number in range(60):
+            nodes[1].recorder.note(act(number, detail="x" * 20_000))
+        assert await heard(short=True) is Limit.EVERYBODY
+        await alerts.fires("AuditTrailFull")
+        root = await nodes[0].reader.root_now()
+        assert root is not None
+        await nodes[0].reader.trim(root.number)
+        assert await heard(short=False) is Limit.NONE
+        await alerts.resolves("AuditTrailFull")
