@@ -61,6 +61,8 @@ _BUCKET_OUT = metrics.counter(
     "dwd.gateway.bucket.sent", "Body bytes sent, by bucket", "By", labels=("bucket",), needed_by=Audience.OWNERS
 )
 
+ONLY_COUNTED = frozenset({"audit.full", "audit.too_many_refusals"})
+"""These refusals save disk space, and anybody can cause them. A line for each would use up what they save."""
 _LOG = structlog.get_logger("dwd.gateway")
 
 
@@ -143,7 +145,7 @@ def finished(record: AccessRecord, seconds: float, clock: Clock, *, log: bool) -
         _BYTES_IN.add(record.bytes_in)
     if record.bytes_out:
         _BYTES_OUT.add(record.bytes_out)
-    if log or record.status >= 500:
+    if log or (record.status >= 500 and record.error not in ONLY_COUNTED):
         _LOG.info(
             "access",
             request_id=record.request_id,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.gateway.telemetry import AccessRecord, exemplar_of
+from dwd.gateway.telemetry import ONLY_COUNTED, AccessRecord, exemplar_of
 from dwd.observability import metrics
 from dwd.observability.metrics import Audience
 
@@ -41,7 +41,7 @@ def finished(record: AccessRecord, seconds: float, clock: Clock) -> None:
     """Counts the request; logs who was refused for what they are, and what the node failed to do."""
     _REQUESTS.add(1, operation=record.operation, status=record.status)
     _SECONDS.record(seconds, exemplar_of(record, "rest", seconds, clock), operation=record.operation)
-    if record.error and (record.status in {401, 403} or record.status >= 500):
+    if record.error and record.error not in ONLY_COUNTED and (record.status in {401, 403} or record.status >= 500):
         _LOG.info(
             "refused" if record.status < 500 else "failed",
             request_id=record.request_id,

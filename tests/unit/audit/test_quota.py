@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from structlog.testing import CapturingLogger
 
 from dwd.audit import metrics
 from dwd.audit.core.space import Limit, Shortage, Usage, judge, limit_of
@@ -15,6 +16,7 @@ from dwd.base.errors import Busy
 from dwd.base.units import GIB, MIB
 from dwd.doors.request import Audit, Door, Effect, Request
 from dwd.doors.seam import Seam
+from dwd.gateway import telemetry
 from dwd.meta.core.control.commands import SetSetting
 from dwd.node.doors import witnessing
 from tests.twins.alert_bench import Bench
@@ -74,6 +76,14 @@ async def test_only_what_would_be_recorded_is_refused_and_strangers_first(tmp_pa
             assert await is_served(seam, Effect.WRITE, "other")
             assert await is_served(seam, Effect.ADMIN, "strict", who="operator/eve")
     assert any(one.detail.startswith("count=5") for one in trail.acts) == bool(limit)
+
+
+def test_refusals_for_lack_of_space_do_not_fill_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(telemetry, "_LOG", log := CapturingLogger())
+    for code in ("audit.full", "meta.no_space"):
+        record = telemetry.AccessRecord(request_id="1", method="GET", status=503, error=code)
+        telemetry.finished(record, 0.0, CLOCK, log=False)
+    assert [call.kwargs["error"] for call in log.calls] == ["meta.no_space"]
 
 
 def quota_of(one: TrailNode) -> Quota:
