@@ -2,23 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+import json
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 
+from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
+from dwd.dr.core.control_kinds import RECORDS, SAVED_RECORDS, LeftOut, Saved
 from dwd.dr.core.saved import Scope
-from dwd.dr.core.saved_control import SavedAccessKey, SavedBucket, SavedControl, SavedRemote, SavedUser
+from dwd.dr.core.saved_control import (
+    SavedAccessKey,
+    SavedBucket,
+    SavedControl,
+    SavedRecord,
+    SavedRecords,
+    SavedRemote,
+    SavedUser,
+)
 from dwd.dr.parts import DrParts
 from dwd.meta.core.control.api_token_rows import ApiTokenRow
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListNamedKeys, ListRemotes, ListUsers
 from dwd.meta.core.control.quota_commands import Holder
+from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.remote_rows import RemoteRow
 from dwd.meta.core.control.rows import BucketRow, Standing, UserRow
 from dwd.meta.view import ControlView
 from dwd.runtime.turns import in_turns
 from dwd.security import access_keys, remote_keys
+from dwd.security.rewrapping import RECORD_PURPOSE
+from dwd.settings.keys import Level, split_key
 
 BUCKETS_A_TURN = 64
+RECORDS_A_TURN = 200
+_MIRROR = "bucket.mirror"
 
 
 async def save_control(parts: DrParts, scope: Scope) -> SavedControl:
@@ -30,25 +48,88 @@ async def save_control(parts: DrParts, scope: Scope) -> SavedControl:
     meta, view = parts.meta, parts.meta.view
     named = await meta.read(ListNamedKeys(), deadline=parts.deadline())  # brings this node's copy up to date
     named_keys = tuple((row.name, row.standing) for row in named.keys)
+    portable, local = _settings(parts)
     if scope.bucket:
         bucket = view.bucket(scope.bucket)
         if bucket is None:
             return SavedControl(named_keys=named_keys)
         owner = SavedUser(name=bucket.owner, admin=False, standing=Standing.ENABLED)
-        return SavedControl(users=(owner,), named_keys=named_keys, buckets=(_bucket(view, bucket),))
-    buckets = (_bucket(view, row) for page in view.bucket_pages() for row in page)
+        return SavedControl(
+            users=(owner,), named_keys=named_keys, buckets=(_bucket(view, bucket, portable[bucket.name]),)
+        )
+    buckets = (_bucket(view, row, portable[row.name]) for page in view.bucket_pages() for row in page)
     remotes = await meta.read(ListRemotes(), deadline=parts.deadline())
     return SavedControl(
         named_keys=named_keys,
         buckets=tuple(await in_turns(collect(buckets, BUCKETS_A_TURN))),
         tokens=tuple([token async for token in _tokens(parts)]),
         users=tuple([user async for user in _users(parts)]),
-        settings=tuple((row.name, row.value) for row in view.topology().settings if row.name in parts.portable),
+        settings=tuple(portable[""]),
+        local_settings=tuple(local),
+        records=await save_records(parts),
         remotes=tuple(_remote(parts, row) for row in remotes.remotes),
     )
 
 
-def _bucket(view: ControlView, row: BucketRow) -> SavedBucket:
+async def save_records(parts: DrParts) -> SavedRecords:
+    """Returns the records that backups hold, by this node's copy of control."""
+    records, left_out = list[SavedRecord](), list(_left_out(parts.meta.view))
+    for kind, fate in SAVED_RECORDS.items():
+        async for row in record_rows(parts, kind):
+            try:
+                records.append(opened_record(parts, row, fate))
+            except (Corrupt, VersionRefused, ValueError):  # one damaged record must not stop every backup
+                left_out.append(f"the damaged record {row.path}")
+    return SavedRecords(records=tuple(records), left_out=tuple(left_out))
+
+
+async def record_rows(parts: DrParts, kind: str) -> AsyncIterator[RecordRow]:
+    """Yields the records of a kind from this node's copy of control."""
+    after, more = "", parts.meta.view.has_records(kind)
+    while more:
+        query = ListRecords(prefix=f"{kind}/", after=after, limit=RECORDS_A_TURN)
+        page = await parts.meta.read_nearby(CONTROL_GROUP, query, deadline=parts.deadline())
+        more = page.more
+        for row in page.records:
+            after = row.path
+            yield row
+
+
+def opened_record(parts: DrParts, row: RecordRow, fate: Saved | None = None) -> SavedRecord:
+    """Returns a record with its secret, and without its progress. Raises Corrupt, VersionRefused, ValueError."""
+    body = row.body
+    if fate and fate.progress:
+        kept = {name: value for name, value in dict(json.loads(body)).items() if name not in fate.progress}
+        body = json.dumps(kept).encode()
+    secret = row.sealed and parts.ring.for_purpose(RECORD_PURPOSE).open(row.sealed, context=row.path.encode())
+    return SavedRecord(path=row.path, body=body, secret=secret)
+
+
+def _left_out(view: ControlView) -> Iterator[str]:
+    if len(view.operators().operators) > 1:
+        yield "operators"
+    if view.federation():
+        yield "charter"
+    if any(job.kind == _MIRROR for job in view.live_jobs()):
+        yield "jobs"
+    for kind, fate in RECORDS.items():
+        if isinstance(fate, LeftOut) and fate.to_do and view.has_records(kind):
+            yield kind
+
+
+def _settings(parts: DrParts) -> tuple[dict[str, list[tuple[str, str]]], list[tuple[str, str]]]:
+    """Returns the portable values by bucket, the cluster's under "", and the keys and values of all others."""
+    portable, local = defaultdict[str, list[tuple[str, str]]](list), []
+    for row in parts.meta.view.topology().settings:
+        name, scope = split_key(row.name)
+        if name in parts.portable and scope.level in {Level.CLUSTER, Level.BUCKET}:
+            portable[scope.bucket].append((name, row.value))
+        elif name in parts.portable or name in parts.local:
+            local.append((row.name, row.value))
+    return portable, local
+
+
+def _bucket(view: ControlView, row: BucketRow, settings: list[tuple[str, str]]) -> SavedBucket:
     return SavedBucket(
         name=row.name,
         owner=row.owner,
@@ -57,6 +138,7 @@ def _bucket(view: ControlView, row: BucketRow) -> SavedBucket:
         at_rest=row.at_rest,
         quota=view.quota(Holder.BUCKET, row.name),
         documents=tuple(sorted(view.documents(row.name).items())),
+        settings=tuple(settings),
     )
 
 

@@ -35,6 +35,8 @@ class DrParts:
     """The directories that are lost with this node. No repository may lie there."""
     portable: frozenset[str]
     """The names of the settings that mean the same in another cluster."""
+    local: frozenset[str] = frozenset()
+    """The names of the other settings."""
     jobs: Callable[[], JobBook]
     """Returns the book, which exists only once all kinds of jobs do."""
     admin: AdminSocket = field(default_factory=AdminSocket)

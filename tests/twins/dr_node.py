@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from dwd.admin.settings.catalogue import PORTABLE
+from dwd.admin.settings.catalogue import CATALOGUE, PORTABLE
 from dwd.base.ids import ClusterId, JobId, NodeId
 from dwd.dr.parts import DrParts
 from dwd.jobs.book import JobBook
@@ -65,6 +65,7 @@ async def dr_node(
         meta, rng = node.meta, SystemRng()
         parts = DrParts(
             portable=PORTABLE,
+            local=frozenset(CATALOGUE) - PORTABLE,
             cluster=cluster,
             node=NodeId(1),
             objects=node.context,

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Corrupt
 from dwd.dr.backup.holds import history_lost
-from dwd.dr.control import save_control
+from dwd.dr.control import save_control, save_records
 from dwd.dr.core.saved import Scope
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.parts import DrParts
@@ -32,7 +32,7 @@ class Outlook:
         self.control = SavedControl()
         self._parts, self._scope = parts, scope
         self._keys = ObjectKeys(parts.ring, self)
-        self.revision = -1
+        self.revision = self._records_revision = -1
         self._latest = self.control
         self._rows: dict[str, dict[int, BucketRow]] = {}
         self._deleted = 0
@@ -42,7 +42,12 @@ class Outlook:
         meta = self._parts.meta
         _ = await meta.read(GetBucket(name=self._scope.bucket), deadline=self._parts.deadline())  # updates the view
         revision = meta.view.revision(_SAVED)
+        records_revision = meta.view.revision({Part.RECORDS})
         if revision == self.revision:
+            if records_revision != self._records_revision and not self._scope.bucket:  # most records are not saved
+                records = await save_records(self._parts)
+                self._latest = replace(self._latest, records=records)
+                self.control, self._records_revision = replace(self.control, records=records), records_revision
             return
         if self._deleted > DELETED_BUCKETS_MAX:
             self.forget_deleted()

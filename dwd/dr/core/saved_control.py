@@ -1,4 +1,6 @@
-"""What a backup holds of control: who may do what, and the buckets with their settings.
+"""What a backup holds of control: who may do what, the buckets with their settings, and records.
+
+`dwd.dr.core.control_kinds` says what is saved, and why the rest is not.
 
 Secrets stand here in the clear, because the repository seals the whole value. Keys of buckets and named keys are left
 out: saved versions carry their data keys unwrapped, so a cluster that restores them draws keys of its own.
@@ -36,7 +38,7 @@ class SavedUser:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SavedBucket:
-    """`documents` are pairs of a kind and its document."""
+    """`documents` are pairs of a kind and its document, and `settings` of a name and the bucket's own value."""
 
     name: str
     owner: str
@@ -45,6 +47,7 @@ class SavedBucket:
     at_rest: AtRest = PLAIN
     quota: Quota = NO_QUOTA
     documents: tuple[tuple[str, bytes], ...] = field(default=(), repr=False)
+    settings: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,6 +56,23 @@ class SavedRemote:
 
     row: RemoteRow
     keys: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedRecord:
+    """`secret` is what the record had sealed."""
+
+    path: str
+    body: bytes
+    secret: bytes = field(default=b"", repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedRecords:
+    """`left_out` names what the cluster had and operators have to make again: tables, kinds, and damaged records."""
+
+    records: tuple[SavedRecord, ...] = ()
+    left_out: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,3 +85,7 @@ class SavedControl:
     settings: tuple[tuple[str, str], ...] = ()
     remotes: tuple[SavedRemote, ...] = ()
     tokens: tuple[ApiTokenRow, ...] = ()
+    local_settings: tuple[tuple[str, str], ...] = ()
+    """The keys and values that fit only the saved cluster. A restore names them, and sets none."""
+    records: SavedRecords | None = None
+    """A backup of one bucket has none, and neither has one that was written before dwd 1.2."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from dwd.admin.settings.catalogue import PORTABLE
+from dwd.admin.settings.catalogue import CATALOGUE, PORTABLE
 from dwd.dr.parts import DrParts
 from dwd.dr.schedules import Scheduler
 from dwd.jobs.book import JobBook
@@ -20,6 +20,7 @@ from dwd.transfer.remotes import Remotes
 def dr_parts(essentials: Essentials, objects: Context, remotes: Remotes, jobs: Callable[[], JobBook]) -> DrParts:
     return DrParts(
         portable=PORTABLE,
+        local=frozenset(CATALOGUE) - PORTABLE,
         cluster=essentials.identity.cluster_id,
         node=essentials.identity.node_id,
         objects=objects,
