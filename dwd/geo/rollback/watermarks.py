@@ -36,6 +36,8 @@ from dwd.runtime.abreast import abreast
 ASK_SECONDS = 3.0
 RETRY_SECONDS = 0.2
 UPTIMES_MAX = 32
+UNNOTED_MS_MAX = 15_000
+"""A busy region notes its uptime every 10 s. An entry that is much later may be of another start."""
 
 _log = structlog.get_logger("dwd.geo")
 
@@ -60,6 +62,12 @@ class Watermark:
         """Returns whether the peer had acknowledged a change that was made at this position."""
         in_uptime = any(one.from_unix_ms <= stamp_ms(changed) <= one.until_unix_ms for one in self.uptimes)
         return in_uptime and changed <= self.delivered
+
+    def stopped_at(self, unix_ms: int) -> Watermark:
+        """Returns it with its last uptime reaching to the last entry that the disks had at the next start."""
+        if not self.uptimes or not 0 < unix_ms - self.uptimes[-1].until_unix_ms <= UNNOTED_MS_MAX:
+            return self
+        return replace(self, uptimes=(*self.uptimes[:-1], replace(self.uptimes[-1], until_unix_ms=unix_ms)))
 
     def extended(self, latest: Uptime) -> Watermark:
         """Returns it with one more uptime, which takes in those that it overlaps."""
@@ -169,9 +177,10 @@ class Watermarks:
     async def note_uptime(self, peer: Region, *, step: int = 0) -> Watermark:
         """Stores that the region has run since this node started, and raises the number by `step`."""
         uptime = Uptime(from_unix_ms=self._started_unix_ms, until_unix_ms=self._clock.unix_ms())
+        stopped_unix_ms = self._meta.last_applied_before(self._started_unix_ms)
 
         def change(stored: Watermark | None) -> Watermark:
-            was = stored or Watermark()
+            was = (stored or Watermark()).stopped_at(stopped_unix_ms)
             return replace(was.extended(uptime), number=was.number + step)
 
         return await self._told.update(self._pair(peer), change)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Protocol
 
 from dwd.base.errors import Unavailable
-from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, hex_id
+from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, Stamp, hex_id
 from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.versions import KNOWN, OLDEST, Versions
@@ -46,6 +46,8 @@ class Readable(Protocol):
 
     def on_changed(self, callback: OnChanged) -> None: ...
 
+    def first_stamps(self) -> tuple[Stamp, ...]: ...
+
 
 class Databases:
     """`open` and `discard` are called by the host on worker threads; the rest on the event loop."""
@@ -62,6 +64,7 @@ class Databases:
         self._lock = threading.Lock()
         self._machines: dict[GroupId, SqliteMachine] = {}
         self._readers: dict[GroupId, tuple[SqliteMachine, Readers]] = {}
+        self._first_stamps: dict[GroupId, Stamp] = {}
         self._just_made: set[GroupId] = set()
         self._threads = started_pool(THREADS, "meta-read")
         self._watchers: list[OnChanged] = []
@@ -84,8 +87,14 @@ class Databases:
         with self._lock:
             self._just_made.discard(group)
             self._machines[group] = machine
+            self._first_stamps.setdefault(group, machine.position().stamp)
         self._changed(frozenset(Part))
         return machine
+
+    def first_stamps(self) -> tuple[Stamp, ...]:
+        """Returns the stamp of each database's last entry, as this process first found it."""
+        with self._lock:
+            return tuple(self._first_stamps.values())
 
     def discard(self, group: GroupId) -> None:
         """For `Host(discard_machine=...)`: remove all that is stored of it."""

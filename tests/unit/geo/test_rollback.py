@@ -137,6 +137,22 @@ async def test_what_was_deleted_goes_and_what_was_lost_returns(eu: Site, us: Sit
 
 
 @in_two_regions
+async def test_a_write_of_the_last_moment_before_the_copy_stays_deleted(eu: Site, us: Site, net: Nemesis) -> None:
+    await put(us, "earlier")
+    await asyncio.sleep(SETTLE_SECONDS)
+    net.cut(eu, us)
+    await put(us, "last")
+    old = us.back_up()
+    net.heal(eu, us)
+    await asyncio.sleep(2 * SETTLE_SECONDS)
+    await delete(eu, "last")
+    await forget_deletions(eu, us)
+    old()
+    await caught_up(us)
+    assert keys(us) == {"earlier"}
+
+
+@in_two_regions
 async def test_unsent_writes_stay_when_the_right_disks_follow_the_wrong_ones(eu: Site, us: Site, net: Nemesis) -> None:
     await put(eu, "deleted")
     await asyncio.sleep(SETTLE_SECONDS)
