@@ -772,6 +772,16 @@ groups:
       description: A backup is overdue, the last one failed, there is none yet, or the policy misses its RPO. A restore would lose more than the policy promises.
       command: dwctl backup status {{ $labels.policy }}
       runbook: docs/how-to/backups.md
+  - alert: BackupBlocked
+    expr: max by (cluster, policy) (dwd_backup_blocked) > 0
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The target of the backup policy {{ $labels.policy }} is full or not mounted
+      description: A run or the archiver could not write. A full repository with a prune schedule is pruned at once. No change is backed up until the target takes writes again.
+      command: dwctl backup status {{ $labels.policy }}
+      runbook: docs/how-to/backups.md
   - alert: BackupDamaged
     expr: max by (cluster, repo, depth) (dwd_backup_verification_failed{depth=~"catalogue|content|restore"}) > 0
     for: 1m

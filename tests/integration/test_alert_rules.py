@@ -411,7 +411,7 @@ def test_killed_workers_and_receivers_that_are_gone_raise_alerts(alerts: AlertWa
 
 
 @on(1)
-@proves("BackupLate", "BackupDamaged", "JobFailed", "JobStuck")
+@proves("BackupLate", "BackupBlocked", "BackupDamaged", "JobFailed", "JobStuck")
 def test_missing_backups_a_damaged_repository_and_a_paused_job_raise_alerts(alerts: AlertWatch, tmp_path: Path) -> None:
     cluster: Any = alerts.cluster
     alerts.tune("JobStuck", 5)
@@ -433,7 +433,12 @@ def test_missing_backups_a_damaged_repository_and_a_paused_job_raise_alerts(aler
     alerts.fires("BackupDamaged", repo="vault", depth="content")
     flip(pack, 1_000)
     alerts.do("backup", "verify", "vault", "--depth", "content")
-    alerts.resolve("BackupLate", "BackupDamaged", "JobFailed", "JobStuck")
+    (tmp_path / "vault").rename(tmp_path / "unmounted")
+    cluster.dwctl("backup", "run", "nightly")
+    alerts.fires("BackupBlocked", policy="nightly")
+    (tmp_path / "unmounted").rename(tmp_path / "vault")
+    alerts.do("backup", "run", "nightly")
+    alerts.resolve("BackupLate", "BackupBlocked", "BackupDamaged", "JobFailed", "JobStuck")
 
 
 @pytest.fixture

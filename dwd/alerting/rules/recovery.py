@@ -61,6 +61,20 @@ RULES = (
         runbook="docs/how-to/backups.md",
     ),
     Rule(
+        name="BackupBlocked",
+        condition=Threshold(flag("dwd.backup.blocked", "policy", of_leader=True), says="Its target takes no writes"),
+        severity=Severity.CRITICAL,
+        for_seconds=0,
+        clear_seconds=MINUTE,
+        summary="The target of the backup policy {policy} is full or not mounted",
+        meaning="A run or the archiver could not write. A full repository with a prune schedule is pruned at once.",
+        impact="No change is backed up until the target takes writes again.",
+        diagnosis="Read the policy's alarms.",
+        command="dwctl backup status {policy}",
+        mitigation="Mount or enlarge the target, or keep fewer backups and run `dwctl backup prune`.",
+        runbook="docs/how-to/backups.md",
+    ),
+    Rule(
         name="BackupDamaged",
         condition=Threshold(
             flag("dwd.backup.verification.failed", "repo", "depth", of_leader=True, depth=_DEPTHS),

@@ -12,10 +12,12 @@ import structlog
 
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, Stamp
+from dwd.dr.backup.blocked import is_blocked, start_prune
 from dwd.dr.backup.shipper import Shipper
 from dwd.dr.backup.tracks import RUN_KIND, TRACK_KIND, Track, live_runs, tracks
 from dwd.dr.catalogue.entries import Policy, policies
 from dwd.dr.parts import DrParts
+from dwd.dr.repository.targets.port import is_full
 from dwd.meta.core.control.state import Part
 from dwd.runtime.worker import Progress
 
@@ -70,16 +72,22 @@ class Archiver:
         return self._known[1]
 
     async def _turn(self, lane: _Lane, name: str, policy: Policy, track: Track) -> None:
-        trouble = ""
+        trouble, blocked, full = "", False, False
         try:
             await (self._ship(lane, name, policy, track) if track.archive else self._start_run(lane, name))
         except DwError as error:
             trouble, lane.not_before = error.message, self._parts.deadline(RETRY_SECONDS)
-        if trouble != track.trouble:
+            full = is_full(error)
+            blocked = is_blocked(error) or (track.archiver_blocked and error.code == "backup.pruning")
+        if (trouble, blocked) != (track.trouble, track.archiver_blocked):
             if trouble:
                 _log.warning("the archiver cannot ship", policy=name, reason=trouble)
             try:
-                await self._tracks.update(name, lambda old: replace(old or Track(), trouble=trouble))
+                if full and not track.archiver_blocked:
+                    await start_prune(self._parts, policy.repo)
+                await self._tracks.update(
+                    name, lambda old: replace(old or Track(), trouble=trouble, archiver_blocked=blocked)
+                )
             except DwError as error:
                 _log.info("the archiver's state was not recorded", policy=name, reason=error.message)
 

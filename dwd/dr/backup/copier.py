@@ -14,7 +14,7 @@ from dataclasses import replace
 import structlog
 
 from dwd.base.blocks import BundleMember, StoredBlock
-from dwd.base.errors import Corrupt, InvariantViolation, NotFound, Unavailable
+from dwd.base.errors import Corrupt, NotFound, Unavailable
 from dwd.dr.backup.holds import history_lost
 from dwd.dr.backup.outlook import Outlook
 from dwd.dr.backup.pace import Pace
@@ -55,15 +55,17 @@ class Copier:
 
     async def saved(self, images: Sequence[VersionImage]) -> list[SavedChange]:
         """Returns a change for each image. Their blobs are durable after the writer's next flush."""
-        copied = iter(await self._copy([placed for image in images for placed in image.blocks]))
+        opened = [self._outlook.opened(image, image.content) if image.content else None for image in images]
+        sound = (image for image, row in zip(images, opened, strict=True) if row)
+        copied = iter(await self._copy([placed for image in sound for placed in image.blocks]))
         changes = []
-        for image in images:
+        for image, row in zip(images, opened, strict=True):
             name, after = VersionName(bucket=image.bucket, key=image.key, version=image.version), None
             if image.content is not None:
-                content, inline = self._outlook.opened(image, image.content)
-                blocks = (
-                    await self._listed(image, content.size) if image.manifest else [next(copied) for _ in image.blocks]
-                )
+                content, inline = row or (replace(image.content, sealing=b""), None if image.content.size else b"")
+                blocks = [next(copied) for _ in image.blocks] if row else []
+                if row and image.manifest:
+                    blocks = await self._listed(image, content.size)
                 whole = tuple(filter(None, blocks)) if all(blocks) else ()
                 after = SavedVersion(name=name, content=content, versioned=image.versioned, inline=inline, blocks=whole)
                 if after.unsaved:
@@ -89,7 +91,7 @@ class Copier:
             except NotFound as error:
                 raise history_lost(f"the hold has let go of {image.bucket}/{image.key}") from error
             if not page.blocks:
-                raise InvariantViolation("an object has fewer blocks than bytes", bucket=image.bucket)
+                return [None]
             blocks += await self._copy(page.blocks)
             offset = page.blocks[-1].end
         return blocks

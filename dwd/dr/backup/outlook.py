@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base.errors import Corrupt
+from dwd.base.errors import Corrupt, NotFound, VersionRefused
 from dwd.dr.backup.holds import history_lost
 from dwd.dr.control import save_control, save_records
 from dwd.dr.core.saved import Scope
@@ -73,13 +73,21 @@ class Outlook:
         row = self._parts.meta.view.named_key(name)
         return row and replace(row, standing=Standing.ENABLED)
 
-    def opened(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None]:
-        """Takes the cluster's wrapping off the data key and the inline bytes. Raises Conflict HISTORY_LOST."""
+    def opened(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None] | None:
+        """Takes the cluster's wrapping off the data key and the inline bytes.
+
+        Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket was never seen.
+        """
         for row in self._rows.get(image.bucket, {}).values():
             try:
                 owner = owner_of(row.name, image.key)
                 inline = image.inline and self._keys.bucket(row).inline.open(image.inline, context=owner)
                 return bare_content(self._keys, row, image.key, content), inline
-            except Corrupt:  # it may belong to another bucket of that name
+            except (Corrupt, NotFound, VersionRefused):  # it may belong to another bucket of that name
                 continue
-        raise history_lost(f"no key opens {image.bucket}/{image.key}: its bucket was deleted, or its row is damaged")
+        # A scanned row has no stamp. If its bucket was replaced during the scan, the history has the row again.
+        if not image.stamp or any(
+            one.name == image.bucket and one.created <= image.stamp for one in self._latest.buckets
+        ):
+            return None
+        raise history_lost(f"no key opens {image.bucket}/{image.key}: its bucket was deleted")

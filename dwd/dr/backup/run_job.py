@@ -14,10 +14,11 @@ from itertools import starmap
 
 import structlog
 
-from dwd.base.errors import Busy, Conflict, Corrupt, InvalidArgument
-from dwd.base.ids import job_name
+from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument
+from dwd.base.ids import JobId, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import format_bytes
+from dwd.dr.backup.blocked import is_blocked, start_prune
 from dwd.dr.backup.gathering import Cursor, Gathering
 from dwd.dr.backup.holds import Hold, history_lost, hold_name
 from dwd.dr.backup.pace import Pace
@@ -27,12 +28,14 @@ from dwd.dr.backup.urging import urge
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Policy, Run, runs, written
 from dwd.dr.catalogue.opening import open_named
+from dwd.dr.catalogue.withdrawal import settle
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.archive import reach
 from dwd.dr.repository.chain import read_link
 from dwd.dr.repository.core import values
 from dwd.dr.repository.core.rows import decode_row
 from dwd.dr.repository.repository import Repository
+from dwd.dr.repository.targets.port import is_full
 from dwd.dr.repository.writer import Writer, open_writer
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.shard.history.commands import HISTORY_LOST, ReleaseHold, SetHold, TrimHistory
@@ -66,7 +69,12 @@ class RunKind:
         done = asyncio.Event()
 
         async def work() -> None:
-            await self._run(job)
+            try:
+                await self._run(job)
+            except DwError as error:
+                if is_blocked(error):
+                    await self._give_way(job, error)
+                raise
             done.set()
 
         async def speak() -> None:
@@ -87,7 +95,9 @@ class RunKind:
         if track.last is not None and track.last.job == job.id:
             return None
         await gate.enter(parts, policy.repo, job)
-        writer = await open_writer(await open_named(parts, policy.repo), parts.cluster)
+        repository = await open_named(parts, policy.repo)
+        await settle(parts, policy.repo, repository)
+        writer = await open_writer(repository, parts.cluster)
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
         if cursor is None or cursor.source != source_of(parts, policy):
             cursor = await self._follow(job, policy, track, writer.repository) or await self._base(job, policy, None)
@@ -105,8 +115,24 @@ class RunKind:
                     await end_archive(parts, name, cursor.archive, covered, error.message)
             cursor = await self._base(job, policy, cursor)
 
+    async def _give_way(self, job: RunningJob, error: DwError) -> None:
+        """Raises the alarm. On a full target it also lets a prune in, and asks for one once."""
+        parts, name = self._parts, job.arguments["policy"]
+        repo = (await require_policy(parts, name)).repo
+        track = await self._tracks.update(
+            name, lambda old: replace(old or Track(), blocked=error.message), fence=job.fence
+        )
+        if not is_full(error):
+            return
+        await job.report(blocker=error.message, flush=True)  # whoever goes on has the cursor whose files are spared
+        cursor = from_json(Cursor, job.cursor) if job.cursor else None
+        await gate.leave(parts, repo, job, tuple(filter(None, (cursor.tree, cursor.control))) if cursor else ())
+        if track.pruned_for != job.id:
+            await start_prune(parts, repo)
+            await self._tracks.update(name, lambda old: replace(old or Track(), pruned_for=job.id), fence=job.fence)
+
     async def verify(self, job: RunningJob) -> None:
-        """Reads the manifest back."""
+        """Reads the manifest back. Fails if it lacks other bytes than the backup before it did."""
         kept = await self._tracks.find(job.arguments["policy"])
         if kept is None or (run := kept.value.last) is None:
             raise Conflict("backup.policy_removed", "the policy was removed meanwhile", hint="see `dwctl backup list`")
@@ -114,9 +140,13 @@ class RunKind:
         if found is None:
             raise Corrupt("backup.not_kept", "the target has not kept the manifest", hint="use `dwctl backup verify`")
         if found.unsaved:
-            names = f", such as {kept.value.loss.names}" if kept.value.loss else ""
+            loss = kept.value.loss
+            names = f", such as {loss.names}" if loss else ""
             message = f"backup {found.id} holds all but the bytes of {found.unsaved:,} unreadable versions{names}"
-            raise Corrupt("backup.incomplete", message, hint="mend or delete them, and run it again")
+            if loss is None or loss.found_by == job.id:
+                raise Corrupt("backup.incomplete", message, hint="repair or delete them, and run it again")
+            job.conclude(f"As before, {message}.")
+            return
         held, added = format_bytes(found.object_bytes), format_bytes(run.added_bytes)
         job.conclude(f"Backup {found.id} holds {found.versions} versions of {held}; {added} were written.")
 
@@ -186,10 +216,14 @@ class RunKind:
             added_bytes=cursor.added_bytes,
         )
         await runs(parts, policy.repo).put(numbered(run.backup), run, fence=job.fence)
-        loss = await _loss_in(writer.repository, manifest)
+        loss, kept = await _loss_in(writer.repository, manifest, job.id), await self._tracks.find(name)
+        if kept is not None and kept.value.loss == loss:
+            loss = kept.value.loss
         if cursor.archive:
             await self._tracks.update(
-                name, lambda old: replace(old, last=run, loss=loss or old.loss) if old else Track(), fence=job.fence
+                name,
+                lambda old: replace(old, last=run, loss=loss or old.loss, blocked="") if old else Track(),
+                fence=job.fence,
             )
         else:
             await gathering.hold.send(TrimHistory(hold=cursor.hold, through=cursor.cut))
@@ -214,11 +248,12 @@ class RunKind:
         await self._tracks.update(name, lambda old: replace(old or Track(), archive=0), fence=job.fence)
 
 
-async def _loss_in(repository: Repository, manifest: values.Manifest) -> Loss | None:
+async def _loss_in(repository: Repository, manifest: values.Manifest, job: JobId) -> Loss | None:
     if not manifest.unsaved:
         return None
     page = next(one for one in (await repository.tree(manifest.tree)).pages if one.unsaved)
-    return await asyncio.to_thread(loss_among, starmap(decode_row, await repository.rows(page.path)))
+    loss = await asyncio.to_thread(loss_among, starmap(decode_row, await repository.rows(page.path)))
+    return loss and replace(loss, versions=manifest.unsaved, found_by=job)
 
 
 async def _last_manifest(repository: Repository, track: Track) -> values.Manifest | None:

@@ -22,6 +22,7 @@ from dwd.dr.backup.tracks import Track, amend, end_archive, loss_among, shards_o
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Policy
 from dwd.dr.catalogue.opening import open_named
+from dwd.dr.catalogue.withdrawal import settle
 from dwd.dr.core.saved import SavedChange
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.parts import DrParts
@@ -87,6 +88,7 @@ class Shipper:
         async with gate.visit(parts, repo, f"{self._name}@{parts.node}") as visit:
             if self._opened is None or self._opened[0] != visit.generation or shipped is None:
                 self._opened = (visit.generation, await open_named(parts, repo))
+            await settle(parts, repo, self._opened[1])
             writer = await open_writer(self._opened[1], parts.cluster, refresh=False)
             cut = await self._hold.cut()
             kept = await tracks(parts).find(self._name)

@@ -41,6 +41,8 @@ class Status:
     recoverable_unix_ms: int = 0
     held_bytes: int = 0
     alarms: tuple[str, ...] = ()
+    blocked: str = ""
+    """Why the target kept the last run from going on."""
 
 
 async def status_of(parts: DrParts, name: str, policy: Policy) -> Status:
@@ -53,6 +55,7 @@ async def status_of(parts: DrParts, name: str, policy: Policy) -> Status:
         track=track.value if track and track.value.source == source_of(parts, policy) else Track(),
         schedule=schedule.value if schedule else None,
         job=next(iter(runs_of(jobs.jobs, name)), None),
+        blocked=track.value.blocked if track else "",
     )
     status = await _measured(parts, status)
     own = (f"policy {name}: {alarm}" for alarm in (*status.alarms, *_alarms(status, parts.clock.unix_ms())))
@@ -82,6 +85,8 @@ def _alarms(status: Status, now_unix_ms: int) -> Iterator[str]:
     policy, track, schedule, job = status.policy, status.track, status.schedule, status.job
     if job is not None and job.state is JobState.FAILED:
         yield f"its last run failed; see `dwctl job show {job_name(job.job)}`"
+    if status.blocked:
+        yield f"its target takes no backup: {status.blocked}"
     if track.last is None:
         yield f"it has no backup yet; take one with `dwctl backup run {status.name}`"
         return
@@ -139,6 +144,17 @@ ALARMS = gauge(
     "Alarms of a policy, without those of its repository",
     "{alarm}",
     lambda: [(len(one.alarms), labels) for one, labels in _watched()],
+    labels=("policy",),
+    needed_by=Audience.ON_CALL,
+)
+BLOCKED = gauge(
+    "dwd.backup.blocked",
+    "1 if a policy's target is full or not mounted",
+    "1",
+    lambda: [
+        (int(bool(one.blocked) or (one.policy.continuous and one.track.archiver_blocked)), labels)
+        for one, labels in _watched()
+    ],
     labels=("policy",),
     needed_by=Audience.ON_CALL,
 )

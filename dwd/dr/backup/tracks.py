@@ -35,6 +35,9 @@ class Loss:
 
     since: Stamp
     names: str
+    versions: int = 0
+    found_by: JobId | None = field(default=None, compare=False)
+    """The first run that lacked just these."""
 
 
 def loss_among(versions: Iterable[SavedVersion]) -> Loss | None:
@@ -56,6 +59,12 @@ class Track:
     """The folder that the archiver ships to; only the archiver trims the hold then. 0 while it does not ship."""
     trouble: str = ""
     """Why the archiver's last turn failed."""
+    archiver_blocked: bool = False
+    """That trouble is a target which is full or not mounted."""
+    blocked: str = ""
+    """Why the target kept a run from going on. It stays until a run succeeds."""
+    pruned_for: JobId | None = None
+    """The last run that has asked for a prune."""
     wanted: int = 0
     """The archiver ships up to this stamp even if nothing has changed."""
     loss: Loss | None = None

@@ -19,6 +19,7 @@ from dwd.meta.records import Records
 
 REPO_KIND = "backup.repo"
 POLICY_KIND = "backup.policy"
+PRUNE_KIND = "backup.prune"
 _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,47}")
 
 
@@ -124,6 +125,11 @@ def gaps(parts: DrParts, repo: str) -> Records[Gap]:
 def verdicts(parts: DrParts, repo: str) -> Records[Verdict]:
     """Returns the last verdicts on a repository, by depth, and that of its last prune."""
     return parts.records(f"backup.verdict/{repo}", Verdict)
+
+
+def prune_schedule(repo: str) -> str:
+    """Returns the name of the schedule that prunes a repository."""
+    return f"prune/{repo}"
 
 
 def check_name(name: str, what: str) -> None:

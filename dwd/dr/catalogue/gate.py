@@ -1,7 +1,8 @@
 """Keeps whoever takes things out of a repository apart from those who write to it or read it.
 
 A job calls `enter` before it opens the repository, in every step. Its claim lasts until the job is over, through pauses
-and changes of runner. The archiver wraps each shipment in `visit`. A prune calls `close` and later `reopen`.
+and changes of runner, unless it calls `leave`. The archiver wraps each shipment in `visit`. A prune calls `close` and
+later `reopen`.
 
 Invariants:
 * the gate closes only while no other job and no visitor has a claim, and nobody gains one while it is closed;
@@ -30,6 +31,15 @@ ARCHIVES_MAX = 64
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Withdrawal:
+    """The numbers of the backups that go, of those that lose their archive, and packs that may be deleted any time."""
+
+    remove: tuple[int, ...] = ()
+    end: tuple[int, ...] = ()
+    packs: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Gate:
     """The claims on a repository. Those of jobs that are over count for nothing. `visitors` lapse at a Unix ms."""
 
@@ -39,6 +49,10 @@ class Gate:
     closed_by: JobId | None = None
     shipped: Mapping[str, int] = field(default_factory=dict)
     """The stamps up to which the newest archives were written, by their folders. So the loss of an end shows."""
+    waiting: Mapping[JobId, tuple[str, ...]] = field(default_factory=dict)
+    """The runs that have left for a prune, each with the tree and the control that it goes on from."""
+    owed: Withdrawal | None = None
+    """What a prune has decided on, and could not write for lack of room."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,10 +79,21 @@ async def enter(parts: DrParts, repo: str, job: RunningJob) -> None:
 
     def entered(gate: Gate) -> Gate:
         _require_open(gate, repo)
-        return replace(gate, jobs=tuple(sorted({*gate.jobs, job.id})))
+        waiting = {other: files for other, files in gate.waiting.items() if other != job.id}
+        return replace(gate, jobs=tuple(sorted({*gate.jobs, job.id})), waiting=waiting)
 
     if job.id not in (await claims(parts, repo)).jobs:
         await _change(parts, repo, entered, fence=job.fence)
+
+
+async def leave(parts: DrParts, repo: str, job: RunningJob, files: tuple[str, ...]) -> None:
+    """Gives up a claim until the job enters again. A prune spares the `files`, and all that a tree among them names."""
+
+    def left(gate: Gate) -> Gate:
+        others = tuple(other for other in gate.jobs if other != job.id)
+        return replace(gate, jobs=others, waiting={**gate.waiting, job.id: files})
+
+    await _change(parts, repo, left, fence=job.fence)
 
 
 @asynccontextmanager
@@ -135,6 +160,22 @@ async def reopen(parts: DrParts, repo: str, job: RunningJob) -> bool:
     return held
 
 
+async def owe(parts: DrParts, repo: str, job: RunningJob, owed: Withdrawal | None) -> None:
+    """Records what the job that has closed the gate still has to write. Raises Busy if the gate was open meanwhile."""
+
+    def noted(gate: Gate) -> Gate:
+        if gate.closed_by != job.id:
+            raise Busy("backup.repo_in_use", f"others used repository {repo} meanwhile", hint="try again")
+        return replace(gate, owed=owed)
+
+    await _change(parts, repo, noted, fence=job.fence)
+
+
+async def settled(parts: DrParts, repo: str, generation: int) -> None:
+    """Forgets what was owed in that generation."""
+    await _change(parts, repo, lambda gate: replace(gate, owed=None) if gate.generation == generation else gate)
+
+
 async def _renew(parts: DrParts, repo: str, visitor: str) -> None:
     def renewed(gate: Gate) -> Gate:
         longer = {visitor: parts.clock.unix_ms() + VISIT_MS} if visitor in gate.visitors else {}
@@ -155,7 +196,7 @@ async def _change(parts: DrParts, repo: str, change: Callable[[Gate], Gate], *, 
 
 async def _over(parts: DrParts, gate: Gate) -> set[JobId]:
     """Returns the gate's jobs that are over, and a prune that is paused. This node's copy may be too old for that."""
-    named = (*gate.jobs, gate.closed_by) if gate.closed_by else gate.jobs
+    named = (*gate.jobs, *gate.waiting, *([gate.closed_by] if gate.closed_by else []))
     rows = {job: (await parts.meta.read(GetJob(job=job), deadline=parts.deadline())).job for job in named}
     paused = {job for job, row in rows.items() if row and row.state is JobState.PAUSED and job == gate.closed_by}
     return paused | {job for job, row in rows.items() if row is None or row.over}
@@ -165,6 +206,7 @@ def _living(parts: DrParts, gate: Gate, over: set[JobId]) -> Gate:
     return replace(
         gate,
         jobs=tuple(job for job in gate.jobs if job not in over),
+        waiting={job: files for job, files in gate.waiting.items() if job not in over},
         visitors={name: until for name, until in gate.visitors.items() if until > parts.clock.unix_ms()},
         closed_by=None if gate.closed_by in over else gate.closed_by,
     )

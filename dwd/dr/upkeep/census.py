@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, LiteralString, TypeVar
 
@@ -134,6 +134,17 @@ class Census:
             for base, until in zip(bases, [*(one.cut for one in bases[1:]), FOR_EVER], strict=True):
                 await self._walk(base, until, min(until, shipped.get(folder, 0)))
             await self._mark_rest(bases)
+
+    async def mark_unfinished(self, files: Iterable[str]) -> None:
+        """Notes what a run has saved so far, after `take_stock`. Damage to it is for that run to find."""
+        for path in files:
+            paths = [path]
+            if path.startswith("trees/"):
+                with suppress(Corrupt):
+                    tree = await self._repository.tree(path)
+                    paths += [*tree.packs, *(page.path for page in tree.pages)]
+            statement = "UPDATE files SET first = ?2, last = ?2 WHERE path = ?1 AND first IS NULL"
+            await self._run(statement, ((one, "a run that waits") for one in paths))
 
     async def list_archive(self) -> None:
         """Does the longest part of `take_stock` beforehand. What is archived later never counts as spare."""

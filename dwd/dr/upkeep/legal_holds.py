@@ -11,6 +11,7 @@ from dwd.base.errors import Corrupt, NotFound
 from dwd.base.remarks import kept_remark
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.opening import open_named
+from dwd.dr.catalogue.withdrawal import settle
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.core.values import Manifest, number_in, numbered
 from dwd.dr.repository.reader import Reader
@@ -41,4 +42,5 @@ async def set_legal_hold(parts: DrParts, repo: str, backup: str, reason: str | N
                     await repository.target.delete(hold.path)
                     return
             raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
+        await settle(parts, repo, repository)
         await repository.store(numbered("holds", (await Reader(repository).manifest(backup)).number), reason.encode())

@@ -6,30 +6,34 @@ Invariants:
 * a backup or a window is withdrawn by writing one file, before anything that it needs is deleted;
 * a file is deleted only after no writer can ever name it again. Packs are condemned for that, and files that are named
   by their content get other names. Control then confirms that the gate was closed all the while. So a deletion is
-  harmless however late it comes, even from a runner that lost its lease.
+  harmless however late it comes, even from a runner that lost its lease;
+* on a full target, control records all this in place of those files. Then the prune deletes, and writes them after.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
 import structlog
 
-from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
+from dwd.base.errors import Busy, DwError, InvalidArgument, NoSpace, NotFound, PermissionDenied, SafetyRefused
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import format_bytes
 from dwd.dr.catalogue import gate
-from dwd.dr.catalogue.entries import Outcome, Verdict, gaps, runs, verdicts, written
+from dwd.dr.catalogue.entries import PRUNE_KIND, Outcome, Verdict, gaps, runs, verdicts, written
+from dwd.dr.catalogue.gate import Withdrawal
 from dwd.dr.catalogue.opening import open_named
+from dwd.dr.catalogue.withdrawal import withdraw
 from dwd.dr.parts import DrParts
-from dwd.dr.repository.chain import give_up, read_chain, retire
+from dwd.dr.repository.chain import read_chain
 from dwd.dr.repository.core.segments import archived_at
 from dwd.dr.repository.core.values import number_in, numbered
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.repository import CONDEMNED, Repository
+from dwd.dr.repository.targets.port import is_full
 from dwd.dr.upkeep.census import Census, Counted, batches, in_rounds
 from dwd.dr.upkeep.prune_plan import Pruning, choose
 from dwd.dr.upkeep.standing import PRUNE
@@ -45,7 +49,7 @@ _BACKUPS = re.compile(r"(b[0-9]{1,10}(,|$)){0,500}")
 class PruneKind:
     """Takes the arguments `repo`, and `forget` = "b3,b4" for backups that go whatever the retention says."""
 
-    name = "backup.prune"
+    name = PRUNE_KIND
 
     def __init__(self, parts: DrParts) -> None:
         self._parts = parts
@@ -78,6 +82,8 @@ class PruneKind:
             pruning = await self._mark(job, repository, census)
             await census.take_stock()
             await census.note_condemned()
+            waiting = (await gate.claims(parts, name)).waiting
+            await census.mark_unfinished([path for files in waiting.values() for path in files])
             _require_sound(census, pruning)
             await _require_held_readable(repository)
             await self._withdraw(job, repository, census, pruning)
@@ -124,9 +130,12 @@ class PruneKind:
         parts, name = self._parts, job.arguments["repo"]
         chain = await census.chain(await written(parts, name))
         now, _ = await choose(parts, name, repository, chain, _forgotten(job.arguments))
-        pruning = now.within(from_json(Pruning, job.plan.details))
+        pruning, claims = now.within(from_json(Pruning, job.plan.details)), await gate.claims(parts, name)
+        if owed := claims.owed:
+            remove, end = sorted({*pruning.remove, *owed.remove}), sorted({*pruning.end, *owed.end})
+            pruning = replace(pruning, remove=tuple(remove), end=tuple(end))
         staying = [one for one in chain.manifests if one.number not in pruning.remove]
-        await census.mark(staying, (await gate.claims(parts, name)).shipped, pruning.end)
+        await census.mark(staying, claims.shipped, pruning.end)
         return pruning
 
     async def _close(self, job: RunningJob) -> None:
@@ -138,26 +147,55 @@ class PruneKind:
             await job.wait(WAIT_SECONDS)
 
     async def _withdraw(self, job: RunningJob, repository: Repository, census: Census, pruning: Pruning) -> None:
-        await repository.check_owner(self._parts.cluster)
-        for number in pruning.end:
-            await job.report(flush=True)
-            await repository.store(numbered("ended", number), b"pruned")
-        for number in pruning.remove:
-            await job.report(flush=True)
-            if numbered("manifests", number) in census.findings:
-                await give_up(repository, number)
+        """Deletes first if the target has no room for the files that withdraw."""
+        parts, name = self._parts, job.arguments["repo"]
+        await repository.check_owner(parts.cluster)
+        what = Withdrawal(remove=pruning.remove, end=pruning.end)
+        if (owed := (await gate.claims(parts, name)).owed) is None:
             try:
-                await retire(repository, number)
-            except PermissionDenied:  # the target may keep the manifest: the stub is what counts
-                if not await repository.target.exists(numbered("stubs", number)):
+                return await self._write(job, repository, census, what)
+            except NoSpace as error:
+                if not is_full(error):
                     raise
-        doomed = False
+        await _delete(job, repository, owed.packs if owed else ())
+        async for files in batches(census.spare()):
+            if swept := [file.path for file in files if _is_swept(file.path)]:
+                await gate.owe(parts, name, job, replace(what, packs=tuple(filter(_is_pack, swept))))
+                await _delete(job, repository, swept)
+        try:
+            await self._write(job, repository, census, what, deleted=True)
+        except NoSpace as error:
+            if not is_full(error):
+                raise
+            message = f"the target is still full, and no other file may go: {error.message}"
+            raise DwError("backup.target_full", message, hint="enlarge it, or keep fewer backups") from error
+        return await gate.owe(parts, name, job, None)
+
+    async def _write(
+        self, job: RunningJob, repository: Repository, census: Census, what: Withdrawal, *, deleted: bool = False
+    ) -> None:
+        """Withdraws, condemns and renames. `deleted` says that most of the spare files are gone, and need no mark."""
+
+        async def condemn(pack: str) -> None:
+            if not deleted or await repository.target.exists(pack):
+                await repository.condemn(pack)
+
+        await withdraw(repository, what, lambda: job.report(flush=True))
+        doomed = deleted
         async for files in batches(census.spare()):
             swept = [file.path for file in files if _is_swept(file.path)]
             doomed |= bool(swept)
-            await in_rounds([path for path in swept if path.startswith("packs/")], repository.condemn, job.report)
+            await in_rounds(list(filter(_is_pack, swept)), condemn, job.report)
         if doomed:
             await repository.rename_from_now(self._parts.cluster)
+
+
+async def _delete(job: RunningJob, repository: Repository, paths: Sequence[str]) -> None:
+    async def delete(path: str) -> None:
+        with suppress(PermissionDenied):
+            await repository.target.delete(path)
+
+    await in_rounds(paths, delete, job.report)
 
 
 async def _sweep(job: RunningJob, repository: Repository, census: Census) -> str:
@@ -204,6 +242,10 @@ def _require_sound(census: Census, pruning: Pruning) -> None:
     if findings and (census.blind or not pruning.despite_damage):
         hint = "have the target repaired" + ", give backups up with --forget, or say --force" * (not census.blind)
         raise SafetyRefused("backup.prune_damaged", f"what is to be kept is not whole: {findings[0]}", hint=hint)
+
+
+def _is_pack(path: str) -> bool:
+    return path.startswith("packs/")
 
 
 def _is_swept(path: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument
-from dwd.dr.catalogue.entries import Depth, Outcome, Repo, Verdict, policies, verdicts
+from dwd.dr.catalogue.entries import PRUNE_KIND, Depth, Outcome, Repo, Verdict, policies, prune_schedule, verdicts
 from dwd.dr.catalogue.opening import require_repo
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.parts import DrParts
@@ -48,7 +48,7 @@ class Standing:
 
 def schedule_name(repo: str, work: str) -> str:
     """Returns the name of the schedule that starts this work."""
-    return f"prune/{repo}" if work == PRUNE else f"verify/{repo}/{work}"
+    return prune_schedule(repo) if work == PRUNE else f"verify/{repo}/{work}"
 
 
 async def schedule_upkeep(parts: DrParts, repo: str, work: str, cron: str, *, zone: str = "UTC", by: str) -> None:
@@ -61,7 +61,7 @@ async def schedule_upkeep(parts: DrParts, repo: str, work: str, cron: str, *, zo
         await schedules(parts).remove(name)
         return
     kind, arguments = {
-        PRUNE: ("backup.prune", {"repo": repo}),
+        PRUNE: (PRUNE_KIND, {"repo": repo}),
         Depth.RESTORE: ("drill.run", {"repo": repo, "scenario": "full-restore"}),
     }.get(work, ("backup.verify", {"repo": repo, "depth": work}))
     await set_schedule(parts, name, kind=kind, arguments=arguments, timetable=timetable, asked_by=by)

@@ -78,6 +78,9 @@ _BY_STATUS: Mapping[int, str] = {
     504: "InternalError",
 }
 """Where there is no document: answers to HEAD have none, and proxies write pages of their own."""
+_INSUFFICIENT_STORAGE = 507
+_FULL = frozenset({"QuotaExceeded", "InsufficientCapacity", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"})
+"""With these a server says that it has no room. The error then has the field `full`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,10 +124,11 @@ def _error(status: int, code: str, message: str, headers: Mapping[str, str], bod
         told = f"the server answered {status} with {_short(headers.get('content-type', 'bytes'))} that is not S3's"
     else:
         told = f"the server answered {status}"
-    if found is None:
-        return DwError("remote.refused", told)
-    kind, ours, hint = found
-    return kind(ours, told, hint=hint)
+    kind, ours, hint = found or (DwError, "remote.refused", "")
+    error = kind(ours, told, hint=hint)
+    if status == _INSUFFICIENT_STORAGE or code in _FULL:
+        error.fields["full"] = True
+    return error
 
 
 def _short(text: str) -> str:

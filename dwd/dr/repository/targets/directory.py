@@ -125,7 +125,9 @@ class DirectoryTarget:
         except TimeoutError:
             raise OutcomeUnknown("repository.timeout", f"{doing} {file} hangs", hint="check its mount") from None
         except OSError as error:
-            raise translated(error, f"{doing} {file}") from error
+            failure = translated(error, f"{doing} {file}")
+            failure.fields["file"] = path
+            raise failure from error
 
     def _while_mounted(self, work: Callable[[Path], A], file: Path) -> A:
         self._require_mounted()

@@ -6,9 +6,15 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from dwd.base.errors import DwError, NoSpace
 from dwd.base.units import MIB
 
 FILE_BYTES_MAX = 512 * MIB
+
+
+def is_full(error: DwError) -> bool:
+    """Returns whether a target lacks room. Its errors name a file, unlike those of the cluster's own disks."""
+    return isinstance(error, NoSpace) and "file" in error.fields
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing, asynccontextmanager
 
-from dwd.base.errors import Conflict, DwError, OutcomeUnknown, PermissionDenied
+from dwd.base.errors import Conflict, DwError, NoSpace, OutcomeUnknown, PermissionDenied
 from dwd.base.units import KIB
 from dwd.dr.repository.core.damage import missing
 from dwd.dr.repository.targets.port import FILE_BYTES_MAX, StoredFile
@@ -98,6 +98,8 @@ class S3Target:
         except DwError as error:
             if error.code == "remote.no_such_key":
                 raise missing(path) from None
+            if error.fields.get("full"):
+                raise NoSpace("storage.no_space", f"no space left for {path}: {error.message}", file=path) from None
             error.fields["file"] = path
             raise
 

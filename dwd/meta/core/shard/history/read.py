@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import assert_never
 
-from dwd.base.errors import Conflict, InvariantViolation, Unavailable
+from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import Stamp
 from dwd.base.units import MIB
 from dwd.base.versions import NULL_VERSION, UNLOCKED, Lock, LockMode
@@ -120,9 +120,7 @@ def _image(reader: Reader, row: Row) -> VersionImage:
     if versioned is None:
         return VersionImage(bucket=bucket, key=key.decode(), version=version, stamp=stamp)
     size, etag, headers, checksum, part_count, sealing, inline_id, blocks, manifest = row[11:]
-    inline = (None,) if inline_id is None else reader.row("SELECT data FROM inline_data WHERE id = ?", (inline_id,))
-    if inline is None:
-        raise InvariantViolation("a version names inline bytes that are not there", bucket=bucket)
+    inline = None if inline_id is None else reader.row("SELECT data FROM inline_data WHERE id = ?", (inline_id,))
     parts = read_objects.sized_parts(reader, manifest) if part_count and manifest else ()
     content = Content(
         size=size,
@@ -142,7 +140,7 @@ def _image(reader: Reader, row: Row) -> VersionImage:
         stamp=stamp,
         content=content,
         versioned=bool(versioned),
-        inline=inline[0],
+        inline=inline[0] if inline else None,  # lost bytes make it unsaved, and spare the rest of the page
         blocks=tuple(read_objects.place(reader, blocks, 0, 0, b"")) if blocks else (),
         manifest=manifest or 0,
     )
