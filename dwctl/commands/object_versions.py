@@ -1,4 +1,4 @@
-"""dwctl object versions, restore and share."""
+"""dwctl object versions, restore, share and unshare."""
 
 from __future__ import annotations
 
@@ -80,6 +80,21 @@ def share(
     sink = output(as_json)
     sink.value(as_document(link), link.url)
     sink.note(f"it lasts until {when(link.expires_unix_ms)}, or until the key {link.access_key} is disabled")
+    if link.link_id:
+        sink.note(f"to end it sooner: dwctl object unshare {link.link_id}")
+
+
+@app.command(epilog="Example: dwctl object unshare 5f0c9a7d3e1b2c4d6e8f0a1b")
+def unshare(
+    link_id: Annotated[str, typer.Argument(help="The id that `object share` printed, and that its event has.")],
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """End one shared link. The key that signed it goes on working."""
+    with admin(context) as client:
+        found = client.change(client.browsing.UnshareObject, client.browsing_pb.UnshareObjectRequest(link_id=link_id))
+    others = f"; run this in {', '.join(found.other_regions)} too" if found.other_regions else ""
+    output(as_json).value(as_document(found), f"this cluster refuses any link with that id{others}")
 
 
 def _row(one: pb.ObjectVersion) -> tuple[str, ...]:

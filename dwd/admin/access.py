@@ -136,6 +136,7 @@ METHODS: Mapping[str, Access] = {
         "Browsing/ListObjectVersions": _LIST,
         "Browsing/RestoreObjectVersion": _PUT,
         "Browsing/ShareObject": Access(roles=RUNNING, effect=Effect.READ),
+        "Browsing/UnshareObject": Access(roles=RUNNING, effect=Effect.ADMIN),
         "BucketAccess/ExplainAccess": _READ,
         "BucketAccess/ShowAccess": _READ,
         "BucketAccess/GetNewBuckets": _READ,

@@ -5,16 +5,21 @@ A link is a presigned S3 address. It is signed with a key of the bucket's owner,
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 
 from dwd.admin.context import OPERATOR, AdminContext
 from dwd.admin.users import user_view
+from dwd.admin.versioned import reach
 from dwd.base import subjects
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.events import record
+from dwd.meta.records import Records
+from dwd.objects.revoked_links import LINK_ID_DIGITS, REVOKED_LINKS, link_id
 from dwd.s3client.core.places import Place, check_endpoint
 from dwd.s3client.core.requests import Keys, Request, Signer
 from dwd.security.access_keys import PURPOSE, open_secret
@@ -22,6 +27,11 @@ from dwd.security.access_keys import PURPOSE, open_secret
 LINK_SECONDS_MAX = 7 * DAY_SECONDS
 """Signature Version 4 allows no more."""
 KEY_CHARACTERS_TOLD = 200
+REVOKED_MAX = 900
+"""All must fit the one page of records that gateways read, also where some are revoked at the same moment."""
+REVOKED_MS = (LINK_SECONDS_MAX + 3_600) * 1_000
+"""A revocation outlasts every link, also by a clock that is off."""
+REVOCATIONS_VERSION = 19
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,6 +39,11 @@ class Link:
     url: str = field(repr=False)
     expires_unix_ms: int
     access_key: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Revocation:
+    until_unix_ms: int
 
 
 async def share(
@@ -41,15 +56,40 @@ async def share(
     deadline = context.deadline()
     _ = await context.objects.head(OPERATOR, bucket, key, version=version, deadline=deadline)
     keys = await _keys_of(context, (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner)
-    text = f"a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_TOLD]!r} was made that lasts {format_duration(seconds)}"
-    event = RecordEvent(
-        kind="object.shared", text=f"{text}, with key {keys.access_key}", about=(subjects.bucket(bucket),), by=by
-    )
-    await record(context.meta, event, deadline=deadline)
     request = Request(method="GET", key=key, query=(("versionId", version),) if version else ())
     now = context.clock.unix_ms() // 1_000
     url = Signer(bucket).presign(request, place, keys, unix_seconds=now, lasts_seconds=seconds)
+    text = f"a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_TOLD]!r} was made that lasts {format_duration(seconds)}"
+    text += f", with key {keys.access_key}; its id is {id_of(url)}"
+    event = RecordEvent(kind="object.shared", text=text, about=(subjects.bucket(bucket),), by=by)
+    await record(context.meta, event, deadline=deadline)
     return Link(url=url, expires_unix_ms=(now + seconds) * 1_000, access_key=keys.access_key)
+
+
+def id_of(url: str) -> str:
+    """Returns the id of a link that `share` has made."""
+    return link_id(url.rpartition("=")[2])
+
+
+async def revoke(context: AdminContext, link: str, *, by: str) -> None:
+    """Ends the link of this id in this region. Raises InvalidArgument, Busy, Conflict meta.version_needed."""
+    if not re.fullmatch(f"[0-9a-f]{{{LINK_ID_DIGITS}}}", link):
+        hint = "`dwctl events --kind object.shared` shows the ids"
+        raise InvalidArgument("share.id", f"the id of a link is {LINK_ID_DIGITS} hex digits", hint=hint)
+    await reach(context, REVOCATIONS_VERSION)
+    if context.meta.version(CONTROL_GROUP) < REVOCATIONS_VERSION:
+        hint = "finalise the upgrade to 1.2, or disable the key that signed the link"
+        raise Conflict("meta.version_needed", "some node may run a daemon that would still serve the link", hint=hint)
+    records, now_ms = (
+        Records(REVOKED_LINKS, Revocation, meta=context.meta, clock=context.clock),
+        context.clock.unix_ms(),
+    )
+    await records.trim(0, spare=lambda one: one.until_unix_ms > now_ms)
+    if len([one async for one in records.each() if one.name != link]) >= REVOKED_MAX:
+        hint = "disable the key that signed the links: `dwctl key disable`"
+        raise Busy("share.too_many_revoked", f"{REVOKED_MAX} links were revoked within seven days", hint=hint)
+    event = RecordEvent(kind="object.unshared", text=f"the link {link} was revoked", about=(), by=by)
+    await records.put(link, Revocation(until_unix_ms=now_ms + REVOKED_MS), event=event)
 
 
 async def _keys_of(context: AdminContext, owner: str) -> Keys:

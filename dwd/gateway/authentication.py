@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from dwd.access.facts import RequestFacts
 from dwd.base.clock import Clock
-from dwd.base.errors import Unauthenticated
+from dwd.base.errors import PermissionDenied, Unauthenticated
 from dwd.base.passing import passing
 from dwd.connections.http import Sender
 from dwd.doors.request import Request
@@ -66,6 +66,8 @@ class Authenticator:
         key = self._keys.key(credential.secret, claim.date, claim.region)
         verify(head, claim, key)
         _proven(request, credential.caller, presigned=claim.presigned)
+        if claim.presigned and self._credentials.is_revoked(claim.signature):
+            raise PermissionDenied("objects.access_denied", "The link has been revoked.")
         return Identity(
             caller=_caller(
                 credential.caller,

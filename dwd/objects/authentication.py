@@ -24,3 +24,7 @@ class Credentials(Protocol):
         node's copy of control is too old to trust.
         """
         ...
+
+    def is_revoked(self, signature: str) -> bool:
+        """Returns whether the presigned URL with this signature was revoked. Call it right after `find`."""
+        ...

@@ -10,6 +10,7 @@ from dwd.meta.core.control.rows import Standing
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
 from dwd.objects.authentication import Credential
+from dwd.objects.revoked_links import is_revoked
 from dwd.objects.values import Caller
 from dwd.security.access_keys import PURPOSE, open_secret
 from dwd.security.keyring import Keyring
@@ -37,6 +38,9 @@ class ControlCredentials:
         self._freshness = freshness
         self._keyring = keyring.for_purpose(PURPOSE)
         self._opened: dict[str, _Opened] = {}
+
+    def is_revoked(self, signature: str) -> bool:
+        return is_revoked(self._view, signature)
 
     async def find(self, access_key: str) -> Credential | None:
         """Return the credential of an access key; None when it is unknown or disabled. Raises Unavailable

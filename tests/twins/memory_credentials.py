@@ -11,3 +11,6 @@ class MemoryCredentials:
 
     async def find(self, access_key: str) -> Credential | None:
         return self._credentials.get(access_key)
+
+    def is_revoked(self, signature: str) -> bool:
+        return False

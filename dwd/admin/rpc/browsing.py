@@ -7,7 +7,7 @@ from typing import Any
 import grpc
 
 from dwd.admin.context import OPERATOR, TRANSFER_SECONDS, AdminContext
-from dwd.admin.sharing import share
+from dwd.admin.sharing import id_of, revoke, share
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.objects.encryption import NOT_ENCRYPTED
@@ -80,7 +80,15 @@ class BrowsingServicer(browsing_pb2_grpc.BrowsingServicer):
             endpoint=request.endpoint,
             by=str(peer_of(context)),
         )
-        return pb.SharedObject(url=link.url, expires_unix_ms=link.expires_unix_ms, access_key=link.access_key)
+        return pb.SharedObject(
+            url=link.url, expires_unix_ms=link.expires_unix_ms, access_key=link.access_key, link_id=id_of(link.url)
+        )
+
+    async def UnshareObject(self, request: pb.UnshareObjectRequest, context: Context) -> pb.UnshareObjectReply:
+        await revoke(self._context, request.link_id, by=str(peer_of(context)))
+        federation = self._context.meta.view.federation()
+        others = federation.others() if federation else ()
+        return pb.UnshareObjectReply(other_regions=[one.name for one in others if not one.witness])
 
 
 def _as_seen(request: pb.RestoreObjectVersionRequest) -> Precondition:

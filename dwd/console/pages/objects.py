@@ -58,6 +58,7 @@ async def _share(transfer: Transfer) -> Reply:
     wish = {"seconds": given.number("seconds"), "endpoint": given["endpoint"]}
     link = await view.call("Browsing/ShareObject", **_place(view), **wish)
     note = f"It lasts until {format_time(link.expires_unix_ms)}, or until the key {link.access_key} is disabled."
+    note += f" `dwctl object unshare {link.link_id}` ends it sooner."
     return Reply(
         headers={"Content-Type": "application/json"}, body=json.dumps({"url": link.url, "note": note}).encode()
     )

@@ -97,6 +97,7 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
     "siem.sink": Saved("SIEM sink", Resumed.ON_CONNECT, progress=("cursor",)),
     "slo.objectives": Saved("set of objectives"),
     "sql.view": Saved("SQL view"),
+    "share.revoked": Saved("revoked link"),
     PAUSED: Saved("paused record"),
     "alerts/open/silences": LeftOut(
         "They were about troubles of the lost cluster.", "silences are not restored: see `dwctl alert list`"

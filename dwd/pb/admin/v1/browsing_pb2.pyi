@@ -203,22 +203,67 @@ class SharedObject(_message.Message):
     URL_FIELD_NUMBER: _builtins.int
     EXPIRES_UNIX_MS_FIELD_NUMBER: _builtins.int
     ACCESS_KEY_FIELD_NUMBER: _builtins.int
+    LINK_ID_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """a secret: whoever has it can read the object"""
     expires_unix_ms: _builtins.int
     access_key: _builtins.str
     """of the bucket's owner; disabling it ends the link"""
+    link_id: _builtins.str
+    """no secret; UnshareObject takes it"""
     def __init__(
         self,
         *,
         url: _builtins.str = ...,
         expires_unix_ms: _builtins.int = ...,
         access_key: _builtins.str = ...,
+        link_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "expires_unix_ms", b"expires_unix_ms", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "expires_unix_ms", b"expires_unix_ms", "link_id", b"link_id", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SharedObject: _TypeAlias = SharedObject  # noqa: Y015
+
+@_typing.final
+class UnshareObjectRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LINK_ID_FIELD_NUMBER: _builtins.int
+    link_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        link_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["link_id", b"link_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnshareObjectRequest: _TypeAlias = UnshareObjectRequest  # noqa: Y015
+
+@_typing.final
+class UnshareObjectReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OTHER_REGIONS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def other_regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """they serve the link until it is revoked there too"""
+
+    def __init__(
+        self,
+        *,
+        other_regions: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["other_regions", b"other_regions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnshareObjectReply: _TypeAlias = UnshareObjectReply  # noqa: Y015

@@ -50,6 +50,11 @@ class BrowsingStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.ShareObjectRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.SharedObject.FromString,
                 _registered_method=True)
+        self.UnshareObject = channel.unary_unary(
+                '/dwd.admin.v1.Browsing/UnshareObject',
+                request_serializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.UnshareObjectRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.UnshareObjectReply.FromString,
+                _registered_method=True)
 
 
 class BrowsingServicer:
@@ -77,6 +82,13 @@ class BrowsingServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def UnshareObject(self, request, context):
+        """Ends one link in this region. It needs no bucket. Errors: InvalidArgument, Busy, Conflict (an earlier release).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_BrowsingServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -94,6 +106,11 @@ def add_BrowsingServicer_to_server(servicer, server):
                     servicer.ShareObject,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.ShareObjectRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.SharedObject.SerializeToString,
+            ),
+            'UnshareObject': grpc.unary_unary_rpc_method_handler(
+                    servicer.UnshareObject,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.UnshareObjectRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.UnshareObjectReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -178,6 +195,33 @@ class Browsing:
             '/dwd.admin.v1.Browsing/ShareObject',
             dwd_dot_admin_dot_v1_dot_browsing__pb2.ShareObjectRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_browsing__pb2.SharedObject.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UnshareObject(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Browsing/UnshareObject',
+            dwd_dot_admin_dot_v1_dot_browsing__pb2.UnshareObjectRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_browsing__pb2.UnshareObjectReply.FromString,
             options,
             channel_credentials,
             insecure,

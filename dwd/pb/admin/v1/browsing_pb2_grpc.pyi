@@ -39,6 +39,8 @@ class BrowsingStub:
     """Stores a copy of a version as the latest one. Errors: NotFound, InvalidArgument, Conflict (it has changed)."""
     ShareObject: _grpc.UnaryUnaryMultiCallable[_browsing_pb2.ShareObjectRequest, _browsing_pb2.SharedObject]
     """Makes a presigned address, and records that as an event. Errors: NotFound, InvalidArgument, Conflict (no key)."""
+    UnshareObject: _grpc.UnaryUnaryMultiCallable[_browsing_pb2.UnshareObjectRequest, _browsing_pb2.UnshareObjectReply]
+    """Ends one link in this region. It needs no bucket. Errors: InvalidArgument, Busy, Conflict (an earlier release)."""
 
 @_typing.type_check_only
 class BrowsingAsyncStub(BrowsingStub):
@@ -51,6 +53,8 @@ class BrowsingAsyncStub(BrowsingStub):
     """Stores a copy of a version as the latest one. Errors: NotFound, InvalidArgument, Conflict (it has changed)."""
     ShareObject: _aio.UnaryUnaryMultiCallable[_browsing_pb2.ShareObjectRequest, _browsing_pb2.SharedObject]  # type: ignore[assignment]
     """Makes a presigned address, and records that as an event. Errors: NotFound, InvalidArgument, Conflict (no key)."""
+    UnshareObject: _aio.UnaryUnaryMultiCallable[_browsing_pb2.UnshareObjectRequest, _browsing_pb2.UnshareObjectReply]  # type: ignore[assignment]
+    """Ends one link in this region. It needs no bucket. Errors: InvalidArgument, Busy, Conflict (an earlier release)."""
 
 class BrowsingServicer(metaclass=_abc_1.ABCMeta):
     """Any node answers. Applications do all of this with S3. Every call fails with NotFound without the bucket."""
@@ -78,5 +82,13 @@ class BrowsingServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_browsing_pb2.SharedObject, _abc.Awaitable[_browsing_pb2.SharedObject]]:
         """Makes a presigned address, and records that as an event. Errors: NotFound, InvalidArgument, Conflict (no key)."""
+
+    @_abc_1.abstractmethod
+    def UnshareObject(
+        self,
+        request: _browsing_pb2.UnshareObjectRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_browsing_pb2.UnshareObjectReply, _abc.Awaitable[_browsing_pb2.UnshareObjectReply]]:
+        """Ends one link in this region. It needs no bucket. Errors: InvalidArgument, Busy, Conflict (an earlier release)."""
 
 def add_BrowsingServicer_to_server(servicer: BrowsingServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -1,0 +1,21 @@
+"""Presigned URLs that were revoked before their end. Control keeps a hash of each signature, which is no secret."""
+
+from __future__ import annotations
+
+import hashlib
+
+from dwd.meta.view import ControlView
+
+REVOKED_LINKS = "share.revoked"
+LINK_ID_DIGITS = 24
+
+
+def link_id(signature: str) -> str:
+    return hashlib.sha256(signature.encode()).hexdigest()[:LINK_ID_DIGITS]
+
+
+def is_revoked(view: ControlView, signature: str) -> bool:
+    """Answers from this node's copy of control, which caches the list."""
+    revoked = view.records(f"{REVOKED_LINKS}/")
+    path = f"{REVOKED_LINKS}/{link_id(signature)}" if revoked else ""
+    return any(row.path == path for row in revoked)
