@@ -9,11 +9,14 @@ from dwd.base.regions import Federation
 from dwd.crdt.clock import region_of
 from dwd.crdt.notes import Notes
 from dwd.meta.core.control.documents import OBJECT_LOCK, RULES, VERSIONING
-from dwd.meta.core.control.shared.accounts import AT_REST, DOCUMENT, LIVE, MERGED_INTO, OWNER
+from dwd.meta.core.control.protections.entries import united
+from dwd.meta.core.control.protections.regions import ITEMISED
+from dwd.meta.core.control.protections.stored import readable
+from dwd.meta.core.control.shared.accounts import AT_REST, DOCUMENT, DOCUMENT_ENCODING, LIVE, MERGED_INTO, OWNER
 from dwd.meta.core.control.shared.commands import Account, MergeBuckets
 from dwd.meta.view import ControlView
 
-_HARMLESS = frozenset({LIVE, MERGED_INTO, DOCUMENT + VERSIONING})
+_HARMLESS = frozenset({LIVE, MERGED_INTO, ITEMISED, DOCUMENT + VERSIONING})
 
 
 def is_clash(view: ControlView, other: Account) -> bool:
@@ -45,7 +48,7 @@ def asked_merge(view: ControlView, federation: Federation, other: Account) -> Me
     """Returns the command by which this region's bucket takes the other in. Raises Conflict where that would end a
     protection.
     """
-    if ended := [name for name in differences(view, other) if _protects(other.notes, name)]:
+    if ended := [name for name in differences(view, other) if _protects(view, other, name)]:
         raise Conflict(
             "geo.protected_clash",
             f"the other bucket named {other.name} protects its objects in other ways: {', '.join(ended)}",
@@ -77,10 +80,15 @@ def owner_of(account: Account) -> str:
     return account.notes.values(OWNER)[-1]
 
 
-def _protects(notes: Notes, setting: str) -> bool:
+def _protects(view: ControlView, other: Account, setting: str) -> bool:
+    notes = other.notes
+    if setting == CLASSIFICATION:  # from version 19 on, both buckets have the protections of their name
+        own = united(view.classification(other.name))
+        theirs = (readable(one.encode(DOCUMENT_ENCODING)) for one in notes.values(DOCUMENT + setting))
+        return any(one is None or united(own, one) != own for one in theirs)
     if setting == AT_REST:
         return notes.values(AT_REST)[-1].split(" ")[1] != "0"
-    return setting in {CLASSIFICATION, OBJECT_LOCK, RULES} and bool(notes.values(DOCUMENT + setting))
+    return setting in {OBJECT_LOCK, RULES} and bool(notes.values(DOCUMENT + setting))
 
 
 def _merged_into(notes: Notes) -> int:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
 
 import structlog
 
 from dwd.accounts import clashes
 from dwd.accounts.messages import AccountsDigest, AskAccounts, OfferAccounts, OfferedAccount
+from dwd.base.classification import RECORDS_VERSION
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, Stamp
@@ -17,7 +19,7 @@ from dwd.base.units import KIB
 from dwd.federation.ports import Links
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import encode_value
-from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO
+from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO, PROTECTIONS
 from dwd.meta.core.control.shared.commands import (
     MERGE_BUCKETS_VERSION,
     Account,
@@ -64,12 +66,14 @@ class AccountReceiver:
         self._ring = ring
         self._keys = ObjectKeys(ring, meta.view)
         self._clock = clock
+        self._protections_shown = False
         links.serve(OfferAccounts, self._offered)
 
     async def work(self) -> Progress:
         federation = self._meta.view.federation()
         if federation is None or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
+        await self._show_protections()
         failure = None
         for bucket in (await self._meta.read(SumAccounts(), deadline=self._soon())).unsettled:
             try:
@@ -88,7 +92,7 @@ class AccountReceiver:
                 page = await self._links.ask(region, AskAccounts(after=after, revoked=revoked), deadline=self._soon())
                 if page.more and page.until <= after:
                     raise Corrupt("geo.malformed", f"region {region.name} sends pages that do not advance")
-                await abreast(page.accounts, self._merge, at_once=min(len(page.accounts), MERGES_AT_ONCE))
+                await self._merge_page(page.accounts)
                 after, more = page.until, page.more
 
     async def clashing(self) -> set[str]:
@@ -97,6 +101,13 @@ class AccountReceiver:
         own = (one for one in unsettled if one.identity == view.shared_bucket(one.name))
         ending = {one.name for one in own if self._can_merge() or not one.notes.values(MERGED_INTO)}
         return {one.name for one in unsettled if clashes.is_clash(view, one)} - ending
+
+    async def _show_protections(self) -> None:
+        """Merges again, once, the protections that arrived before control had the version that goes by them."""
+        active = self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION
+        for account in self._meta.view.unshown_protections() if active and not self._protections_shown else ():
+            await (self._merge(OfferedAccount(account=account)) if account else asyncio.sleep(0))
+        self._protections_shown = active
 
     async def _settle(self, federation: Federation, bucket: Account) -> None:
         view = self._meta.view
@@ -123,8 +134,14 @@ class AccountReceiver:
     async def _offered(self, sender: Region, offer: OfferAccounts) -> AccountsDigest:
         if sender.witness:
             raise PermissionDenied("federation.witness", "a witness has no say over users, keys and buckets")
-        await abreast(offer.accounts, self._merge, at_once=min(len(offer.accounts), MERGES_AT_ONCE))
+        await self._merge_page(offer.accounts)
         return AccountsDigest(digest=(await self._meta.read(SumAccounts(), deadline=self._soon())).digest)
+
+    async def _merge_page(self, page: Sequence[OfferedAccount]) -> None:
+        """Protections come first, so that no bucket appears without them."""
+        for first in (True, False):
+            if some := [one for one in page if one.account.name.startswith(PROTECTIONS) is first]:
+                await abreast(some, self._merge, at_once=min(len(some), MERGES_AT_ONCE))
 
     async def _merge(self, one: OfferedAccount) -> None:
         """An account that can never be merged is logged and passed over. The digests then go on differing."""

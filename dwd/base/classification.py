@@ -1,6 +1,7 @@
 """The data classes of a bucket's objects, and what keeps objects of a class from being deleted.
 
-A bucket has one such document in control. It is shared with the bucket's other regions, and saved in backups.
+A bucket has one such document in control. It is shared with the other regions, and saved in backups. Records of the
+same form keep it for a bucket that was deleted, and keep the retentions and holds for all buckets.
 
 Invariant: an object has every class whose label matches it. So a label never lowers what another one gives.
 """
@@ -19,6 +20,11 @@ CLASSIFICATION = "classification"
 """The kind of the document."""
 VERSION = 17
 """From this version of control on, every node goes by the document."""
+RECORDS_VERSION = 19
+"""From this version on, classifications and frameworks outlive their bucket, and regions merge them entry by entry."""
+RECORD_KIND = "classes"
+ALL_BUCKETS = "*"
+"""The name of the record with the retentions and holds for all buckets."""
 _DECODED_MAX = 1_024
 
 
@@ -43,6 +49,11 @@ class Label:
     data_class: DataClass
     prefix: str = ""
     tag: tuple[str, str] | None = None
+
+    @property
+    def words(self) -> str:
+        under = f" under {self.prefix!r}" if self.prefix else ""
+        return f"class {self.data_class}{under}" + (f" for tag {'='.join(self.tag)}" if self.tag else "")
 
     def matches(self, key: str, tags: Mapping[str, str]) -> bool:
         return key.startswith(self.prefix) and (self.tag is None or tags.get(self.tag[0]) == self.tag[1])
@@ -93,6 +104,10 @@ class Classification:
         """Returns when the retention of a version of these classes ends; 0 where it has none."""
         seconds = max((one.seconds for one in self.retentions if one.data_class in classes), default=0)
         return seconds and written_unix_ms + seconds * 1_000
+
+    def seconds_of(self, data_class: DataClass) -> int:
+        """Returns the retention of a class; 0 where it has none."""
+        return next((one.seconds for one in self.retentions if one.data_class is data_class), 0)
 
     def hold_on(self, classes: Classes) -> Hold | None:
         """Returns one of the legal holds on these classes."""

@@ -1,4 +1,4 @@
-"""Changes the labels, retentions and legal holds of buckets.
+"""Changes the labels, retentions and legal holds of buckets, also of deleted ones, and those for all buckets.
 
 Every change names the document that it replaces, so that two operators cannot undo each other. A change of several
 buckets is judged for all of them first, and then made one by one. Where it breaks off, it can be repeated.
@@ -10,7 +10,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from dwd.base.classification import (
+    ALL_BUCKETS,
     CLASSIFICATION,
+    RECORD_KIND,
+    RECORDS_VERSION,
+    UNCLASSIFIED,
     VERSION,
     Classification,
     DataClass,
@@ -20,11 +24,16 @@ from dwd.base.classification import (
     encode_classification,
 )
 from dwd.base.errors import Busy, Conflict, NotFound, SafetyRefused
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.pacts import not_offered
 from dwd.base.work import collect
 from dwd.classification.core import changes
 from dwd.classification.core.changes import Selector
+from dwd.doors.current import changed
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.records import Records, until_uncontended
 from dwd.objects.context import Context, fresh_bucket
 from dwd.objects.core.locking import LockRule, encode_rule
 from dwd.objects.documents import keep_document, kept_document, require_known
@@ -44,6 +53,16 @@ class Change:
     """The bucket gets versioning and object lock for it. Neither can be taken back."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Stored:
+    """A classification as control has it: the document of a bucket's `row`, or else a record of that `revision`."""
+
+    value: Classification
+    row: BucketRow | None = None
+    document: bytes = b""
+    revision: int = ABSENT
+
+
 class Classifier:
     """With `preview` it says what would change, and changes nothing.
 
@@ -52,23 +71,31 @@ class Classifier:
 
     def __init__(self, context: Context, *, preview: bool = False) -> None:
         self._context, self._preview = context, preview
+        self._records = Records(RECORD_KIND, Classification, meta=context.meta, clock=context.clock)
 
     async def classified(self, bucket: str = "") -> dict[str, Classification]:
-        """Returns the classification of that bucket, or of all that have one."""
+        """Returns the classification of that bucket, or of all that have one. Deleted buckets are among them."""
+        if bucket == ALL_BUCKETS:
+            raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket}", hint="name one bucket")
         if bucket:
-            await fresh_bucket(self._context, bucket, deadline=self._soon())
-            return {bucket: decode_classification(await self._document(bucket))}
-        await self._document("")  # brings this node's copy of control up to date
+            return {bucket: (await self._stored(bucket)).value}
+        # Reading the records also brings this node's copy of control up to date.
+        kept = {one.name: one.value async for one in self._records.each() if one.name != ALL_BUCKETS}
         view = self._context.meta.view
         found = ((name, view.classification(name)) for name in view.buckets_with(CLASSIFICATION))
-        return dict(await in_turns(collect(found, 16)))
+        return (kept if self._has_records() else {}) | dict(await in_turns(collect(found, 16)))
+
+    async def for_all_buckets(self) -> Classification:
+        """Returns the retentions and holds that a bucket takes over with their class."""
+        return changes.adopting((await self._stored(ALL_BUCKETS)).value, (await self.classified()).values())
 
     async def label(self, bucket: str, at: Selector, data_class: DataClass | None, *, lower: bool) -> list[Change]:
         """Raises as `changes.labelled` does."""
-        others = (await self.classified()).values()
+        _ = await self.classified(bucket)  # refuses a name that is no bucket's
+        cluster = await self.for_all_buckets()
 
         def edit(old: Classification) -> Classification:
-            return changes.inheriting(old, changes.labelled(old, at, data_class, lower=lower), others)
+            return changes.inheriting(old, changes.labelled(old, at, data_class, lower=lower), [cluster])
 
         return await self._change([bucket], edit)
 
@@ -81,23 +108,25 @@ class Classifier:
                 raise SafetyRefused("classification.shortening", message, hint="say --shorten and --reason")
             return changes.with_retention(old, retention)
 
-        return await self._change(await self._having(retention.data_class, bucket), edit)
+        return await self._change(await self._having(retention.data_class, bucket), edit, everywhere=not bucket)
 
     async def place(self, bucket: str, hold: Hold) -> list[Change]:
         """Raises NotFound classification.nothing_classified."""
-        return await self._change(await self._having(hold.data_class, bucket), lambda old: changes.with_hold(old, hold))
+        buckets = await self._having(hold.data_class, bucket)
+        return await self._change(buckets, lambda old: changes.with_hold(old, hold), everywhere=not bucket)
 
     async def release(self, name: str) -> list[Change]:
         """Raises NotFound classification.no_such_hold."""
         held = [bucket for bucket, one in (await self.classified()).items() if name in {h.name for h in one.holds}]
-        if not held:
+        if not held and name not in {one.name for one in (await self.for_all_buckets()).holds}:
             message = f"there is no hold {name[:64]!r}"
             raise NotFound("classification.no_such_hold", message, hint="see `dwctl compliance classes`")
-        return await self._change(held, lambda old: changes.without_hold(old, name))
+        return await self._change(held, lambda old: changes.without_hold(old, name), everywhere=True)
 
     async def _having(self, data_class: DataClass, bucket: str) -> list[str]:
+        """A retention for all buckets can be changed also while no bucket has its class."""
         found = [name for name, one in (await self.classified(bucket)).items() if data_class in one.possible()]
-        if not found:
+        if not found and (bucket or not (await self.for_all_buckets()).seconds_of(data_class)):
             raise NotFound(
                 "classification.nothing_classified",
                 f"nothing {f'in bucket {bucket} ' if bucket else ''}has the class {data_class}",
@@ -105,41 +134,76 @@ class Classifier:
             )
         return found
 
-    async def _change(self, buckets: Sequence[str], edit: Edit) -> list[Change]:
+    async def _change(self, buckets: Sequence[str], edit: Edit, *, everywhere: bool = False) -> list[Change]:
         require_known(self._context, VERSION)
         judged = [(await self._judge(bucket, edit))[0] for bucket in buckets]
-        return judged if self._preview else [await self._make(bucket, edit) for bucket in buckets]
+        if everywhere:
+            _ = edit(await self.for_all_buckets())
+        if self._preview:
+            return judged
+        if self._has_records():
+            await self._adopt()
+            if everywhere:
+                _ = await self._make(ALL_BUCKETS, edit)
+        return [replace(one, after=await self._make(one.bucket, edit)) for one in judged]
 
-    async def _judge(self, bucket: str, edit: Edit) -> tuple[Change, bytes]:
-        row, document = await fresh_bucket(self._context, bucket, deadline=self._soon()), await self._document(bucket)
-        before = decode_classification(document)
-        after = edit(before)
+    async def _adopt(self) -> None:
+        """Takes into the cluster's record what an earlier release kept in buckets alone, before a change drops it."""
+
+        async def attempt() -> None:
+            old = await self._stored(ALL_BUCKETS)
+            if (new := changes.adopting(old.value, (await self.classified()).values())) != old.value:
+                await self._records.put(ALL_BUCKETS, new, expected=old.revision)
+
+        await until_uncontended("the retentions and holds for all buckets", attempt)
+
+    async def _judge(self, bucket: str, edit: Edit) -> tuple[Change, _Stored]:
+        old = await self._stored(bucket)
+        after = edit(old.value)
         if after.keeps and self._context.meta.view.pact(bucket):
             raise not_offered(bucket, "retention and legal holds")
-        return Change(
-            bucket=bucket, before=before, after=after, gains_lock=after.keeps and not row.object_lock
-        ), document
+        gains_lock = after.keeps and old.row is not None and not old.row.object_lock
+        return Change(bucket=bucket, before=old.value, after=after, gains_lock=gains_lock), old
 
-    async def _make(self, bucket: str, edit: Edit) -> Change:
-        context, locked = self._context, False
+    async def _make(self, bucket: str, edit: Edit) -> Classification:
+        context = self._context
         for _ in range(ATTEMPTS):
             change, old = await self._judge(bucket, edit)
             if change.gains_lock:
-                locked = True
                 await keep_document(context, bucket, VERSIONING, ENABLED, deadline=self._soon())
                 await keep_document(context, bucket, OBJECT_LOCK, encode_rule(LockRule()), deadline=self._soon())
             try:  # also where nothing changes: an earlier try may not have reached all shards
-                new = encode_classification(change.after)
-                await keep_document(context, bucket, CLASSIFICATION, new, replaces=old, deadline=self._soon())
+                await self._write(change, old)
             except Conflict as error:
-                if error.code not in {"meta.document_changed", "meta.bucket_stale"}:
+                if error.code not in {"meta.document_changed", "meta.bucket_stale", "meta.record_changed"}:
                     raise
             else:
-                return replace(change, gains_lock=locked)
+                return change.after
         raise Busy("classification.contended", f"others keep changing the classes of {bucket}", hint="try again")
 
-    async def _document(self, bucket: str) -> bytes:
-        return await kept_document(self._context, bucket, CLASSIFICATION, deadline=self._soon())
+    async def _write(self, change: Change, old: _Stored) -> None:
+        name, new = change.bucket, encode_classification(change.after)
+        if old.row is not None:
+            await keep_document(self._context, name, CLASSIFICATION, new, replaces=old.document, deadline=self._soon())
+        else:  # control removes a record that has become empty
+            await self._records.put(name, change.after, expected=old.revision)
+            changed(
+                f"{CLASSIFICATION} of {name}",
+                *(changes.differences(UNCLASSIFIED, one) for one in (old.value, change.after)),
+            )
+
+    async def _stored(self, name: str) -> _Stored:
+        kept = await self._records.find(name) if self._has_records() else None
+        if kept is not None:
+            return _Stored(value=kept.value, revision=kept.revision)
+        if name == ALL_BUCKETS:
+            return _Stored(value=UNCLASSIFIED)
+        row = await fresh_bucket(self._context, name, deadline=self._soon())
+        document = await kept_document(self._context, name, CLASSIFICATION, deadline=self._soon())
+        return _Stored(value=decode_classification(document), row=row, document=document)
+
+    def _has_records(self) -> bool:
+        return self._context.meta.version(CONTROL_GROUP) >= RECORDS_VERSION
 
     def _soon(self) -> float:
         return self._context.clock.monotonic() + CALL_SECONDS

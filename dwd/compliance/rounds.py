@@ -73,6 +73,8 @@ class Rounds:
     async def _settle(self, scope: Scope) -> None:
         """Assesses a scope, or ends its history if a verb disabled it. Switching it off by hand ends nothing."""
         if scope in switches_of(self._meta.view).scopes:
+            if scope not in self._violations:  # it has no sheet, so no verb has enabled it here
+                await self._watch.take_over(scope)
             self._violations[scope] = _violations(await self._assessor.assess(scope))
         elif (expected := self._watch.look()[0]) is None or scope in Switches(expected.texts()).scopes:
             self._violations[scope] = _violations(await self._assessor.switched_off(scope))

@@ -8,18 +8,25 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from dwd.base.classification import RECORDS_VERSION
 from dwd.base.clock import Clock
+from dwd.base.compliance import Scope
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Stamp, hex_id, parse_hex_id
 from dwd.base.units import first_few
 from dwd.compliance.core.baseline import Baseline, advanced, differing, taken
+from dwd.compliance.core.switches import is_switch
+from dwd.compliance.floors import unmet
+from dwd.compliance.ledger import SHEETS
 from dwd.compliance.sealed import SealedRecords
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.naming import node_name
 from dwd.meta.core.control.rows import BucketState, SettingRow
-from dwd.meta.records import Records
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.meta.records import CALL_SECONDS, Records
 from dwd.runtime.worker import Progress
 from dwd.security.keyring import Keyring
 from dwd.settings.keys import split_key
+from dwd.settings.proposal import Texts
 
 KIND = "compliance.baseline"
 BROKEN = "the sealed baseline of the settings, or their history, was removed or changed by hand"
@@ -72,6 +79,20 @@ class SettingsWatch:
             rows, history = self._meta.view.stored_settings()
             await self._baselines.put(_ONE, taken(filter(self._is_setting, rows), history.version))
 
+    async def take_over(self, scope: Scope) -> None:
+        """Does what enabling does besides the switch, for one that came from another region: it seals the first
+        baseline, and raises the settings that the framework demands. Raises Conflict if they change meanwhile.
+        """
+        view = self._meta.view
+        if not view.has_records(KIND) and not view.has_records(SHEETS):  # else a hand has removed the baseline
+            await self.seal()
+        rows, history = view.stored_settings()
+        floors = unmet(scope, Texts({row.name: row.value for row in rows}))
+        if edits := tuple(SettingEdit(key=one.setting.name, value=one.setting.kind.store(one.bound)) for one in floors):
+            reason = f"{scope.framework.label} demands it"
+            change = ChangeSettings(edits=edits, by=self.name, reason=reason, expected=history.version)
+            await self._meta.control(change, deadline=self._clock.monotonic() + CALL_SECONDS)
+
     def look(self) -> tuple[Baseline | None, dict[str, str]]:
         """Returns what the settings should be, or None where that cannot be told; and what they are."""
         baseline = self._baselines.known().get(_ONE)
@@ -105,8 +126,10 @@ class SettingsWatch:
         return split_key(row.name)[0] in self._names
 
     def _is_orphan(self, key: str, changed: Stamp | None = None) -> bool:
-        """Returns whether the owner of a value is gone. A bucket that was made after the change is another one."""
+        """Returns whether a value went with its owner. A bucket that was made after the change is another one."""
         view, (_, scope) = self._meta.view, split_key(key)
+        if scope.bucket and is_switch(key) and self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION:
+            return False
         if scope.bucket:
             row = view.bucket(scope.bucket)
             return row is None or row.state is not BucketState.ACTIVE or row.created > (changed or row.created)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Generic, TypeVar
 
 from dwd.base.classification import CLASSIFICATION, Classification, decode_classification
@@ -19,7 +20,10 @@ from dwd.base.replication import REPLICATION, Replication, decode_replication
 from dwd.crdt.notes import Notes
 from dwd.meta.core.control import api_tokens, documents, keys, operators, quotas, read, read_jobs, remotes
 from dwd.meta.core.control.api_token_rows import ApiTokenRow
+from dwd.meta.core.control.events import read as events
+from dwd.meta.core.control.events.commands import EventsAnswer, ListEvents
 from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.queries import AccessKeyAnswer, BucketDocument, ListBuckets, OperatorsAnswer, Topology
 from dwd.meta.core.control.quota_commands import Holder, Quota
 from dwd.meta.core.control.records import table as records
@@ -29,7 +33,7 @@ from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, Set
 from dwd.meta.core.control.settings.commands import GetSettingsHistory, SettingsHistory
 from dwd.meta.core.control.settings.table import history
 from dwd.meta.core.control.shared import accounts, charter
-from dwd.meta.core.control.shared.commands import AccountKind
+from dwd.meta.core.control.shared.commands import Account, AccountKind
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.tx import Reader
 from dwd.meta.store.databases import Readable
@@ -156,6 +160,15 @@ class ControlView:
         """Returns the dot at which a deletion of the bucket was last taken back, or 0."""
         notes = self.bucket_notes(name, identity)
         return max((one.dot for one in notes.kept if one.name == accounts.LIVE and one.dot != identity), default=0)
+
+    def unshown_protections(self) -> Iterator[Account | None]:
+        """Yields for each name that regions protect its account if the rows lack something of it, and else None."""
+        for name in self._read(protections.names):
+            yield self._read(partial(protections.unshown, name=name))
+
+    def events(self, query: ListEvents) -> EventsAnswer:
+        """Returns a page of the history, read anew each time."""
+        return self._read(lambda reader: events.page(reader, query))
 
     def buckets_with(self, kind: str) -> tuple[str, ...]:
         """Buckets that have a document of that kind, by name."""

@@ -23,6 +23,7 @@ from dwd.compliance.checks.crypto import CryptoChecks
 from dwd.compliance.checks.data import DataChecks
 from dwd.compliance.checks.table import Sampled, class_checks, own_checks
 from dwd.compliance.checks.trail import TrailChecks
+from dwd.compliance.ended_protections import EndedProtections
 from dwd.compliance.enforcer import Enforcer
 from dwd.compliance.guards import refuse_signature_v2, switches_of
 from dwd.compliance.parts import ComplianceParts
@@ -102,9 +103,10 @@ async def assessing(
         pin=partial(_fingerprint, certificate) if certificate else None,
     )
     rounds = Rounds(parts, meta=background.metadata.client, clock=essentials.clock)
+    ends = EndedProtections(meta=background.metadata.client, clock=essentials.clock, trail=background.metadata.trail)
     async with AsyncExitStack() as stack:
         stack.enter_context(rounds.exported())
-        for worker in (parts.sessions, parts.watch, rounds):
+        for worker in (parts.sessions, parts.watch, rounds, ends):
             workers.add(worker)
             stack.push_async_callback(workers.remove, worker.name)
         yield

@@ -7,8 +7,9 @@ Invariants: a bucket cannot opt out of a framework that the cluster has enabled.
 
 from __future__ import annotations
 
-from dwd.base.compliance import Framework
+from dwd.base.compliance import Framework, Scope
 from dwd.settings.declaration import Level, Setting, Stored
+from dwd.settings.keys import split_key
 from dwd.settings.kinds import SWITCH
 
 ENABLED = {
@@ -23,6 +24,13 @@ ENABLED = {
     )
     for framework in Framework
 }
+_FRAMEWORKS = {switch.name: framework for framework, switch in ENABLED.items()}
+
+
+def scope_of(key: str) -> Scope | None:
+    """Returns the framework and the bucket that a key of the settings switches; None for any other key."""
+    name, at = split_key(key)
+    return Scope(framework=_FRAMEWORKS[name], bucket=at.bucket) if name in _FRAMEWORKS else None
 
 
 def frameworks_of(stored: Stored, bucket: str = "") -> frozenset[Framework]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -72,7 +72,12 @@ def classes(
     """List the labels of buckets, with the retention and the holds of each class."""
     with admin(context) as client:
         found = client.ask(client.classes.ListClasses, client.classes_pb.ListClassesRequest(bucket=bucket))
-    _show(found.buckets, as_document(found), as_json=as_json)
+    rows = [row for one in found.buckets for row in _rows(one, one.bucket)]
+    rows += [row for one in found.deleted_buckets for row in _rows(one, f"{one.bucket} (deleted)")]
+    kept = {one.data_class for one in found.retentions} | {one.data_class for one in found.holds}
+    labels = [client.classes_pb.ClassLabel(data_class=one) for one in sorted(kept)]
+    cluster = client.classes_pb.BucketClasses(labels=labels, retentions=found.retentions, holds=found.holds)
+    _show([*rows, *_rows(cluster, "(all buckets)")], as_document(found), as_json=as_json)
 
 
 @app.command(epilog="Example: dwctl compliance retain phi 6y")
@@ -227,19 +232,19 @@ def _agree(client: AdminClient, warning: str = "", *, yes: bool, **change: Any) 
 
 
 def _show_changes(changes: classes_pb2.ClassChanges, *, as_json: bool) -> None:
-    _show(changes.buckets, as_document(changes), as_json=as_json)
+    _show([row for one in changes.buckets for row in _rows(one, one.bucket)], as_document(changes), as_json=as_json)
     if changes.gain_lock:
         output(as_json).note(f"versioning and object lock are now on in {first_few(changes.gain_lock)}")
 
 
-def _show(buckets: Iterable[classes_pb2.BucketClasses], document: dict[str, Any], *, as_json: bool) -> None:
+def _show(rows: list[tuple[str, ...]], document: dict[str, Any], *, as_json: bool) -> None:
     columns = ("bucket", "class", "prefix", "tag", "retention", "holds")
-    output(as_json).table(table("labels", columns, [row for one in buckets for row in _rows(one)]), document)
+    output(as_json).table(table("labels", columns, rows), document)
 
 
-def _rows(bucket: classes_pb2.BucketClasses) -> Iterator[tuple[str, ...]]:
+def _rows(bucket: classes_pb2.BucketClasses, name: str) -> Iterator[tuple[str, ...]]:
     periods = {one.data_class: format_period(one.seconds) for one in bucket.retentions}
     for label in bucket.labels:
         holds = ", ".join(one.name for one in bucket.holds if one.data_class == label.data_class)
         cells = (label.data_class, label.prefix, label.tag, periods.get(label.data_class), holds)
-        yield (bucket.bucket, *(cell or "-" for cell in cells))
+        yield (name, *(cell or "-" for cell in cells))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
 from dwd.base.card_numbers import mask_card_numbers
@@ -11,6 +11,7 @@ from dwd.base.classification import REGULATED, Classification, DataClass, Hold, 
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.remarks import kept_remark
 from dwd.base.units import DAY_SECONDS, format_period
+from dwd.meta.core.control.protections.entries import united
 from dwd.objects.core.names import KEY
 
 LABELS_MAX = 100
@@ -50,7 +51,7 @@ def labelled(old: Classification, at: Selector, data_class: DataClass | None, *,
     stay = tuple(one for one in old.labels if not at.selects(one) or (adds and one.data_class in REGULATED))
     given = () if data_class is None else (Label(data_class=data_class, prefix=at.prefix, tag=at.tag),)
     labels = tuple(sorted({*stay, *given}, key=lambda one: (one.prefix, one.tag or (), one.data_class)))
-    if len(labels) > LABELS_MAX:
+    if len(labels) > max(LABELS_MAX, len(old.labels)):  # a merge of regions may have left more
         message = f"a bucket has at most {LABELS_MAX} labels"
         raise InvalidArgument("classification.too_many", message, hint="classify by tag, or by a shorter prefix")
     new, tags = replace(old, labels=labels), dict([at.tag] if at.tag else [])
@@ -77,7 +78,9 @@ def inheriting(old: Classification, new: Classification, others: Iterable[Classi
     for other in others:
         for retention in other.retentions:
             if retention.everywhere and retention.data_class in gained:
-                new = with_retention(new, retention) if retention.seconds > _seconds(new, retention.data_class) else new
+                new = (
+                    with_retention(new, retention) if retention.seconds > new.seconds_of(retention.data_class) else new
+                )
         for hold in other.holds:
             new = with_hold(new, hold) if hold.everywhere and hold.data_class in gained else new
     return new
@@ -90,7 +93,7 @@ def with_retention(old: Classification, retention: Retention) -> Classification:
 
 
 def shortens(old: Classification, retention: Retention) -> bool:
-    return retention.seconds < _seconds(old, retention.data_class)
+    return retention.seconds < old.seconds_of(retention.data_class)
 
 
 def with_hold(old: Classification, hold: Hold) -> Classification:
@@ -106,8 +109,16 @@ def without_hold(old: Classification, name: str) -> Classification:
     return replace(old, holds=tuple(one for one in old.holds if one.name != name))
 
 
-def _seconds(classification: Classification, data_class: DataClass) -> int:
-    return next((one.seconds for one in classification.retentions if one.data_class is data_class), 0)
+def adopting(cluster: Classification, buckets: Collection[Classification]) -> Classification:
+    """Adds to the cluster's record what only buckets keep for all buckets. Below version 19 there is no record."""
+    retentions = (one for bucket in buckets for one in bucket.retentions if not cluster.seconds_of(one.data_class))
+    known = {(one.name, one.data_class) for one in cluster.holds}
+    holds = (one for bucket in buckets for one in bucket.holds if (one.name, one.data_class) not in known)
+    found = Classification(
+        retentions=tuple(one for one in retentions if one.everywhere),
+        holds=tuple(one for one in holds if one.everywhere),
+    )
+    return united(cluster, found)
 
 
 def check_reason(reason: str) -> str:
@@ -133,13 +144,7 @@ def check_retention(seconds: int) -> int:
 
 def differences(old: Classification, new: Classification) -> str:
     """Names what the new one has and the old one lacks."""
-    said = [
-        f"class {one.data_class}"
-        + (f" under {one.prefix!r}" if one.prefix else "")
-        + (f" for tag {'='.join(one.tag)}" if one.tag else "")
-        for one in new.labels
-        if one not in old.labels
-    ]
+    said = [one.words for one in new.labels if one not in old.labels]
     said += [
         f"retention of {one.data_class} for {format_period(one.seconds)}"
         for one in new.retentions

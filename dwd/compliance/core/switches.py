@@ -8,8 +8,7 @@ from functools import cache
 from dwd.base.compliance import REFUSAL, CheckId, Framework, Scope
 from dwd.base.errors import PermissionDenied
 from dwd.compliance.core.catalogue import checks_of
-from dwd.settings.frameworks import ENABLED
-from dwd.settings.keys import split_key
+from dwd.settings.frameworks import ENABLED, scope_of
 from dwd.settings.proposal import Texts
 
 SCOPES_MAX = 200
@@ -18,20 +17,14 @@ SCOPES_MAX = 200
 Guard = Mapping[CheckId, Framework]
 """The checks that hold in one place, each with the first framework that asks for it."""
 
-_FRAMEWORKS = {switch.name: framework for framework, switch in ENABLED.items()}
-
 
 class Switches:
     """What the stored settings enable."""
 
     def __init__(self, texts: Mapping[str, str]) -> None:
         stored = Texts(texts)
-        named = ((_FRAMEWORKS[name], at.bucket) for name, at in map(split_key, sorted(texts)) if name in _FRAMEWORKS)
-        self.scopes = tuple(
-            Scope(framework=framework, bucket=bucket)
-            for framework, bucket in dict.fromkeys(named)
-            if ENABLED[framework].of(stored, bucket=bucket)
-        )
+        named = dict.fromkeys(filter(None, map(scope_of, sorted(texts))))
+        self.scopes = tuple(one for one in named if ENABLED[one.framework].of(stored, bucket=one.bucket))
         self.anywhere = _guard(frozenset(scope.framework for scope in self.scopes))
         self.cluster = _guard(self.frameworks(""))
         self._buckets = {scope.bucket: _guard(self.frameworks(scope.bucket)) for scope in self.scopes}
@@ -48,7 +41,7 @@ class Switches:
 
 
 def is_switch(key: str) -> bool:
-    return split_key(key)[0] in _FRAMEWORKS
+    return scope_of(key) is not None
 
 
 def refusal(check: CheckId, framework: Framework | None, what: str, *, hint: str) -> PermissionDenied:

@@ -106,10 +106,21 @@ async def test_the_older_stays_when_two_operators_merge_against_each_other(world
     assert await contents(world) == {("u", b"eu", b"us", b"us")}
 
 
+async def test_classes_of_either_bucket_stay(world: World) -> None:
+    await make_both(world)
+    for site, name in zip(world.sites, (b"phi", b"pci"), strict=False):
+        await do(site, document(CLASSIFICATION, b'{"labels":[{"data_class":"%s"}]}' % name))
+    await clash_is_known(world)
+    await merge(world.sites[0])
+    await world.converge()
+    assert {site.meta.view.classification(BUCKET).possible() for site in world.sites} == {frozenset({"phi", "pci"})}
+
+
 @pytest.mark.parametrize("kind", [CLASSIFICATION, "object-lock"])
 async def test_no_protection_is_merged_away(world: World, kind: str) -> None:
+    """No release can read that classification, so the name's protections do not have it."""
     await make_both(world)
-    await do(world.sites[1], document("versioning", b"enabled"), document(kind, b"{}"))
+    await do(world.sites[1], document("versioning", b"enabled"), document(kind, b"[]"))
     await clash_is_known(world)
     with pytest.raises(Conflict, match=f"in other ways: {kind}"):
         await merge(world.sites[0])

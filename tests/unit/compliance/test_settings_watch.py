@@ -7,7 +7,7 @@ from dwd.compliance.core.baseline import Baseline
 from dwd.compliance.settings_watch import BROKEN, KIND, MENDED, MENDED_SECONDS
 from dwd.meta.records import Records
 from tests.twins.meta_nodes import soon
-from tests.unit.compliance.conftest import OWNER, Clinic
+from tests.unit.compliance.conftest import OWNER, Clinic, by_jane
 
 
 async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -> None:
@@ -50,3 +50,23 @@ async def test_change_by_hand_is_told_when_other_replicas_mended_it_before_anybo
     assert clinic.meta.view.has_records("compliance.drift")
     clinic.clock.advance(MENDED_SECONDS)
     assert not clinic.watch.drift()
+
+
+async def test_framework_guards_the_next_bucket_of_its_name_and_is_no_change_by_hand(clinic: Clinic) -> None:
+    await clinic.enable()
+    await clinic.objects.delete_bucket(OWNER, "phi", deadline=soon())
+    await clinic.watch.work()
+    assert not clinic.watch.drift()
+    await clinic.bucket("phi")
+    assert await clinic.refused(by_jane(tls_version="")) == "transit.tls"
+    assert not clinic.watch.drift()
+    await clinic.set_by_hand("compliance.hipaa@bucket/phi", "")
+    assert "changed by hand" in clinic.watch.drift()
+
+
+async def test_framework_of_another_region_gets_a_baseline_and_its_settings(clinic: Clinic) -> None:
+    await clinic.set("security.monitor", "off")
+    await clinic.set("compliance.pci", "on")
+    await clinic.assessing({})[1].work()
+    assert not clinic.watch.drift()
+    assert clinic.meta.view.topology().setting("security.monitor") == "on"

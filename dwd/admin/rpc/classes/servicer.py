@@ -15,7 +15,7 @@ from dwd.admin.rpc.classes import messages
 from dwd.admin.rpc.classes.crypto import crypto_standing
 from dwd.base import subjects
 from dwd.base.card_numbers import mask_card_numbers
-from dwd.base.classification import Hold, Retention, parse_class
+from dwd.base.classification import UNCLASSIFIED, Hold, Retention, parse_class
 from dwd.base.errors import InvalidArgument
 from dwd.classification.classifying import Change, Classifier
 from dwd.classification.core.changes import Selector, check_hold_name, check_reason, check_retention, differences
@@ -45,8 +45,13 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         classes_pb2_grpc.add_DataClassesServicer_to_server(self, server)
 
     async def ListClasses(self, request: pb.ListClassesRequest, context: Context) -> pb.ListClassesReply:
-        found = await self._classifier().classified(request.bucket)
-        return pb.ListClassesReply(buckets=await converted(messages.bucket_classes(*one) for one in found.items()))
+        classifier, view = self._classifier(), self._context.meta.view
+        found = await classifier.classified(request.bucket)
+        cluster = messages.bucket_classes("", UNCLASSIFIED if request.bucket else await classifier.for_all_buckets())
+        reply = pb.ListClassesReply(retentions=cluster.retentions, holds=cluster.holds)
+        for one, row in await converted((messages.bucket_classes(*one), view.bucket(one[0])) for one in found.items()):
+            (reply.buckets if row else reply.deleted_buckets).append(one)
+        return reply
 
     async def Classify(self, request: pb.ClassifyRequest, context: Context) -> pb.ClassChanges:
         return await self._told(await self._classify(self._classifier(), request, context), request.reason, context)

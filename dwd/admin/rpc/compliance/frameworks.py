@@ -12,9 +12,11 @@ from dwd.admin.settings.changing import Plan, carry_out
 from dwd.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.base.compliance import CheckId, Scope
 from dwd.base.errors import Busy, Conflict, DwError, NotFound
+from dwd.base.units import first_few
 from dwd.compliance.core.catalogue import CHECKS, checks_of
 from dwd.compliance.core.switches import SCOPES_MAX, Switches, place_of
 from dwd.compliance.floors import unmet
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.objects.context import fresh_bucket
 from dwd.pb.admin.v1 import compliance_pb2 as pb
 from dwd.settings.frameworks import ENABLED
@@ -46,7 +48,12 @@ async def enable(context: AdminContext, scope: Scope, *, by: str, reason: str) -
         message, hint = "some node runs a daemon that enforces no framework", "`dwctl node list` shows the versions"
         raise Conflict("meta.version_needed", message, hint=hint)
     await context.compliance.watch.seal()
-    await carry_out(context, partial(_switching_on, scope), by=by, reason=reason or f"enable {title_of(scope)}")
+    reason = reason or f"enable {title_of(scope)}"
+    done, _ = await carry_out(context, partial(_switching_on, scope), by=by, reason=reason)
+    if _key(scope) not in done.proposal.edits and context.meta.view.federation():
+        # A switch from below version 19 holds in this region alone, until a command names it again.
+        again = ChangeSettings(edits=(SettingEdit(key=_key(scope), value="on"),), by=by)
+        await context.meta.control(again, deadline=context.deadline())
 
 
 async def disable(context: AdminContext, scope: Scope, *, by: str, reason: str) -> None:
@@ -85,6 +92,10 @@ async def _missing(context: AdminContext, scope: Scope) -> AsyncIterator[str]:
         yield "no key is assigned to a person, so every key is refused: run `dwctl compliance key assign`"
     if CheckId.PURPOSE in checks and not parts.register.grants.known(scope.bucket and f"{scope.bucket}/"):
         yield "nobody has a grant, so nobody reaches the objects: run `dwctl compliance grant add`"
+    federation = context.meta.view.federation()
+    if federation and (others := [one.name for one in federation.others() if not one.witness]):
+        needs = "TLS, holders of keys and grants" if CheckId.UNIQUE_USER in checks else "TLS"
+        yield f"it holds in {first_few(others)} too, and each region needs its own {needs}"
     for check in checks:
         # The baseline of the settings is taken only by enabling.
         if check is not CheckId.CHANGES and (found := await parts.assessor.probe(check, scope)):

@@ -30,6 +30,7 @@ from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_commands import JobCommand
 from dwd.meta.core.control.key_commands import KeyCommand
 from dwd.meta.core.control.operator_commands import OperatorCommand
+from dwd.meta.core.control.protections import local as protections
 from dwd.meta.core.control.quota_commands import QuotaCommand
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
@@ -65,13 +66,15 @@ def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fen
         return recording.record_event(control, command, at, fence)
     if isinstance(command, FederationCommand):
         return shared.apply(control, command, at)
-    implied = tracking.implied_by(control, command)
+    implied, protected = tracking.implied_by(control, command), protections.touched_by(control.tx, command)
     happening, before = events.implied_by(control.tx, command, at), control.tx.changes()
     receipt = _apply_here(control, command, at)
     if control.tx.changes() != before:
         _ = recording.write(control, happening, at, fence)
     for done in (*implied, command):
         tracking.track(control, done, at)
+    for one in protected:
+        protections.complete(control, one, at)
     return receipt
 
 

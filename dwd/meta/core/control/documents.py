@@ -3,7 +3,8 @@
     bucket_documents   bucket, kind | document, changed
 
 Version 5 of control. Control keeps the bytes and does not read them, but for those that every row of a bucket tells
-(`VERSIONING`, `OBJECT_LOCK`, when `RULES` changed). They go with their bucket.
+(`VERSIONING`, `OBJECT_LOCK`, when `RULES` changed). They go with their bucket, but for its classification
+(`dwd.meta.core.control.protections`).
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/classes.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"=\n\nClassLabel\x12\x12\n\ndata_class\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\x0b\n\x03tag\x18\x03 \x01(\t\"I\n\x0e\x43lassRetention\x12\x12\n\ndata_class\x18\x01 \x01(\t\x12\x0f\n\x07seconds\x18\x02 \x01(\x04\x12\x12\n\neverywhere\x18\x03 \x01(\x08\"|\n\tLegalHold\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ndata_class\x18\x02 \x01(\t\x12\x12\n\neverywhere\x18\x03 \x01(\x08\x12\x11\n\tplaced_by\x18\x04 \x01(\t\x12\x16\n\x0eplaced_unix_ms\x18\x05 \x01(\x03\x12\x0e\n\x06reason\x18\x06 \x01(\t\"\xa3\x01\n\rBucketClasses\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12(\n\x06labels\x18\x02 \x03(\x0b\x32\x18.dwd.admin.v1.ClassLabel\x12\x30\n\nretentions\x18\x03 \x03(\x0b\x32\x1c.dwd.admin.v1.ClassRetention\x12&\n\x05holds\x18\x04 \x03(\x0b\x32\x17.dwd.admin.v1.LegalHold\"$\n\x12ListClassesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"@\n\x10ListClassesReply\x12,\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.BucketClasses\"O\n\x0c\x43lassChanges\x12,\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.BucketClasses\x12\x11\n\tgain_lock\x18\x02 \x03(\t\"i\n\x0f\x43lassifyRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\'\n\x05label\x18\x02 \x01(\x0b\x32\x18.dwd.admin.v1.ClassLabel\x12\r\n\x05lower\x18\x03 \x01(\x08\x12\x0e\n\x06reason\x18\x04 \x01(\t\"p\n\x18SetClassRetentionRequest\x12\x12\n\ndata_class\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0f\n\x07seconds\x18\x03 \x01(\x04\x12\x0f\n\x07shorten\x18\x04 \x01(\x08\x12\x0e\n\x06reason\x18\x05 \x01(\t\"Y\n\x15PlaceLegalHoldRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ndata_class\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\"7\n\x17ReleaseLegalHoldRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\"\xc4\x01\n\x16PlanClassChangeRequest\x12\x31\n\x08\x63lassify\x18\x01 \x01(\x0b\x32\x1d.dwd.admin.v1.ClassifyRequestH\x00\x12\x38\n\x06retain\x18\x02 \x01(\x0b\x32&.dwd.admin.v1.SetClassRetentionRequestH\x00\x12\x33\n\x04hold\x18\x03 \x01(\x0b\x32#.dwd.admin.v1.PlaceLegalHoldRequestH\x00\x42\x08\n\x06\x63hange\".\n\x19ListClassProposalsRequest\x12\x11\n\tdismissed\x18\x01 \x01(\x08\"I\n\x17ListClassProposalsReply\x12.\n\tproposals\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.ClassProposal\"\x9c\x01\n\rClassProposal\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06prefix\x18\x03 \x01(\t\x12\x12\n\ndata_class\x18\x04 \x01(\t\x12\x10\n\x08\x64\x65tector\x18\x05 \x01(\t\x12\x0b\n\x03key\x18\x06 \x01(\t\x12\x14\n\x0cseen_unix_ms\x18\x07 \x01(\x03\x12\x14\n\x0c\x64ismissed_by\x18\x08 \x01(\t\":\n\x1a\x44\x65\x63ideClassProposalRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x61\x63\x63\x65pt\x18\x02 \x01(\x08\"\x16\n\x14ListDisposalsRequest\"J\n\x12ListDisposalsReply\x12\x34\n\tdisposals\x18\x01 \x03(\x0b\x32!.dwd.admin.v1.DisposalCertificate\"!\n\x12GetDisposalRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"\xf6\x01\n\x13\x44isposalCertificate\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x16\n\x0eissued_unix_ms\x18\x02 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0e\n\x06prefix\x18\x04 \x01(\t\x12\x12\n\ndata_class\x18\x05 \x01(\t\x12\x10\n\x08versions\x18\x06 \x01(\x04\x12\r\n\x05\x62ytes\x18\x07 \x01(\x04\x12\x10\n\x08\x63omplete\x18\x08 \x01(\x08\x12\x14\n\x0crequested_by\x18\t \x01(\t\x12\x0e\n\x06reason\x18\n \x01(\t\x12\x0e\n\x06proven\x18\x0b \x03(\t\x12\x0f\n\x07remains\x18\x0c \x03(\t\x12\x0c\n\x04\x66ile\x18\r \x01(\t\"\x12\n\x10GetCryptoRequest\"\x94\x02\n\x0e\x43ryptoStanding\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x11\n\tfips_mode\x18\x02 \x01(\x08\x12\x15\n\rfips_provider\x18\x03 \x01(\t\x12\x16\n\x0e\x66\x61iled_answers\x18\x04 \x03(\t\x12\x17\n\x0ftls_version_min\x18\x05 \x01(\t\x12\x12\n\ntls_suites\x18\x06 \x03(\t\x12.\n\tlibraries\x18\x07 \x03(\x0b\x32\x1b.dwd.admin.v1.CryptoLibrary\x12\x31\n\nalgorithms\x18\x08 \x03(\x0b\x32\x1d.dwd.admin.v1.CryptoAlgorithm\x12\"\n\x04\x61ges\x18\t \x03(\x0b\x32\x14.dwd.admin.v1.KeyAge\"X\n\rCryptoLibrary\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x0e\n\x06serves\x18\x03 \x01(\t\x12\x18\n\x10in_fips_provider\x18\x04 \x01(\x08\"h\n\x0f\x43ryptoAlgorithm\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03use\x18\x02 \x01(\t\x12\x11\n\tlibraries\x18\x03 \x03(\t\x12\x15\n\rfips_approved\x18\x04 \x01(\x08\x12\x10\n\x08protects\x18\x05 \x01(\x08\"D\n\x06KeyAge\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04\x64\x61ys\x18\x03 \x01(\r\x12\x10\n\x08\x64\x61ys_max\x18\x04 \x01(\r2\xd1\n\n\x0b\x44\x61taClasses\x12h\n\x0bListClasses\x12 .dwd.admin.v1.ListClassesRequest\x1a\x1e.dwd.admin.v1.ListClassesReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/classes\x12r\n\x08\x43lassify\x12\x1d.dwd.admin.v1.ClassifyRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"+\x82\xd3\xe4\x93\x02%\" /api/v1/buckets/{bucket}/classes:\x01*\x12\x8a\x01\n\x11SetClassRetention\x12&.dwd.admin.v1.SetClassRetentionRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"1\x82\xd3\xe4\x93\x02+\x1a&/api/v1/classes/{data_class}/retention:\x01*\x12x\n\x0ePlaceLegalHold\x12#.dwd.admin.v1.PlaceLegalHoldRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"%\x82\xd3\xe4\x93\x02\x1f\x1a\x1a/api/v1/legal-holds/{name}:\x01*\x12\x84\x01\n\x10ReleaseLegalHold\x12%.dwd.admin.v1.ReleaseLegalHoldRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"-\x82\xd3\xe4\x93\x02\'\"\"/api/v1/legal-holds/{name}:release:\x01*\x12t\n\x0fPlanClassChange\x12$.dwd.admin.v1.PlanClassChangeRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"\x1f\x82\xd3\xe4\x93\x02\x19\"\x14/api/v1/classes:plan:\x01*\x12\x85\x01\n\x12ListClassProposals\x12\'.dwd.admin.v1.ListClassProposalsRequest\x1a%.dwd.admin.v1.ListClassProposalsReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/class-proposals\x12\x8d\x01\n\x13\x44\x65\x63ideClassProposal\x12(.dwd.admin.v1.DecideClassProposalRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"0\x82\xd3\xe4\x93\x02*\"%/api/v1/class-proposals/{name}:decide:\x01*\x12p\n\rListDisposals\x12\".dwd.admin.v1.ListDisposalsRequest\x1a .dwd.admin.v1.ListDisposalsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/disposals\x12s\n\x0bGetDisposal\x12 .dwd.admin.v1.GetDisposalRequest\x1a!.dwd.admin.v1.DisposalCertificate\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/disposals/{job}\x12\x61\n\tGetCrypto\x12\x1e.dwd.admin.v1.GetCryptoRequest\x1a\x1c.dwd.admin.v1.CryptoStanding\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/cryptob\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/classes.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"=\n\nClassLabel\x12\x12\n\ndata_class\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\x0b\n\x03tag\x18\x03 \x01(\t\"I\n\x0e\x43lassRetention\x12\x12\n\ndata_class\x18\x01 \x01(\t\x12\x0f\n\x07seconds\x18\x02 \x01(\x04\x12\x12\n\neverywhere\x18\x03 \x01(\x08\"|\n\tLegalHold\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ndata_class\x18\x02 \x01(\t\x12\x12\n\neverywhere\x18\x03 \x01(\x08\x12\x11\n\tplaced_by\x18\x04 \x01(\t\x12\x16\n\x0eplaced_unix_ms\x18\x05 \x01(\x03\x12\x0e\n\x06reason\x18\x06 \x01(\t\"\xa3\x01\n\rBucketClasses\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12(\n\x06labels\x18\x02 \x03(\x0b\x32\x18.dwd.admin.v1.ClassLabel\x12\x30\n\nretentions\x18\x03 \x03(\x0b\x32\x1c.dwd.admin.v1.ClassRetention\x12&\n\x05holds\x18\x04 \x03(\x0b\x32\x17.dwd.admin.v1.LegalHold\"$\n\x12ListClassesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"\xd0\x01\n\x10ListClassesReply\x12,\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.BucketClasses\x12\x34\n\x0f\x64\x65leted_buckets\x18\x02 \x03(\x0b\x32\x1b.dwd.admin.v1.BucketClasses\x12\x30\n\nretentions\x18\x03 \x03(\x0b\x32\x1c.dwd.admin.v1.ClassRetention\x12&\n\x05holds\x18\x04 \x03(\x0b\x32\x17.dwd.admin.v1.LegalHold\"O\n\x0c\x43lassChanges\x12,\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.BucketClasses\x12\x11\n\tgain_lock\x18\x02 \x03(\t\"i\n\x0f\x43lassifyRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\'\n\x05label\x18\x02 \x01(\x0b\x32\x18.dwd.admin.v1.ClassLabel\x12\r\n\x05lower\x18\x03 \x01(\x08\x12\x0e\n\x06reason\x18\x04 \x01(\t\"p\n\x18SetClassRetentionRequest\x12\x12\n\ndata_class\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0f\n\x07seconds\x18\x03 \x01(\x04\x12\x0f\n\x07shorten\x18\x04 \x01(\x08\x12\x0e\n\x06reason\x18\x05 \x01(\t\"Y\n\x15PlaceLegalHoldRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\ndata_class\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\"7\n\x17ReleaseLegalHoldRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\"\xc4\x01\n\x16PlanClassChangeRequest\x12\x31\n\x08\x63lassify\x18\x01 \x01(\x0b\x32\x1d.dwd.admin.v1.ClassifyRequestH\x00\x12\x38\n\x06retain\x18\x02 \x01(\x0b\x32&.dwd.admin.v1.SetClassRetentionRequestH\x00\x12\x33\n\x04hold\x18\x03 \x01(\x0b\x32#.dwd.admin.v1.PlaceLegalHoldRequestH\x00\x42\x08\n\x06\x63hange\".\n\x19ListClassProposalsRequest\x12\x11\n\tdismissed\x18\x01 \x01(\x08\"I\n\x17ListClassProposalsReply\x12.\n\tproposals\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.ClassProposal\"\x9c\x01\n\rClassProposal\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06prefix\x18\x03 \x01(\t\x12\x12\n\ndata_class\x18\x04 \x01(\t\x12\x10\n\x08\x64\x65tector\x18\x05 \x01(\t\x12\x0b\n\x03key\x18\x06 \x01(\t\x12\x14\n\x0cseen_unix_ms\x18\x07 \x01(\x03\x12\x14\n\x0c\x64ismissed_by\x18\x08 \x01(\t\":\n\x1a\x44\x65\x63ideClassProposalRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x61\x63\x63\x65pt\x18\x02 \x01(\x08\"\x16\n\x14ListDisposalsRequest\"J\n\x12ListDisposalsReply\x12\x34\n\tdisposals\x18\x01 \x03(\x0b\x32!.dwd.admin.v1.DisposalCertificate\"!\n\x12GetDisposalRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"\xf6\x01\n\x13\x44isposalCertificate\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x16\n\x0eissued_unix_ms\x18\x02 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0e\n\x06prefix\x18\x04 \x01(\t\x12\x12\n\ndata_class\x18\x05 \x01(\t\x12\x10\n\x08versions\x18\x06 \x01(\x04\x12\r\n\x05\x62ytes\x18\x07 \x01(\x04\x12\x10\n\x08\x63omplete\x18\x08 \x01(\x08\x12\x14\n\x0crequested_by\x18\t \x01(\t\x12\x0e\n\x06reason\x18\n \x01(\t\x12\x0e\n\x06proven\x18\x0b \x03(\t\x12\x0f\n\x07remains\x18\x0c \x03(\t\x12\x0c\n\x04\x66ile\x18\r \x01(\t\"\x12\n\x10GetCryptoRequest\"\x94\x02\n\x0e\x43ryptoStanding\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x11\n\tfips_mode\x18\x02 \x01(\x08\x12\x15\n\rfips_provider\x18\x03 \x01(\t\x12\x16\n\x0e\x66\x61iled_answers\x18\x04 \x03(\t\x12\x17\n\x0ftls_version_min\x18\x05 \x01(\t\x12\x12\n\ntls_suites\x18\x06 \x03(\t\x12.\n\tlibraries\x18\x07 \x03(\x0b\x32\x1b.dwd.admin.v1.CryptoLibrary\x12\x31\n\nalgorithms\x18\x08 \x03(\x0b\x32\x1d.dwd.admin.v1.CryptoAlgorithm\x12\"\n\x04\x61ges\x18\t \x03(\x0b\x32\x14.dwd.admin.v1.KeyAge\"X\n\rCryptoLibrary\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x0e\n\x06serves\x18\x03 \x01(\t\x12\x18\n\x10in_fips_provider\x18\x04 \x01(\x08\"h\n\x0f\x43ryptoAlgorithm\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03use\x18\x02 \x01(\t\x12\x11\n\tlibraries\x18\x03 \x03(\t\x12\x15\n\rfips_approved\x18\x04 \x01(\x08\x12\x10\n\x08protects\x18\x05 \x01(\x08\"D\n\x06KeyAge\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04\x64\x61ys\x18\x03 \x01(\r\x12\x10\n\x08\x64\x61ys_max\x18\x04 \x01(\r2\xd1\n\n\x0b\x44\x61taClasses\x12h\n\x0bListClasses\x12 .dwd.admin.v1.ListClassesRequest\x1a\x1e.dwd.admin.v1.ListClassesReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/classes\x12r\n\x08\x43lassify\x12\x1d.dwd.admin.v1.ClassifyRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"+\x82\xd3\xe4\x93\x02%\" /api/v1/buckets/{bucket}/classes:\x01*\x12\x8a\x01\n\x11SetClassRetention\x12&.dwd.admin.v1.SetClassRetentionRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"1\x82\xd3\xe4\x93\x02+\x1a&/api/v1/classes/{data_class}/retention:\x01*\x12x\n\x0ePlaceLegalHold\x12#.dwd.admin.v1.PlaceLegalHoldRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"%\x82\xd3\xe4\x93\x02\x1f\x1a\x1a/api/v1/legal-holds/{name}:\x01*\x12\x84\x01\n\x10ReleaseLegalHold\x12%.dwd.admin.v1.ReleaseLegalHoldRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"-\x82\xd3\xe4\x93\x02\'\"\"/api/v1/legal-holds/{name}:release:\x01*\x12t\n\x0fPlanClassChange\x12$.dwd.admin.v1.PlanClassChangeRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"\x1f\x82\xd3\xe4\x93\x02\x19\"\x14/api/v1/classes:plan:\x01*\x12\x85\x01\n\x12ListClassProposals\x12\'.dwd.admin.v1.ListClassProposalsRequest\x1a%.dwd.admin.v1.ListClassProposalsReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/class-proposals\x12\x8d\x01\n\x13\x44\x65\x63ideClassProposal\x12(.dwd.admin.v1.DecideClassProposalRequest\x1a\x1a.dwd.admin.v1.ClassChanges\"0\x82\xd3\xe4\x93\x02*\"%/api/v1/class-proposals/{name}:decide:\x01*\x12p\n\rListDisposals\x12\".dwd.admin.v1.ListDisposalsRequest\x1a .dwd.admin.v1.ListDisposalsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/disposals\x12s\n\x0bGetDisposal\x12 .dwd.admin.v1.GetDisposalRequest\x1a!.dwd.admin.v1.DisposalCertificate\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/disposals/{job}\x12\x61\n\tGetCrypto\x12\x1e.dwd.admin.v1.GetCryptoRequest\x1a\x1c.dwd.admin.v1.CryptoStanding\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/cryptob\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -64,46 +64,46 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BUCKETCLASSES']._serialized_end=502
   _globals['_LISTCLASSESREQUEST']._serialized_start=504
   _globals['_LISTCLASSESREQUEST']._serialized_end=540
-  _globals['_LISTCLASSESREPLY']._serialized_start=542
-  _globals['_LISTCLASSESREPLY']._serialized_end=606
-  _globals['_CLASSCHANGES']._serialized_start=608
-  _globals['_CLASSCHANGES']._serialized_end=687
-  _globals['_CLASSIFYREQUEST']._serialized_start=689
-  _globals['_CLASSIFYREQUEST']._serialized_end=794
-  _globals['_SETCLASSRETENTIONREQUEST']._serialized_start=796
-  _globals['_SETCLASSRETENTIONREQUEST']._serialized_end=908
-  _globals['_PLACELEGALHOLDREQUEST']._serialized_start=910
-  _globals['_PLACELEGALHOLDREQUEST']._serialized_end=999
-  _globals['_RELEASELEGALHOLDREQUEST']._serialized_start=1001
-  _globals['_RELEASELEGALHOLDREQUEST']._serialized_end=1056
-  _globals['_PLANCLASSCHANGEREQUEST']._serialized_start=1059
-  _globals['_PLANCLASSCHANGEREQUEST']._serialized_end=1255
-  _globals['_LISTCLASSPROPOSALSREQUEST']._serialized_start=1257
-  _globals['_LISTCLASSPROPOSALSREQUEST']._serialized_end=1303
-  _globals['_LISTCLASSPROPOSALSREPLY']._serialized_start=1305
-  _globals['_LISTCLASSPROPOSALSREPLY']._serialized_end=1378
-  _globals['_CLASSPROPOSAL']._serialized_start=1381
-  _globals['_CLASSPROPOSAL']._serialized_end=1537
-  _globals['_DECIDECLASSPROPOSALREQUEST']._serialized_start=1539
-  _globals['_DECIDECLASSPROPOSALREQUEST']._serialized_end=1597
-  _globals['_LISTDISPOSALSREQUEST']._serialized_start=1599
-  _globals['_LISTDISPOSALSREQUEST']._serialized_end=1621
-  _globals['_LISTDISPOSALSREPLY']._serialized_start=1623
-  _globals['_LISTDISPOSALSREPLY']._serialized_end=1697
-  _globals['_GETDISPOSALREQUEST']._serialized_start=1699
-  _globals['_GETDISPOSALREQUEST']._serialized_end=1732
-  _globals['_DISPOSALCERTIFICATE']._serialized_start=1735
-  _globals['_DISPOSALCERTIFICATE']._serialized_end=1981
-  _globals['_GETCRYPTOREQUEST']._serialized_start=1983
-  _globals['_GETCRYPTOREQUEST']._serialized_end=2001
-  _globals['_CRYPTOSTANDING']._serialized_start=2004
-  _globals['_CRYPTOSTANDING']._serialized_end=2280
-  _globals['_CRYPTOLIBRARY']._serialized_start=2282
-  _globals['_CRYPTOLIBRARY']._serialized_end=2370
-  _globals['_CRYPTOALGORITHM']._serialized_start=2372
-  _globals['_CRYPTOALGORITHM']._serialized_end=2476
-  _globals['_KEYAGE']._serialized_start=2478
-  _globals['_KEYAGE']._serialized_end=2546
-  _globals['_DATACLASSES']._serialized_start=2549
-  _globals['_DATACLASSES']._serialized_end=3910
+  _globals['_LISTCLASSESREPLY']._serialized_start=543
+  _globals['_LISTCLASSESREPLY']._serialized_end=751
+  _globals['_CLASSCHANGES']._serialized_start=753
+  _globals['_CLASSCHANGES']._serialized_end=832
+  _globals['_CLASSIFYREQUEST']._serialized_start=834
+  _globals['_CLASSIFYREQUEST']._serialized_end=939
+  _globals['_SETCLASSRETENTIONREQUEST']._serialized_start=941
+  _globals['_SETCLASSRETENTIONREQUEST']._serialized_end=1053
+  _globals['_PLACELEGALHOLDREQUEST']._serialized_start=1055
+  _globals['_PLACELEGALHOLDREQUEST']._serialized_end=1144
+  _globals['_RELEASELEGALHOLDREQUEST']._serialized_start=1146
+  _globals['_RELEASELEGALHOLDREQUEST']._serialized_end=1201
+  _globals['_PLANCLASSCHANGEREQUEST']._serialized_start=1204
+  _globals['_PLANCLASSCHANGEREQUEST']._serialized_end=1400
+  _globals['_LISTCLASSPROPOSALSREQUEST']._serialized_start=1402
+  _globals['_LISTCLASSPROPOSALSREQUEST']._serialized_end=1448
+  _globals['_LISTCLASSPROPOSALSREPLY']._serialized_start=1450
+  _globals['_LISTCLASSPROPOSALSREPLY']._serialized_end=1523
+  _globals['_CLASSPROPOSAL']._serialized_start=1526
+  _globals['_CLASSPROPOSAL']._serialized_end=1682
+  _globals['_DECIDECLASSPROPOSALREQUEST']._serialized_start=1684
+  _globals['_DECIDECLASSPROPOSALREQUEST']._serialized_end=1742
+  _globals['_LISTDISPOSALSREQUEST']._serialized_start=1744
+  _globals['_LISTDISPOSALSREQUEST']._serialized_end=1766
+  _globals['_LISTDISPOSALSREPLY']._serialized_start=1768
+  _globals['_LISTDISPOSALSREPLY']._serialized_end=1842
+  _globals['_GETDISPOSALREQUEST']._serialized_start=1844
+  _globals['_GETDISPOSALREQUEST']._serialized_end=1877
+  _globals['_DISPOSALCERTIFICATE']._serialized_start=1880
+  _globals['_DISPOSALCERTIFICATE']._serialized_end=2126
+  _globals['_GETCRYPTOREQUEST']._serialized_start=2128
+  _globals['_GETCRYPTOREQUEST']._serialized_end=2146
+  _globals['_CRYPTOSTANDING']._serialized_start=2149
+  _globals['_CRYPTOSTANDING']._serialized_end=2425
+  _globals['_CRYPTOLIBRARY']._serialized_start=2427
+  _globals['_CRYPTOLIBRARY']._serialized_end=2515
+  _globals['_CRYPTOALGORITHM']._serialized_start=2517
+  _globals['_CRYPTOALGORITHM']._serialized_end=2621
+  _globals['_KEYAGE']._serialized_start=2623
+  _globals['_KEYAGE']._serialized_end=2691
+  _globals['_DATACLASSES']._serialized_start=2694
+  _globals['_DATACLASSES']._serialized_end=4055
 # @@protoc_insertion_point(module_scope)

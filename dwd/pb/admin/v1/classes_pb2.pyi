@@ -160,16 +160,34 @@ class ListClassesReply(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     BUCKETS_FIELD_NUMBER: _builtins.int
+    DELETED_BUCKETS_FIELD_NUMBER: _builtins.int
+    RETENTIONS_FIELD_NUMBER: _builtins.int
+    HOLDS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def buckets(self) -> _containers.RepeatedCompositeFieldContainer[Global___BucketClasses]: ...
+    @_builtins.property
+    def deleted_buckets(self) -> _containers.RepeatedCompositeFieldContainer[Global___BucketClasses]:
+        """the next bucket of such a name gets these"""
+
+    @_builtins.property
+    def retentions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClassRetention]:
+        """for all buckets; only where no bucket is named"""
+
+    @_builtins.property
+    def holds(self) -> _containers.RepeatedCompositeFieldContainer[Global___LegalHold]:
+        """likewise"""
+
     def __init__(
         self,
         *,
         buckets: _abc.Iterable[Global___BucketClasses] | None = ...,
+        deleted_buckets: _abc.Iterable[Global___BucketClasses] | None = ...,
+        retentions: _abc.Iterable[Global___ClassRetention] | None = ...,
+        holds: _abc.Iterable[Global___LegalHold] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "deleted_buckets", b"deleted_buckets", "holds", b"holds", "retentions", b"retentions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

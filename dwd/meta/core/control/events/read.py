@@ -25,6 +25,11 @@ _COLUMNS = "event, unix_ms, kind, text, about, severity, cause, asked_by"
 def answer(reader: Reader, query: EventQuery) -> EventsAnswer | EventAnswer:
     if isinstance(query, GetEvent):
         return _with_chain(reader, query.event) if table.are_kept(reader) else EventAnswer()
+    return page(reader, query)
+
+
+def page(reader: Reader, query: ListEvents) -> EventsAnswer:
+    """Answers ListEvents."""
     return _page(reader, query) if table.are_kept(reader) else EventsAnswer()
 
 

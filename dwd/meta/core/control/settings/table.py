@@ -7,6 +7,7 @@ Invariants: versions count up by one. The oldest are dropped whole, and the newe
 
 from __future__ import annotations
 
+from dwd.base.classification import RECORDS_VERSION
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import Stamp, hex_id
 from dwd.meta.core.control.settings.commands import (
@@ -18,6 +19,7 @@ from dwd.meta.core.control.settings.commands import (
 from dwd.meta.core.control.state import Control, Part, check_name, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
+from dwd.settings.frameworks import scope_of
 from dwd.settings.keys import Scope, split_key
 
 VERSION = 15
@@ -56,13 +58,18 @@ def change_settings(control: Control, command: ChangeSettings, at: At) -> Receip
         raise Conflict("meta.settings_changed", f"the settings stand at version {version}", version=version)
     for key, value in wanted.items():
         check_name(key, "a setting's name")
-        if value:
+        if value and not _outlives_its_bucket(tx, key):
             _require_owner(tx, split_key(key)[1])
-    changes = [(key, before, after) for key, after in wanted.items() if (before := stored_text(tx, key)) != after]
-    require_room(tx, sum(bool(after) - bool(before) for _, before, after in changes))
-    if not changes:
-        return Receipt(index=at.index, stamp=at.stamp, count=version)
+    require_room(tx, sum(bool(after) - bool(stored_text(tx, key)) for key, after in wanted.items()))
+    return Receipt(index=at.index, stamp=at.stamp, count=write_version(control, command, at))
 
+
+def write_version(control: Control, command: ChangeSettings, at: At) -> int:
+    """Makes the edits without judging them, and returns the version afterwards."""
+    tx, wanted, version = control.tx, {edit.key: edit.value for edit in command.edits}, _newest(control.tx)
+    changes = [(key, before, after) for key, after in wanted.items() if (before := stored_text(tx, key)) != after]
+    if not changes:
+        return version
     for key, before, after in changes:
         store_text(control, key, after, at)
         row = (version + 1, key, before, after, at.stamp, command.by, command.reason)
@@ -72,7 +79,7 @@ def change_settings(control: Control, command: ChangeSettings, at: At) -> Receip
         " (SELECT version FROM setting_changes ORDER BY version DESC LIMIT 1 OFFSET ?)",
         (CHANGES_KEPT,),
     )
-    return Receipt(index=at.index, stamp=at.stamp, count=version + 1)
+    return version + 1
 
 
 def history(reader: Reader, query: GetSettingsHistory) -> SettingsHistory:
@@ -88,11 +95,12 @@ def history(reader: Reader, query: GetSettingsHistory) -> SettingsHistory:
 
 
 def forget(control: Control, scope: Scope) -> None:
-    """Removes the own values of a node or bucket that is gone, so that the next bucket of its name inherits none."""
+    """Removes the own values of a node or bucket that is gone. The next bucket of its name inherits only frameworks."""
     if not has_version(control.tx, VERSION):
         return
     suffix = scope.suffix(scope.level)
-    if names := list(control.tx.rows("SELECT name FROM settings WHERE substr(name, ?) = ?", (-len(suffix), suffix))):
+    own = list(control.tx.rows("SELECT name FROM settings WHERE substr(name, ?) = ?", (-len(suffix), suffix)))
+    if names := [row for row in own if not _outlives_its_bucket(control.tx, row[0])]:
         control.tx.run_many("DELETE FROM settings WHERE name = ?", names)
         control.touched.add(Part.TOPOLOGY)
 
@@ -120,6 +128,11 @@ def require_room(reader: Reader, more: int) -> None:
 
 def _newest(reader: Reader) -> int:
     return int((reader.row("SELECT coalesce(max(version), 0) FROM setting_changes") or (0,))[0])
+
+
+def _outlives_its_bucket(reader: Reader, key: str) -> bool:
+    scope = scope_of(key)
+    return scope is not None and bool(scope.bucket) and has_version(reader, RECORDS_VERSION)
 
 
 def _require_owner(reader: Reader, scope: Scope) -> None:

@@ -14,8 +14,9 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from functools import partial
 
 from dwd.base.ids import Stamp
 from dwd.base.units import KIB
@@ -32,6 +33,8 @@ LIVE, OWNER, AT_REST, DOCUMENT = "live", "owner", "at-rest", "document:"
 MERGED_INTO = "merged-into"
 QUOTA = "quota"
 ADMIN = "admin"
+PROTECTIONS = "protections/"
+"""Begins the names of the accounts that `dwd.meta.core.control.protections.regions` describes."""
 DOCUMENT_ENCODING = "latin-1"
 """Makes any bytes a text, and back."""
 PAGE_ACCOUNTS, PAGE_BYTES = 100, 256 * KIB
@@ -90,10 +93,11 @@ def mark_unsettled(control: Control, account: Account) -> None:
 
 
 def page(reader: Reader, query: ListAccounts) -> AccountsAnswer:
-    """Answers ListAccounts."""
+    """Answers ListAccounts. A bucket never travels without the protections of its name."""
     statement = f"{_SELECT} WHERE revoked = ? AND changed > ? ORDER BY changed"
-    rows, more = _some(reader.rows(statement, (int(query.revoked), query.after)) if are_shared(reader) else ())
-    found = tuple(map(_account, rows))
+    changed = reader.rows(statement, (int(query.revoked), query.after)) if are_shared(reader) else ()
+    rows, more = _some(changed, partial(_protections_of, reader))
+    found = tuple(map(_account, dict.fromkeys(rows)))
     boxes = tuple(_box(reader, account) for account in found)
     return AccountsAnswer(accounts=found, boxes=boxes, until=rows[-1][4] if rows else query.after, more=more)
 
@@ -107,15 +111,21 @@ def summary(reader: Reader) -> AccountsSummary:
     return AccountsSummary(digest=digest, head=head, unsettled=tuple(map(_account, rows)))
 
 
-def _some(rows: Iterable[Row]) -> tuple[list[Row], bool]:
-    """Returns a page of the rows, and whether there are more."""
+def _protections_of(reader: Reader, row: Row) -> list[Row]:
+    which = (AccountKind.USER, PROTECTIONS + row[1])
+    return list(reader.rows(f"{_SELECT} WHERE kind = ? AND name = ?", which)) if row[0] == AccountKind.BUCKET else []
+
+
+def _some(rows: Iterable[Row], ahead: Callable[[Row], list[Row]] = lambda _: []) -> tuple[list[Row], bool]:
+    """Returns a page of the rows, each behind those that go `ahead` of it, and whether there are more."""
     taken: list[Row] = []
     size = 0
     for row in rows:
-        if len(taken) == PAGE_ACCOUNTS or size > PAGE_BYTES:
+        if len(taken) >= PAGE_ACCOUNTS or size > PAGE_BYTES:
             return taken, True
-        taken.append(row)
-        size += len(row[3])
+        for one in (*ahead(row), row):
+            taken.append(one)
+            size += len(one[3])
     return taken, False
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import assert_never
 
 from dwd.base.errors import Conflict
+from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.shared import accounts, charter, clashes, commands, merge, tracking
 from dwd.meta.core.control.state import Control, Part, check_blob
 from dwd.meta.core.receipt import Receipt
@@ -17,6 +18,7 @@ def apply(control: Control, command: commands.FederationCommand, at: At) -> Rece
         case commands.LearnCharter():
             if charter.learn(control, command) and not command.witness:
                 tracking.begin(control, command.own, at)
+                protections.begin(control, at)
         case commands.VoteOnCharter():
             charter.vote(control, command)
         case commands.KeepOutlook():

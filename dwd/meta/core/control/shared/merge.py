@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
+from dwd.base.classification import CLASSIFICATION
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
 from dwd.base.policy import Criticality, Tier
@@ -16,6 +17,7 @@ from dwd.crdt.clock import covers
 from dwd.crdt.notes import merge_notes
 from dwd.meta.core.control import api_tokens, documents, quotas
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.quota_commands import Holder
 from dwd.meta.core.control.rows import BucketState, Standing
 from dwd.meta.core.control.sealed import require_present
@@ -46,6 +48,8 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
     if new != old:
         accounts.put(control, old, new, at)
     match new.kind:
+        case AccountKind.USER if new.name.startswith(accounts.PROTECTIONS) and protections.are_shared(control.tx):
+            protections.show_account(control, old, new, at)
         case AccountKind.USER:
             _show_user(control, old, new, at)
         case AccountKind.KEY:
@@ -117,16 +121,22 @@ def _make_bucket(control: Control, bucket: Account, command: MergeAccount, at: A
 
 
 def show_bucket(control: Control, bucket: Account, at: At) -> None:
-    """Of concurrent documents the latest holds. Object lock wins over a concurrent suspension of versions."""
+    """Of concurrent documents the latest holds. Object lock wins over a concurrent suspension of versions.
+
+    From version 19 on, classifications are merged entry by entry.
+    """
     tx, name, before = control.tx, bucket.name, control.tx.changes()
     wanted = {
         note.name.removeprefix(DOCUMENT): note.value.encode(accounts.DOCUMENT_ENCODING)
         for note in bucket.notes.kept
         if note.name.startswith(DOCUMENT)
     }
-    if OBJECT_LOCK in wanted:
-        wanted[VERSIONING] = ENABLED
     held = {one.kind: one.document for one in documents.documents(tx, name).documents}
+    by_entries = protections.are_shared(tx)
+    if OBJECT_LOCK in wanted or (by_entries and OBJECT_LOCK in held):
+        wanted[VERSIONING] = ENABLED
+    for one in (wanted, held) if by_entries else ():
+        one.pop(CLASSIFICATION, None)
     for kind in sorted(held.keys() - wanted.keys() - REGIONAL_DOCUMENTS - {VERSIONING, OBJECT_LOCK}):
         tx.run("DELETE FROM bucket_documents WHERE bucket = ? AND kind = ?", (name, kind))
     for kind, document in sorted(wanted.items() - held.items()):
@@ -140,3 +150,5 @@ def show_bucket(control: Control, bucket: Account, at: At) -> None:
     if tx.changes() != before:
         tx.run("UPDATE buckets SET epoch = ? WHERE name = ? AND state = ?", (at.index, name, BucketState.ACTIVE))
         control.touched.add(Part.BUCKETS)
+    if by_entries:
+        protections.show(control, name, at)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dwd.base.classification import CLASSIFICATION
 from dwd.base.ids import RegionId
 from dwd.base.replication import SEEDED
 from dwd.meta.core.control import commands, documents
 from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.protections import regions as protections
+from dwd.meta.core.control.protections.stored import readable
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.control.shared import accounts
 from dwd.meta.core.control.shared.accounts import ADMIN, AT_REST, BORN, DISABLED, DOCUMENT, LIVE, OWNER, USER
@@ -60,12 +63,18 @@ def track(control: Control, command: commands.ControlCommand, at: At) -> None:  
             _bucket_created(control, command.name, at)
         case commands.SetBucketAtRest():
             _edit(control, AccountKind.BUCKET, command.name, {AT_REST: _at_rest(control, command.name)}, at)
-        case SetBucketDocument() if command.kind not in REGIONAL_DOCUMENTS:
+        case SetBucketDocument() if _is_noted_whole(control, command):
             _edit(control, AccountKind.BUCKET, command.bucket, _document(command.kind, command.document), at)
         case commands.FinishDeleteBucket():
             _bucket_deleted(control, command.name, at)
         case _:
             return
+
+
+def _is_noted_whole(control: Control, command: SetBucketDocument) -> bool:
+    if command.kind == CLASSIFICATION and protections.are_shared(control.tx):
+        return readable(command.document) is None
+    return command.kind not in REGIONAL_DOCUMENTS
 
 
 def _user_created(control: Control, name: str, at: At) -> None:

@@ -1,0 +1,218 @@
+"""Shares protections between regions. Each name has an account, with one note for each protection.
+
+    label:DIGEST, retention:CLASS, hold:CLASS:NAME   a classification with that one entry
+    exception:CLASS                                  the seconds of the cluster's retention that the bucket stays below
+    framework:NAME                                   "on"
+
+An edit removes only the notes that it has seen, and of concurrent retentions the longest holds.
+
+The account has the kind of a user, and a name that no user can have. So a region below version 19 passes it on, and
+its digest stays equal. Such a region goes by the whole document in the bucket's own account. Here that document counts
+too, unless the note `itemised` beside it names an edit of the name's account that has arrived.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from dwd.base.classification import (
+    ALL_BUCKETS,
+    CLASSIFICATION,
+    RECORDS_VERSION,
+    UNCLASSIFIED,
+    Classification,
+    encode_classification,
+)
+from dwd.base.compliance import Framework
+from dwd.base.ids import Stamp
+from dwd.crdt.clock import covers
+from dwd.crdt.notes import Notes
+from dwd.meta.core.control.documents import VERSIONING
+from dwd.meta.core.control.events import of_cluster, recording
+from dwd.meta.core.control.protections import stored
+from dwd.meta.core.control.protections.entries import HOLD, LABEL, RETENTION, ended, entries, united
+from dwd.meta.core.control.settings import table as settings
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.meta.core.control.shared import accounts
+from dwd.meta.core.control.shared.accounts import DOCUMENT, DOCUMENT_ENCODING, PROTECTIONS
+from dwd.meta.core.control.shared.commands import Account, AccountKind
+from dwd.meta.core.control.state import Control
+from dwd.meta.core.tx import At, Reader, has_version
+from dwd.settings.frameworks import ENABLED, scope_of
+
+ITEMISED = "itemised"
+ANOTHER_REGION = "another region"
+_EXCEPTION, _FRAMEWORK = "exception:", "framework:"
+_WHOLE = DOCUMENT + CLASSIFICATION
+
+
+def are_shared(reader: Reader) -> bool:
+    return has_version(reader, RECORDS_VERSION) and accounts.are_shared(reader)
+
+
+def account_of(reader: Reader, name: str) -> Account:
+    return accounts.find(reader, AccountKind.USER, PROTECTIONS + name)
+
+
+def names(reader: Reader) -> list[str]:
+    """Returns the names that have an account."""
+    statement = "SELECT name FROM accounts WHERE kind = ? AND name GLOB ? ORDER BY 1"
+    rows = reader.rows(statement, (AccountKind.USER, f"{PROTECTIONS}*")) if are_shared(reader) else ()
+    return [name.removeprefix(PROTECTIONS) for (name,) in rows]
+
+
+def begin(control: Control, at: At) -> None:
+    """Shares all that the cluster has when it becomes a region."""
+    for name in (ALL_BUCKETS, *stored.names(control.tx)) if are_shared(control.tx) else ():
+        share(control, name, UNCLASSIFIED, stored.read(control.tx, name) or UNCLASSIFIED, at)
+    for (key,) in list(control.tx.rows("SELECT name FROM settings WHERE value = 'on' ORDER BY 1")):
+        if scope := scope_of(key):
+            share_framework(control, scope.bucket or ALL_BUCKETS, scope.framework, at, on=True)
+
+
+def share(control: Control, name: str, before: Classification, after: Classification, at: At) -> None:
+    """Notes a change that was made in this region."""
+    tx = control.tx
+    if not are_shared(tx) or before == after == UNCLASSIFIED:
+        return
+    account = account_of(tx, name)
+    changes = _changes(tx, name, account.notes, before, after)
+    bucket, whole = _bucket_of(tx, name), stored.document(tx, name).decode(DOCUMENT_ENCODING)
+    if not changes and before == after and (not bucket.identity or bucket.notes.values(_WHOLE) == (whole,)):
+        return
+    dot = accounts.upcoming_dot(tx, at)
+    accounts.edit(control, account, changes, at)
+    if bucket.identity:
+        accounts.edit(control, bucket, {_WHOLE: whole or None, ITEMISED: str(dot)}, at)
+
+
+def share_documents(control: Control, bucket: str, kinds: Iterable[str], at: At) -> None:
+    """Notes documents that a bucket got because of its protections."""
+    changes = {DOCUMENT + kind: stored.document(control.tx, bucket, kind).decode(DOCUMENT_ENCODING) for kind in kinds}
+    if changes and (account := _bucket_of(control.tx, bucket)).identity:
+        accounts.edit(control, account, changes, at)
+
+
+def share_framework(control: Control, name: str, framework: Framework, at: At, *, on: bool) -> None:
+    if are_shared(control.tx):
+        accounts.edit(control, account_of(control.tx, name), {_FRAMEWORK + framework: "on" if on else None}, at)
+
+
+def show_account(control: Control, old: Account, new: Account, at: At) -> None:
+    """Makes the rows say what an account says after a merge."""
+    name = new.name.removeprefix(PROTECTIONS)
+    for framework in Framework:
+        had, has = (bool(one.notes.values(_FRAMEWORK + framework)) for one in (old, new))
+        is_on = _is_on(control.tx, name, framework)
+        if has != is_on and (has or had):
+            _switch(control, name, framework, at, on=has)
+        elif has and not had:  # it was enabled here below version 19, and the other region has not seen that
+            share_framework(control, name, framework, at, on=True)
+    before = stored.of_cluster(control.tx)
+    show(control, name, at)
+    if stored.of_cluster(control.tx) != before:
+        for bucket in stored.names(control.tx):
+            show(control, bucket, at, record=False)
+
+
+def show(control: Control, name: str, at: At, *, record: bool = True) -> None:
+    """Makes the classification of a name what the accounts say. With `record`, each end is an event."""
+    tx = control.tx
+    if unreadable := [one for one in _whole_documents(tx, name) if stored.readable(one) is None]:
+        if stored.document(tx, name) != unreadable[-1]:
+            stored.write_document(control, name, CLASSIFICATION, unreadable[-1], at)
+        return
+    before, after = stored.read(tx, name) or UNCLASSIFIED, _wanted(tx, name)
+    if stored.write(control, name, after, at):
+        # The note of the object lock could replace one that has a default retention, and has not arrived yet.
+        share_documents(control, name, [VERSIONING], at)
+    stored.record_ends(control, name, ended(before, after) if record else (), at, by=ANOTHER_REGION)
+
+
+def unshown(reader: Reader, name: str) -> Account | None:
+    """Returns the account if the rows lack something of it: it has arrived while control was below version 19."""
+    account = account_of(reader, name)
+    off = any(account.notes.values(_FRAMEWORK + one) and not _is_on(reader, name, one) for one in Framework)
+    return account if off or stored.read(reader, name) != _wanted(reader, name) else None
+
+
+def _changes(
+    reader: Reader, name: str, notes: Notes, before: Classification, after: Classification
+) -> dict[str, str | None]:
+    """Returns the edit of the notes.
+
+    A copy of the cluster's hold gets no note, so that it ends with that hold. A new hold or retention notes the labels
+    of its class again, so that a concurrent removal of a label does not leave it without objects.
+    """
+    cluster = UNCLASSIFIED if name == ALL_BUCKETS else stored.of_cluster(reader)
+    old, new, noted = entries(before), entries(after), {note.name for note in notes.kept}
+    earlier = entries(_readable(_whole_documents(reader, name)))
+    copies = entries(Classification(holds=cluster.holds))
+    changes: dict[str, str | None] = dict.fromkeys(sorted((old.keys() - new.keys()) & noted))
+    kept = {one.data_class for one in after.holds if one not in before.holds}
+    kept |= {one.data_class for one in after.retentions if one.seconds > before.seconds_of(one.data_class)}
+    for key, entry in new.items():
+        is_copy = copies.get(key) == entry and key not in earlier
+        if not is_copy and (key not in noted or entry != old.get(key) or entry.possible() & kept):
+            changes[key] = encode_classification(entry).decode()
+    below = {
+        _EXCEPTION + one.data_class: str(one.seconds)
+        for one in cluster.retentions
+        if one.data_class in after.possible() and after.seconds_of(one.data_class) < one.seconds
+    }
+    changes |= dict.fromkeys(sorted(key for key in noted - below.keys() if key.startswith(_EXCEPTION)))
+    return changes | {key: seconds for key, seconds in below.items() if seconds not in notes.values(key)}
+
+
+def _wanted(reader: Reader, name: str) -> Classification:
+    notes = account_of(reader, name).notes
+    noted = (note.value.encode() for note in notes.kept if note.name.startswith((LABEL, RETENTION, HOLD)))
+    own = _readable((*noted, *_whole_documents(reader, name)))
+    cluster, classes = stored.of_cluster(reader), own.possible()
+    retentions = tuple(
+        one
+        for one in cluster.retentions
+        if one.data_class in classes and str(one.seconds) not in notes.values(_EXCEPTION + one.data_class)
+    )
+    holds = tuple(one for one in cluster.holds if one.data_class in classes)
+    return united(own, Classification(retentions=retentions, holds=holds))
+
+
+def _whole_documents(reader: Reader, name: str) -> Iterator[bytes]:
+    """Yields the documents in the bucket's account that the name's account may not stand for."""
+    notes = _bucket_of(reader, name).notes
+    seen = account_of(reader, name).notes.seen
+    marks = (note for note in notes.kept if note.name == ITEMISED and note.value.isdecimal())
+    itemised = {note.dot for note in marks if covers(seen, Stamp(int(note.value)))}
+    for note in notes.kept:
+        if note.name == _WHOLE and note.dot not in itemised:
+            yield note.value.encode(DOCUMENT_ENCODING)
+
+
+def _readable(documents: Iterable[bytes]) -> Classification:
+    return united(*filter(None, map(stored.readable, documents)))
+
+
+def _bucket_of(reader: Reader, name: str) -> Account:
+    """Its identity is 0 where no bucket has the name, or none is shared."""
+    identity = accounts.identity_of(reader, name)
+    return accounts.find(reader, AccountKind.BUCKET, name, identity)
+
+
+def _key(name: str, framework: Framework) -> str:
+    return ENABLED[framework].key(bucket="" if name == ALL_BUCKETS else name)
+
+
+def _is_on(reader: Reader, name: str, framework: Framework) -> bool:
+    return settings.stored_text(reader, _key(name, framework)) == "on"
+
+
+def _switch(control: Control, name: str, framework: Framework, at: At, *, on: bool) -> None:
+    """The change enters the history of the settings, so it is not taken for one by hand."""
+    change = ChangeSettings(
+        edits=(SettingEdit(key=_key(name, framework), value="on" if on else ""),), by=ANOTHER_REGION
+    )
+    _ = recording.write(control, list(of_cluster.change_settings(control.tx, change)), at, None)
+    _ = settings.write_version(control, change, at)
+    if not on:
+        stored.record_ends(control, name, [f"enforcement of {framework.label}"], at, by=ANOTHER_REGION)

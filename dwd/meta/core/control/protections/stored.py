@@ -1,0 +1,118 @@
+"""Reads and writes the classification of a name: from version 19 of control on.
+
+    a bucket                    its document "classification"
+    a bucket that was deleted   the record classes/NAME
+    all buckets                 the record classes/*
+
+Hazard: replicas must write the same bytes. A field that a classification gains needs a version of control.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dwd.base import subjects
+from dwd.base.classification import (
+    ALL_BUCKETS,
+    CLASSIFICATION,
+    RECORD_KIND,
+    UNCLASSIFIED,
+    Classification,
+    decode_classification,
+    encode_classification,
+)
+from dwd.base.errors import Corrupt
+from dwd.meta.core.control import documents
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.events import recording
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.protections.entries import united
+from dwd.meta.core.control.rows import BucketState
+from dwd.meta.core.control.state import Control, Part
+from dwd.meta.core.tx import At, Reader
+
+ENDED = "protection.ended"
+"""The kind of the event."""
+FOLDER = f"{RECORD_KIND}/"
+
+
+def readable(document: bytes) -> Classification | None:
+    """Returns None for a document that cannot be decoded."""
+    try:
+        return decode_classification(document)
+    except Corrupt:
+        return None
+
+
+def read(reader: Reader, name: str) -> Classification | None:
+    """Returns None where it cannot be decoded. That is left as it is, so requests go on failing closed."""
+    own, kept = readable(document(reader, name)), readable(_record(reader, name))
+    return None if own is None or kept is None else united(own, kept)
+
+
+def of_cluster(reader: Reader) -> Classification:
+    """Returns the retentions and holds for all buckets."""
+    return readable(_record(reader, ALL_BUCKETS)) or UNCLASSIFIED
+
+
+def names(reader: Reader) -> list[str]:
+    """Returns the buckets that have a classification, also the deleted ones."""
+    rows = reader.rows("SELECT path FROM records WHERE path > ? AND path < ?", (FOLDER, f"{RECORD_KIND}0"))
+    deleted = {path.removeprefix(FOLDER) for (path,) in rows} - {ALL_BUCKETS}
+    return sorted(deleted.union(documents.holders(reader, CLASSIFICATION)))
+
+
+def document(reader: Reader, bucket: str, kind: str = CLASSIFICATION) -> bytes:
+    row = reader.row("SELECT document FROM bucket_documents WHERE bucket = ? AND kind = ?", (bucket, kind))
+    return b"" if row is None else bytes(row[0])
+
+
+def write(control: Control, name: str, value: Classification, at: At) -> list[str]:
+    """Keeps it where it belongs. A bucket that keeps anything gets versions and object lock.
+
+    Returns the kinds of those two documents, as far as they were set.
+    """
+    exists = control.tx.row("SELECT 1 FROM buckets WHERE name = ?", (name,)) is not None
+    _write_record(control, name, b"" if exists else encode_classification(value), at)
+    if not exists:
+        return []
+    if united(readable(document(control.tx, name)) or UNCLASSIFIED) != value:
+        write_document(control, name, CLASSIFICATION, encode_classification(value), at)
+    if not value.keeps or document(control.tx, name, OBJECT_LOCK):
+        return []
+    for kind in (VERSIONING, OBJECT_LOCK):
+        write_document(control, name, kind, ENABLED, at)
+    return [VERSIONING, OBJECT_LOCK]
+
+
+def write_document(control: Control, bucket: str, kind: str, text: bytes, at: At) -> None:
+    """Gives the bucket a new epoch too, as a fenced document does."""
+    tx = control.tx
+    if text:
+        tx.run("INSERT OR REPLACE INTO bucket_documents VALUES (?, ?, ?, ?)", (bucket, kind, text, at.stamp))
+    else:
+        tx.run("DELETE FROM bucket_documents WHERE bucket = ? AND kind = ?", (bucket, kind))
+    tx.run("UPDATE buckets SET epoch = ? WHERE name = ? AND state = ?", (at.index, bucket, BucketState.ACTIVE))
+    control.touched.add(Part.BUCKETS)
+
+
+def record_ends(control: Control, name: str, ends: Iterable[str], at: At, *, by: str = "") -> None:
+    """Writes one event for each protection that has ended."""
+    place, about = ("all buckets", ()) if name == ALL_BUCKETS else (f"bucket {name}", (subjects.bucket(name),))
+    events = [RecordEvent(kind=ENDED, text=f"The {one} ended for {place}", about=about, by=by) for one in ends]
+    _ = recording.write(control, events, at, None)
+
+
+def _record(reader: Reader, name: str) -> bytes:
+    row = reader.row("SELECT body FROM records WHERE path = ?", (FOLDER + name,))
+    return b"" if row is None else bytes(row[0])
+
+
+def _write_record(control: Control, name: str, body: bytes, at: At) -> None:
+    if body == _record(control.tx, name):
+        return
+    if body:
+        control.tx.run("INSERT OR REPLACE INTO records VALUES (?, ?, ?, x'')", (FOLDER + name, at.index, body))
+    else:
+        control.tx.run("DELETE FROM records WHERE path = ?", (FOLDER + name,))
+    control.touched.add(Part.RECORDS)
