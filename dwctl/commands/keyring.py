@@ -80,6 +80,7 @@ def disable(name: NameArgument, context: ContextOption = None, yes: YesFlag = Fa
     """Refuse the key: objects encrypted with it cannot be read until it is enabled again."""
     confirm(f"Disable key {name}? What it encrypts cannot be read meanwhile.", yes=yes)
     _set(name, enabled=False, context=context, as_json=as_json)
+    output(as_json).note("backups never change: whoever has the identity of a repository can still read them")
 
 
 @app.command(epilog="Example: dwctl keyring defaults --encryption on")

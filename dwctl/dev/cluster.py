@@ -263,6 +263,8 @@ def unsettled(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 
         groups = max(groups, len(counts))  # the audit trail is one more, where the daemons know it
         short = groups - sum(count >= voters for count in counts)
         return f"voters: {short} of {groups} groups have fewer than {voters}"
+    if found.reasons and all(reason.startswith("restore: ") for reason in found.reasons):
+        return ""  # a restore may take hours, and has a wait of its own
     return "" if found.health == "healthy" else f"health: {', '.join(found.reasons) or found.health}"
 
 

@@ -82,6 +82,7 @@ def up(
     at: AtOption = "",
     backup: BackupOption = "",
     policy: Annotated[str, typer.Option(help="Look only at the backups of this policy.")] = "",
+    drill: Annotated[bool, typer.Option("--drill", help="Restore no keys, rules on access or frameworks.")] = False,
     as_json: JsonFlag = False,
 ) -> None:
     """Start a cluster or a federation, or bring back one that was stopped. Returns once S3 answers on every node."""
@@ -89,7 +90,7 @@ def up(
     _check_zones(zones, nodes or 6, federation=bool(names))
     folder, sink = DevFolder(root=directory), output(as_json)
     said = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
-    founding = founding_options(folder, said, nodes=nodes or 6, federation=bool(names))
+    founding = founding_options(folder, said, nodes=nodes or 6, federation=bool(names), drill=drill)
     supervision = supervision_of(folder, slots, release)
     with alone(folder), sink.steps() as report:
         if names or folder.federation.exists():

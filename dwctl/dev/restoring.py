@@ -18,9 +18,11 @@ if TYPE_CHECKING:
     from dwctl.client import AdminClient
 
 
-def founding_options(folder: DevFolder, said: Mapping[str, str], *, nodes: int, federation: bool) -> list[str]:
+def founding_options(
+    folder: DevFolder, said: Mapping[str, str], *, nodes: int, federation: bool, drill: bool = False
+) -> list[str]:
     """Returns the options of `dwd init` for a restore, or none. Raises InvalidArgument."""
-    options = [f"--{name}={value}" for name, value in said.items() if value]
+    options = [f"--{name}={value}" for name, value in said.items() if value] + ["--drill"] * drill
     if not options:
         return []
     if federation or folder.federation.exists():
@@ -33,6 +35,7 @@ def restored_lines(document: Mapping[str, Any]) -> str:
     if (found := document.get("restore")) is None:
         return ""
     notes = "".join(f"  note        {note}\n" for note in found["notes"])
+    notes += "".join(f"  to do       {task}\n" for task in found.get("remaining", ()))
     return f"  restored    the state of {found['recovered']}; versions proven: {found['proof']['proven']}\n{notes}"
 
 

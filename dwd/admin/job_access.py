@@ -16,6 +16,7 @@ JOBS: Mapping[str, frozenset[Role]] = {
     "class.dispose": ADMINS,
     "backup.run": CONTENTS,
     "backup.restore": ADMINS,
+    "backup.take_over": ADMINS,
     "backup.prune": ADMINS,
     "backup.verify": CONTENTS,
     "bucket.copy": RUNNING,

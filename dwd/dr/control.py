@@ -32,10 +32,12 @@ from dwd.meta.view import ControlView
 from dwd.runtime.turns import in_turns
 from dwd.security import access_keys, remote_keys
 from dwd.security.rewrapping import RECORD_PURPOSE
+from dwd.settings.frameworks import ENABLED
 from dwd.settings.keys import Level, split_key
 
 BUCKETS_A_TURN = 64
 RECORDS_A_TURN = 200
+FRAMEWORKS = frozenset(switch.name for switch in ENABLED.values())
 _MIRROR = "bucket.mirror"
 
 
@@ -65,6 +67,7 @@ async def save_control(parts: DrParts, scope: Scope) -> SavedControl:
         tokens=tuple([token async for token in _tokens(parts)]),
         users=tuple([user async for user in _users(parts)]),
         settings=tuple(portable[""]),
+        deleted_buckets=tuple((name, tuple(own)) for name, own in portable.items() if name and not view.bucket(name)),
         local_settings=tuple(local),
         records=await save_records(parts),
         remotes=tuple(_remote(parts, row) for row in remotes.remotes),
@@ -122,7 +125,7 @@ def _settings(parts: DrParts) -> tuple[dict[str, list[tuple[str, str]]], list[tu
     portable, local = defaultdict[str, list[tuple[str, str]]](list), []
     for row in parts.meta.view.topology().settings:
         name, scope = split_key(row.name)
-        if name in parts.portable and scope.level in {Level.CLUSTER, Level.BUCKET}:
+        if (name in parts.portable or name in FRAMEWORKS) and scope.level in {Level.CLUSTER, Level.BUCKET}:
             portable[scope.bucket].append((name, row.value))
         elif name in parts.portable or name in parts.local:
             local.append((row.name, row.value))

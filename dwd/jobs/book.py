@@ -7,9 +7,9 @@ import contextlib
 from collections.abc import AsyncGenerator, Iterable, Mapping
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, NotFound
+from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
-from dwd.jobs.kinds import JobKind, JobPlan
+from dwd.jobs.kinds import JobKind, JobPlan, Queued
 from dwd.jobs.ports import JobMeta
 from dwd.meta.core.control.job_commands import AskJob, CreateJob
 from dwd.meta.core.control.job_queries import NEWEST, GetJob, JobsAnswer, ListJobs
@@ -19,6 +19,7 @@ from dwd.meta.core.fencing import Fence
 
 WATCH_SECONDS = 5.0
 """A watcher looks at the row at least so often, changed or not: it may have been told too early."""
+QUEUED_SECONDS = 5.0
 RESHARDING_SECONDS = 10.0
 """A plan waits so long for the children of a shard that was split or merged while it was asked."""
 
@@ -68,6 +69,10 @@ class JobBook:
             )
         command = CreateJob(kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=found, asked_by=asked_by)
         receipt = await self._meta.control(command, deadline=deadline, fence=fence)
+        if isinstance(eager := self._kinds[kind], Queued) and not receipt.existed:
+            with contextlib.suppress(DwError, TimeoutError):
+                async with asyncio.timeout(QUEUED_SECONDS):
+                    await eager.queued(JobId(receipt.count), arguments)
         return JobId(receipt.count), receipt.existed
 
     async def get(self, job: JobId, *, deadline: float) -> JobRow:

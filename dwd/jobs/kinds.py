@@ -12,7 +12,7 @@ Invariants that every kind must keep:
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, JobId
@@ -23,7 +23,7 @@ from dwd.meta.core.fencing import Fence
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ShardCommand
 
-__all__ = ["JobKind", "JobPlan", "LeaseLost", "RunningJob"]
+__all__ = ["JobKind", "JobPlan", "LeaseLost", "Queued", "RunningJob"]
 
 
 class LeaseLost(Conflict):
@@ -96,6 +96,15 @@ class RunningJob(Protocol):
 
     def conclude(self, result: str) -> None:
         """What people read once the job is done; the last one said counts."""
+        ...
+
+
+@runtime_checkable
+class Queued(Protocol):
+    """A kind that has to act before the start of its job is acknowledged."""
+
+    async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
+        """Is called once the job exists. It may fail or be cut short, so the first step has to do the same again."""
         ...
 
 

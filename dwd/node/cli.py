@@ -81,6 +81,8 @@ def init(
     backup: Annotated[str, typer.Option(help="A backup to restore, like b17, instead of an instant.")] = "",
     policy: Annotated[str, typer.Option(help="Look only at the backups of this policy.")] = "",
     wait_for_nodes: Annotated[int, typer.Option(min=1, help="Begin the restore once so many nodes store data.")] = 1,
+    instant: Annotated[bool, typer.Option("--instant", help="Be ready while objects are still restored.")] = False,
+    drill: Annotated[bool, typer.Option("--drill", help="Restore no keys, rules on access or frameworks.")] = False,
     as_json: JsonFlag = False,
 ) -> None:
     """Create a cluster: its id, certificate authority, first operator and first access key. Starts nothing."""
@@ -92,10 +94,11 @@ def init(
     settings = load(config, os.environ)
     folder = operator_dir or settings.node.identity_dir.parent / "operator"
     order = b""
-    if from_backup or identity or at or backup or policy:
+    options = {"at": at, "backup": backup, "policy": policy, "instant": "true" * instant, "drill": "true" * drill}
+    if from_backup or identity or any(options.values()):
         from dwd.node.dr.from_backup import restore_order
 
-        order = restore_order(from_backup, identity, at=at, backup=backup, policy=policy, nodes=wait_for_nodes)
+        order = restore_order(from_backup, identity, options, nodes=wait_for_nodes)
     made = initialise(
         settings,
         cluster_name=cluster_name,

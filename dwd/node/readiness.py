@@ -14,6 +14,7 @@ from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
 from dwd.node.background import Background
 from dwd.node.catching_up import CatchingUp
+from dwd.node.dr.restore import restore_check
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.observability.health import Health
@@ -56,6 +57,7 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
     health.add_ready("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
     health.add_ready("failover", background.survival.door.why_not_ready)
     health.add_ready("disks", background.regions.why_not_ready)
+    health.add_ready("restore", restore_check(background.essentials, background.dr))
     if background.essentials.settings.kubernetes.stateful_set:
         # `helm --wait` and `kubectl rollout status` go by readiness, and whatever follows them writes at once.
         health.add_ready("placed", placed)

@@ -16,6 +16,7 @@ from dwd.sharding.resharding import RESERVE, SWITCH, Details, Steps, backup_warn
 BLOCKS_MAX = 2 * MERGED_OBJECTS_MAX
 """The limits count both shards together. Requests wait while the rows are joined, and should not wait for seconds."""
 RESTORE_KIND = "backup.restore"
+UNFINISHED_RESTORES = "restore.attempt"
 
 
 class MergeKind:
@@ -37,6 +38,9 @@ class MergeKind:
         if restore := next((row for row in steps.meta.view.live_jobs() if row.kind == RESTORE_KIND), None):
             hint = f"wait for it with `dwctl job watch {job_name(restore.job)}`"
             raise Conflict(SHARD_BUSY, "a restore is under way, and a merge would make it fail", hint=hint)
+        if steps.meta.view.has_records(UNFINISHED_RESTORES):
+            message = "a restore is unfinished, and a merge would forget what clients have deleted since it began"
+            raise Conflict(SHARD_BUSY, message, hint="start that restore again, or wait a week")
         counts = [await steps.meta.read_group(one, GetCounts(), deadline=steps.soon()) for one in (left, right)]
         objects, blocks = sum(one.objects for one in counts), sum(one.blocks for one in counts)
         large = objects > MERGED_OBJECTS_MAX or blocks > BLOCKS_MAX

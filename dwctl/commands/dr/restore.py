@@ -1,4 +1,4 @@
-"""dwctl restore, and dwctl backup proof."""
+"""dwctl restore, dwctl backup take-over, and dwctl backup proof."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dwctl.jobs import DryRunFlag, WaitFlag, run_job
+from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 
 if TYPE_CHECKING:
@@ -33,6 +33,8 @@ def restore(
     instant: Annotated[bool, typer.Option("--instant", help="Existing buckets read through to the backup.")] = False,
     accounts: Annotated[bool, typer.Option("--accounts", help="Also users, keys, tokens, cluster settings.")] = False,
     connect: Annotated[bool, typer.Option("--connect", help="Also remotes, lifecycle, notifications, logs.")] = False,
+    fresh: Annotated[bool, typer.Option("--fresh", help="Also what was deleted since an unfinished try.")] = False,
+    drill: Annotated[bool, typer.Option("--drill", help="Restore no keys, rules on access or frameworks.")] = False,
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
@@ -42,7 +44,8 @@ def restore(
     """Bring objects back from a backup, and prove it by reading them back. What clients write meanwhile stays."""
     texts = {"repo": repo, "backup": backup, "at": at, "policy": policy, "versions": versions}
     texts |= {"bucket": bucket, "prefix": prefix, "to_bucket": to_bucket, "prefix_map": prefix_map}
-    flags = {"overwrite": overwrite, "instant": instant, "accounts": accounts, "connect": connect}
+    flags = {"overwrite": overwrite, "instant": instant, "accounts": accounts, "connect": connect, "fresh": fresh}
+    flags |= {"drill": drill}
     arguments = {name: text for name, text in texts.items() if text} | {name: "true" for name in flags if flags[name]}
     with admin(context) as client:
         run_job(
@@ -57,6 +60,25 @@ def restore(
         )
 
 
+def take_over(
+    repo: Annotated[str, typer.Argument(help="The repository that this cluster was restored from.")] = "origin",
+    *,
+    discard: Annotated[bool, typer.Option("--discard", help="Remove what is paused, and take nothing over.")] = False,
+    force: ForceFlag = False,
+    dry_run: DryRunFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Take the place of a lost cluster: write to its repositories, and resume its backups, channels and sinks."""
+    arguments = {"discard": "true"} if discard else {"repo": repo}
+    with admin(context) as client:
+        run_job(
+            client, "backup.take_over", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json
+        )
+
+
 def proof(
     job: Annotated[str, typer.Argument(help="The job of a restore, like j142.")],
     context: ContextOption = None,
@@ -68,7 +90,7 @@ def proof(
     facts = {name: found[name] for name in ("repo", "backup", "recovered")} | (found.get("proof") or {"proof": "none"})
     facts |= {name: ", ".join(value) for name, value in facts.items() if isinstance(value, list)}
     lines = [f"{name.replace('_', ' '):<14} {value}" for name, value in facts.items() if value != ""]
-    output(as_json).value(found, "\n".join([*lines, *found["notes"]]))
+    output(as_json).value(found, "\n".join([*lines, *found["notes"], *(f"to do: {one}" for one in found["remaining"])]))
 
 
 def restore_document(client: AdminClient, job: str) -> dict[str, Any]:

@@ -21,6 +21,7 @@ from dwd.admin.rpc.judging import judge
 from dwd.admin.upgrades import upgrade_standing
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
+from dwd.dr.restore import progress as restores
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
@@ -112,7 +113,8 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.upgrade = "" if upgrade.waits is Waits.NOTHING else upgrade.summary
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
-    if reply.health == "healthy" and is_urgent(reply.nodes, reply.authorities):
+    reply.reasons.extend(restores.status_lines(context.dr))
+    if reply.health == "healthy" and (is_urgent(reply.nodes, reply.authorities) or restores.why_pending(context.dr)):
         reply.health = "degraded"
     return reply
 

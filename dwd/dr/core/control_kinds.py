@@ -30,6 +30,8 @@ class Saved:
     """Fields that change by themselves. They are not saved, so that control is not archived again for them."""
     bucket_stamp: str = ""
     """The field that holds the `created` of a bucket. A restore puts that of the restored bucket there."""
+    merged: bool = False
+    """Control adds what is written to what the record has, so it is restored also where there is one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +91,7 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
     "alerts/open/tunings": Saved("change to an alert rule"),
     "backup.policy": Saved("backup policy", Resumed.ON_TAKE_OVER),
     "backup.repo": Saved("repository", Resumed.ON_TAKE_OVER),
-    "classes": Saved("set of classes for all buckets or a deleted one"),
+    "classes": Saved("retention or legal hold", merged=True),
     "compliance.grant": Saved("grant", bucket_stamp="bucket_created"),
     "compliance.holder": Saved("holder of a key"),
     "schedule": Saved("schedule", Resumed.ON_TAKE_OVER, progress=("due_unix_ms", "last_job", "trouble")),
@@ -120,6 +122,7 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
     **dict.fromkeys(("incident.open", "incident.closed", "incident.story", "incident.count"), _EVIDENCE),
     **dict.fromkeys(("review.head", "review.page", "class.certificate"), _EVIDENCE),
     **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root"), _TRAIL),
+    "audit.shortage": _DERIVED,
     **dict.fromkeys(("alerts/head", "alerts/history", "alerts/message", "alerts/open/posted"), _HISTORY),
     **dict.fromkeys(("alerts/open/alerts", "alerts/open/incidents", "alerts/open/deliveries"), _DERIVED),
     **dict.fromkeys(("backup.run", "backup.gap", "backup.verdict", "backup.restored"), _HISTORY),

@@ -85,6 +85,8 @@ class SavedControl:
     settings: tuple[tuple[str, str], ...] = ()
     remotes: tuple[SavedRemote, ...] = ()
     tokens: tuple[ApiTokenRow, ...] = ()
+    deleted_buckets: tuple[tuple[str, tuple[tuple[str, str], ...]], ...] = ()
+    """The names of deleted buckets, each with the settings that hold for the next bucket of that name."""
     local_settings: tuple[tuple[str, str], ...] = ()
     """The keys and values that fit only the saved cluster. A restore names them, and sets none."""
     records: SavedRecords | None = None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import structlog
 
@@ -12,6 +12,7 @@ from dwd.dr.catalogue.entries import Repo, repos
 from dwd.dr.core.saved_control import SavedRemote
 from dwd.dr.parts import DrParts
 from dwd.dr.restore.core.wish import KIND
+from dwd.dr.restore.progress import Pending, pendings
 from dwd.dr.restore.settings import remote_command
 from dwd.placement.core.layout import decode_layout
 from dwd.runtime.worker import Progress
@@ -42,6 +43,7 @@ class Founder:
     def __init__(self, parts: DrParts, order: Order, begun: Callable[[], None]) -> None:
         self._parts, self._begun = parts, begun
         self._order: Order | None = order
+        self._announced = False
 
     @property
     def idle_seconds(self) -> float:
@@ -49,10 +51,14 @@ class Founder:
 
     async def work(self) -> Progress:
         parts, order = self._parts, self._order
-        if order is None or self._nodes() < order.nodes:
+        if order is None or (self._announced and self._nodes() < order.nodes):
             return Progress.IDLE
         # A node that stopped before `begun` must not restore again what clients have deleted since.
         if not (await parts.jobs().page(over=True, kind=KIND, limit=1, deadline=parts.deadline())).jobs:
+            if not self._announced:
+                await pendings(parts).put(ORIGIN, Pending(nodes=order.nodes, command=_command(order.arguments)))
+                self._announced = True
+                return Progress.IDLE
             if order.remote is not None:
                 await parts.meta.control(remote_command(parts, order.remote), deadline=parts.deadline())
             repo = Repo(location=order.location, read_only=True, added_unix_ms=parts.clock.unix_ms(), added_by="init")
@@ -61,6 +67,8 @@ class Founder:
                 KIND, order.arguments, agreed="", force=False, asked_by="init", deadline=parts.deadline(PLAN_SECONDS)
             )
             _log.info("the cluster restores itself", job=job_name(job), location=order.location)
+        if kept := await pendings(parts).find(ORIGIN):  # a short restore has removed it already
+            await pendings(parts).put(ORIGIN, replace(kept.value, begun=True), expected=kept.revision)
         self._begun()
         self._order = None
         return Progress.IDLE
@@ -70,3 +78,10 @@ class Founder:
         if topology is None or topology.layout is None:
             return 0
         return len({device.node for device in decode_layout(topology.layout.layout).devices})
+
+
+def _command(arguments: Mapping[str, str]) -> str:
+    """Returns the command line that asks for the same restore."""
+    named = (one for one in arguments.items() if one[0] != "repo")
+    options = (f"--{name}" if value == "true" else f"--{name} {value}" for name, value in named)
+    return " ".join(("dwctl restore", ORIGIN, *options))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from dwd.base.errors import NotFound
 from dwd.base.ids import JobId, Stamp, job_name
@@ -29,8 +29,22 @@ class Proof:
     unsaved: int = 0
     """The backup lacks their bytes. `unsaved_names` are the first few."""
     unsaved_names: tuple[str, ...] = ()
+    repaired: int = 0
+    """They were there but unreadable, and got their bytes again. Each also counts as proven or kept."""
     saved_root: str = EMPTY_ROOT
     restored_root: str = EMPTY_ROOT
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Earlier:
+    """The attempts at the same restore that did not finish. `started` is when the first of them was asked for."""
+
+    jobs: tuple[JobId, ...] = ()
+    started: Stamp | None = None
+    settled: int = 0
+    """They made all saved buckets up to this stamp. One of those that is missing was deleted since."""
+    accounts: bool = False
+    """They brought the accounts back too."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +61,14 @@ class Restoration:
     manifest_root: str = ""
     """The manifest's content root, where the whole of a backup was asked for."""
     ended_unix_ms: int = 0
+    remaining: tuple[str, ...] = ()
+    """What operators still have to do."""
+    accounts: bool = False
+    settled: bool = False
+    """All settings are restored."""
+    vigil: JobId | None = None
+    """None where it has the number of the job."""
+    earlier: Earlier = field(default_factory=Earlier)
 
 
 def restorations(parts: DrParts) -> Records[Restoration]:

@@ -8,26 +8,29 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from dwd.base.errors import AlreadyExists, Conflict, Corrupt, NotFound
-from dwd.base.ids import GroupId, JobId, Stamp, job_name
+from dwd.base.errors import AlreadyExists, Conflict, Corrupt, NotFound, VersionRefused
+from dwd.base.ids import JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.policy import AUTO, Policy
 from dwd.base.units import format_bytes
 from dwd.base.versions import UNLOCKED, Versioning
 from dwd.dr.catalogue import gate
+from dwd.dr.core.control_kinds import Resumed
 from dwd.dr.core.saved import UNSAVED_NAMES_MAX, VersionName
-from dwd.dr.core.saved_control import SavedBucket
+from dwd.dr.core.saved_control import SavedBucket, SavedControl
 from dwd.dr.repository.archive import FOR_EVER
 from dwd.dr.repository.core.content_root import content_root
-from dwd.dr.restore import history
+from dwd.dr.restore import attempts, history, records
 from dwd.dr.restore.core.items import Item, check_name, fitted
 from dwd.dr.restore.core.wish import KIND, Which, parse_wish, time_of
 from dwd.dr.restore.history import Proof, Restoration, restorations
 from dwd.dr.restore.placer import Placer
 from dwd.dr.restore.planning import BEGIN, OBJECTS, SETTINGS, plan_restore, require_restorable, shortened
+from dwd.dr.restore.progress import note_placed
 from dwd.dr.restore.prover import Prover
+from dwd.dr.restore.remaining import remaining
 from dwd.dr.restore.settings import Settings
-from dwd.dr.restore.source import Source, wished_view
+from dwd.dr.restore.source import Source, newest_control, wished_view
 from dwd.dr.restore.sources import Sources
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.commands import ControlCommand
@@ -75,7 +78,12 @@ class RestoreKind:
                 raise
             await self._urge(wish.repo, wish.at)
             view = await wished_view(reader, wish)
-        return await plan_restore(Source(self._parts, wish, view, job=JobId(0), started=FOR_EVER))
+        earlier = await attempts.unfinished(self._parts, wish)
+        return await plan_restore(Source(self._parts, wish, view, vigil=JobId(0), started=FOR_EVER, earlier=earlier))
+
+    async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
+        """Implements `Queued`: what clients delete while the job waits for a runner stays deleted too."""
+        await attempts.begin(self._parts, job, arguments)
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == BEGIN:
@@ -83,9 +91,7 @@ class RestoreKind:
             return
         source = await self._sources.of(job.id, job.arguments)
         if job.step_name == SETTINGS:
-            await history.record_of(self._parts, job.id)  # brings this node's copy of control up to date
-            settings = Settings(source)
-            await self._carry_out(job, settings.commands(await source.control()), settings)
+            await self._settle(job, source)
         else:
             await self._walk(job, source)
 
@@ -93,6 +99,8 @@ class RestoreKind:
         record = await history.record_of(self._parts, job.id)
         proof = record.proof
         await self.cancelled(job)
+        for attempt in (*record.earlier.jobs, job.id):
+            await attempts.end(self._parts, attempt)
         whole = proof is not None and not (proof.spared or proof.kept or proof.left_out or proof.unsaved)
         if proof is None or record.manifest_root not in {"", proof.saved_root}:
             raise Corrupt(
@@ -115,29 +123,31 @@ class RestoreKind:
         if not whole:
             result += f"; changed by clients meanwhile: {proof.spared:,}, present ones kept instead: {proof.kept:,}"
             result += f", conflict records left out: {proof.left_out:,}"
+        if proof.repaired:
+            result += f"; unreadable versions repaired: {proof.repaired:,}"
         _log.info("restore proven", job=job_name(job.id), repo=record.repo, backup=record.backup)
-        job.conclude("; ".join((result, *record.notes)))
+        job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *record.notes)))
 
     async def cancelled(self, job: RunningJob) -> None:
+        """The vigil of an attempt stays open, for whoever starts the restore again."""
         self._sources.forget(job.id)
-        for group in self._shards(job):
+        for group in attempts.shards_of(self._parts, parse_wish(job.arguments)):
             while (await job.shard(group, CloseVigil(job=job.id))).more:
                 await job.report()
-
-    def _shards(self, job: RunningJob) -> tuple[GroupId, ...]:
-        bucket = parse_wish(job.arguments).target.bucket
-        return self._parts.meta.holders(bucket) if bucket else self._parts.meta.shards()
 
     async def _begin(self, job: RunningJob) -> None:
         parts, wish = self._parts, parse_wish(job.arguments)
         self._sources.forget_ended()
-        for group in self._shards(job):
-            try:
+        try:
+            vigil = await attempts.begin(parts, job.id, job.arguments)
+            for group in () if vigil else attempts.shards_of(parts, wish):
                 await job.shard(group, OpenVigil(job=job.id, bucket=wish.target.bucket, prefix=wish.target.prefix))
-            except Conflict as error:
-                if error.code != "meta.version_needed":
-                    raise
-                raise upgrade_under_way() from error  # the shards of a new cluster reach the version in a moment
+        except Conflict as error:
+            if error.code != "meta.version_needed":
+                raise
+            raise upgrade_under_way() from error  # the shards of a new cluster reach the version in a moment
+        for attempt in (await attempts.unfinished(parts, wish, before=job.id)).jobs if wish.fresh else ():
+            await attempts.end(parts, attempt)
         await gate.enter(parts, wish.repo, job)
         view = await wished_view(await self._sources.reader(wish.repo), wish)
         manifest = view.manifest
@@ -149,8 +159,44 @@ class RestoreKind:
             recovered=view.stamp,
             started=(await parts.jobs().get(job.id, deadline=parts.deadline())).created,
             manifest_root=manifest.content_root if entire and view.stamp == manifest.cut else "",
+            accounts=wish.accounts and not wish.scope.bucket,
+            vigil=vigil,
+            earlier=await attempts.unfinished(parts, wish, before=job.id),
         )
         await self._keep(job, record)
+
+    async def _settle(self, job: RunningJob, source: Source) -> None:
+        """Restores what the backup holds of control."""
+        parts, wish, settings = self._parts, source.wish, Settings(source)
+        await history.record_of(parts, job.id)  # brings this node's copy of control up to date
+        control = await self._with_keys_disabled_since(source, await source.control(), settings)
+        await self._carry_out(job, settings.commands(control), settings)
+        if settings.with_accounts and not wish.scope.bucket:
+            await history.record_of(parts, job.id)
+            await records.restore_records(parts, job, control)
+        for record in await records.paused(parts, Resumed.ON_CONNECT) if wish.connect and not wish.scope.bucket else ():
+            await records.resume(parts, job, record)
+        tasks = shortened(remaining(source, control))
+        await self._keep(job, replace(await history.record_of(parts, job.id), remaining=tasks, settled=True))
+
+    async def _with_keys_disabled_since(
+        self, source: Source, control: SavedControl, settings: Settings
+    ) -> SavedControl:
+        """A named key that was disabled after the instant comes back disabled: an older backup must not undo that."""
+        lacking = {name for name, _ in control.named_keys if settings.is_new(self._parts.meta.view.named_key(name))}
+        if not lacking:
+            return control
+        try:
+            newest = await newest_control(await self._sources.reader(source.wish.repo), source.view.manifest)
+        except (Corrupt, NotFound, VersionRefused) as error:
+            settings.notes.append(f"named keys that were disabled after the instant are not known: {error.message}")
+            return control
+        keys = dict(control.named_keys)
+        for name, standing in newest.named_keys:
+            if name in lacking and keys[name] is Standing.ENABLED is not standing:
+                keys[name] = standing
+                settings.notes.append(f"named key {name} was disabled later, and stays so: `dwctl keyring enable`")
+        return replace(control, named_keys=tuple(keys.items()))
 
     async def _walk(self, job: RunningJob, source: Source) -> None:
         """Places all items, or proves them."""
@@ -158,8 +204,7 @@ class RestoreKind:
         done, proof, budget = cursor.done, cursor.proof, self._sources.budget
         async for batch in source.batches(cursor.after):
             items = [item for item in batch if item.is_restorable]
-            if items:
-                row = await self._bucket(job, source, items)
+            if items and (row := await self._bucket(job, source, items)):
                 items = [fitted(item, row, source.wish.versions) for item in items]
                 if job.step_name == OBJECTS:
                     placer = Placer(source, row, job.shard, budget)
@@ -168,24 +213,34 @@ class RestoreKind:
                         await placer.overwrite(items)
                 else:
                     proof = await Prover(source, row, job, budget).prove(items, proof)
+            else:
+                proof = replace(proof, spared=proof.spared + len(items))
             if job.step_name != OBJECTS:
                 proof = _with_saved(proof, batch)
             done += sum(item.content.size for item in items)
             if batch[-1].resume:
                 cursor = _Cursor(after=batch[-1].resume, done=done, proof=proof)
             await job.report(done=done, total=max(done, job.plan.total), cursor=to_json(cursor))
-        if job.step_name != OBJECTS:
+        if job.step_name == OBJECTS:
+            await note_placed(self._parts, job, source.wish)
+        else:
             await self._keep(job, replace(await history.record_of(self._parts, job.id), proof=proof))
 
-    async def _bucket(self, job: RunningJob, source: Source, items: Sequence[Item]) -> BucketRow:
-        """Returns the bucket of a batch, once it has what the items need: saved control may be seconds behind them."""
+    async def _bucket(self, job: RunningJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
+        """Returns the bucket of a batch, once it has what the items need: saved control may be seconds behind them.
+
+        Returns None where a client has deleted the bucket since the restore made it.
+        """
         parts, settings, name, origin = self._parts, Settings(source), items[0].bucket, items[0].saved.name.bucket
         owner = await source.owner_of(origin)
         if not owner and parts.meta.view.bucket(name) is None:
             settings.notes.append(f"bucket {name} goes to the user {STRAY_OWNER}: its settings were not archived yet")
             stray = SavedBucket(name=origin, owner=STRAY_OWNER, created=source.started, policy=Policy(profile=AUTO))
             await self._carry_out(job, settings.bucket(stray), settings)
-        row = await fresh_bucket(parts.objects, name, deadline=parts.deadline())
+        try:
+            row = await fresh_bucket(parts.objects, name, deadline=parts.deadline())
+        except NotFound:
+            return None
         require_restorable(parts.meta.view, name)
         settings.require_owner(row, origin, owner or (STRAY_OWNER if settings.is_new(row) else row.owner))
         if lacking := list(_lacking(settings, row, items)):

@@ -6,6 +6,7 @@ Every call looks first at what is there, so it may be repeated. A large version 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from itertools import islice
 
 from dwd.base.blocks import StoredBlock
@@ -62,18 +63,22 @@ class Placer:
         hiding = (self._source.hidden_by(item, there, self._row) for item, there in zip(heads, found, strict=True))
         await self._place([(item, over) for item, over in zip(heads, hiding, strict=True) if over])
 
-    async def _place(self, due: Sequence[tuple[Item, int]]) -> None:
+    async def repair(self, item: Item) -> None:
+        """Gives a version its bytes again. The item has to say of it all that its row says."""
+        await self._place([(item, 0)], repairs=True)
+
+    async def _place(self, due: Sequence[tuple[Item, int]], *, repairs: bool = False) -> None:
         if not due:
             return
         row, placements = self._row, list[VersionPlacement]()
 
         async def prepare(one: tuple[Item, int]) -> None:
-            placements.append(await self._placement(*one))
+            placements.append(replace(await self._placement(*one), repairs=repairs))
 
         try:
             await abreast(due, prepare, at_once=VERSIONS_AT_ONCE)
             command = PlaceVersions(
-                job=self._source.job,
+                job=self._source.vigil,
                 bucket=row.name,
                 bucket_epoch=row.epoch,
                 versioning=row.versioning,
@@ -98,7 +103,7 @@ class Placer:
         )
 
     async def _stage(self, item: Item, target: Target, *, over: bool) -> None:
-        job, row = self._source.job, self._row
+        job, row = self._source.vigil, self._row
         dot = staging_dot(job, over=over)
         query = GetArrived(bucket=row.name, slot=item.slot, dot=dot, list_sizes=item.content.list_sizes)
         arrived = await self._parts.meta.read_group(self._group(item), query, deadline=self._parts.deadline())

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from dwd.base.errors import Corrupt, NotFound, SafetyRefused
-from dwd.base.ids import Stamp
+from dwd.base.ids import Stamp, job_name
 from dwd.base.units import format_bytes, format_duration
 from dwd.base.versions import Versioning
 from dwd.dr.core.saved import SavedBlock, Scope
@@ -49,6 +49,7 @@ class _Survey:
     lost_bytes: int = 0
     lost_newest: int = 0
     conflicts: int = 0
+    deleted: int = 0
     unsaved: int = 0
     customers: int = 0
     named_keys: set[str] = field(default_factory=set)
@@ -76,7 +77,12 @@ async def plan_restore(source: Source) -> JobPlan:
         *await _duration(source, found),
         *shortened(settings.notes),
     )
-    warnings = ("access keys and tokens that were revoked since then work again",) if wish.accounts else ()
+    warnings: tuple[str, ...] = (
+        ("access keys and tokens that were revoked since then work again",) if wish.accounts else ()
+    )
+    if source.earlier.jobs:
+        again = f"this goes on from {job_name(source.earlier.jobs[0])}: what clients changed or deleted since stays so"
+        warnings = (*warnings, f"{again}, unless you pass --fresh")
     total = found.size if found.whole else view.manifest.object_bytes
     lines = tuple(_lines(wish))
     return JobPlan(steps=STEPS, lines=lines, warnings=warnings, estimates=estimates, total=total, unit="bytes")
@@ -129,6 +135,9 @@ async def _compare(source: Source, row: BucketRow, items: Sequence[Item], found:
     latest = await source.inspect(row.name, [item.latest for item in items])
     written = []
     for item, own, shown in zip(items, slots, latest, strict=True):
+        if own.content is None and own.touched:
+            found.deleted += 1
+            continue
         if own.content is None:
             written.append(item)
         there = shown.content
@@ -178,9 +187,10 @@ def _lines(wish: Wish) -> Iterator[str]:
         yield "saved objects replace present ones; buckets with versions keep those as older versions"
     else:
         yield "only what is missing comes back; nothing present is replaced"
+    yield "versions that are present but cannot be read get their saved bytes again"
     yield "keys that the backup lacks stay, and so does whatever clients write or delete during the restore"
     if wish.connect:
-        yield "remotes, lifecycle rules, notifications and access logs come back, and act at once"
+        yield "remotes, lifecycle rules, notifications, access logs, channels and sinks come back, and act at once"
 
 
 def _findings(wish: Wish, found: _Survey) -> Iterator[str]:
@@ -193,6 +203,8 @@ def _findings(wish: Wish, found: _Survey) -> Iterator[str]:
     if found.hidden:
         fate = "become older versions" if wish.overwrite else "stay; --overwrite brings the saved ones to the front"
         yield f"keys that were changed or deleted since: {found.hidden:,}; their present states {fate}"
+    if found.deleted:
+        yield f"versions that clients deleted since this restore was first started, and STAY DELETED: {found.deleted:,}"
     if found.unsaved:
         yield f"versions that were unreadable when they were backed up, and DO NOT COME BACK: {found.unsaved:,}"
     if found.conflicts:

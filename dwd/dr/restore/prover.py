@@ -1,4 +1,7 @@
-"""Reads restored versions back, rows from their shard and bytes from the devices, and compares them with the backup."""
+"""Reads restored versions back, rows from their shard and bytes from the devices, and compares them with the backup.
+
+A version that was there before the restore, and cannot be read, is repaired in place.
+"""
 
 from __future__ import annotations
 
@@ -6,23 +9,29 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
+import structlog
+
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DwError, NotFound, Unavailable
+from dwd.base.ids import CONTROL_GROUP
+from dwd.blocks.reading import KNOWN_DOWN
 from dwd.dr.core.saved import SavedBlock, SavedVersion
 from dwd.dr.repository.core.content_root import content_root
 from dwd.dr.restore.core.items import Item, look_alike
 from dwd.dr.restore.history import Proof
-from dwd.dr.restore.placer import BLOCK_SECONDS, BLOCKS_AT_ONCE, ROOM_SECONDS, VERSIONS_AT_ONCE
+from dwd.dr.restore.placer import BLOCK_SECONDS, BLOCKS_AT_ONCE, ROOM_SECONDS, VERSIONS_AT_ONCE, Placer
 from dwd.dr.restore.source import Source
 from dwd.geo import freight
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.placing.commands import InspectedVersion, SoughtVersion
+from dwd.meta.core.shard.placing.commands import REPAIR_VERSION, InspectedVersion, SoughtVersion
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.objects.at_rest import owner_of
 from dwd.runtime.abreast import abreast
 from dwd.runtime.budget import ByteBudget
+
+_log = structlog.get_logger("dwd.dr")
 
 BLOCKS_A_LOOK = 64
 
@@ -33,6 +42,7 @@ class Prover:
     def __init__(self, source: Source, row: BucketRow, job: RunningJob, budget: ByteBudget) -> None:
         self._source, self._row, self._job, self._budget = source, row, job, budget
         self._parts = source.parts
+        self._repaired = 0
 
     async def prove(self, items: Sequence[Item], proof: Proof) -> Proof:
         """Returns the proof with these items counted in."""
@@ -44,10 +54,12 @@ class Prover:
             item, there = pair
             if there.touched:
                 return
-            same = there.content is not None and there.content.modified == item.content.modified
-            if same and _has_row(item, there):
-                if back := await self._checked(item, item.itself, there):
+            if _has_bytes(item, there):
+                back = await self._checked(item, item.itself, there)
+                if back and _has_row(item, there):
                     proven.append(back)
+                elif back:
+                    kept.append(item)
             elif there.earlier:
                 kept.append(item)
             else:
@@ -60,6 +72,7 @@ class Prover:
             proof,
             proven=proof.proven + len(proven),
             proven_bytes=proof.proven_bytes + sum(one.content.size for one in proven),
+            repaired=proof.repaired + self._repaired,
             kept=proof.kept + len(kept),
             spared=proof.spared + len(items) - len(proven) - len(kept),
             restored_root=content_root(proven, proof.restored_root),
@@ -76,22 +89,41 @@ class Prover:
 
     async def _checked(self, item: Item, sought: SoughtVersion, there: InspectedVersion) -> SavedVersion | None:
         """Returns the version as it was read back, or None where a client changed it during the reading."""
+        unreadable = False
         try:
             back = await self._read_back(item, there)
             saved = tuple(replace(block, blob=b"") for block in item.saved.blocks)
             if (back.inline, back.blocks, back.content.sealing) == (item.saved.inline, saved, item.content.sealing):
                 return back
             what = "has other bytes than were saved"
-        except (Corrupt, NotFound) as error:
-            what = f"cannot be read: {error.message}"
-        except Unavailable as error:
-            raise Unavailable(error.code, f"{item} cannot be read back: {error.message}") from error
+        except (Corrupt, NotFound, Unavailable) as error:
+            if isinstance(error, Unavailable) and not (error.fields.get(KNOWN_DOWN) and self._may_repair(there)):
+                raise Unavailable(error.code, f"{item} cannot be read back: {error.message}") from error
+            what, unreadable = f"cannot be read: {error.message}", True
         (again,) = await self._source.inspect(self._row.name, [sought], whole=True)
         if again.touched:
             return None
         if again != there:
             raise Unavailable("restore.moved", f"the blocks of {item} moved while they were read")
+        if unreadable and self._may_repair(there):
+            return await self._repair(item, there)
         raise _unproven(item, what)
+
+    def _may_repair(self, there: InspectedVersion) -> bool:
+        return there.earlier and self._parts.meta.version(CONTROL_GROUP) >= REPAIR_VERSION
+
+    async def _repair(self, item: Item, there: InspectedVersion) -> SavedVersion | None:
+        """Writes the saved bytes under the row as it is now, with its tags and its lock, and reads them back."""
+        present = replace(there.content or item.content, sealing=item.content.sealing)
+        await Placer(self._source, self._row, self._job.shard, self._budget).repair(replace(item, content=present))
+        (after,) = await self._source.inspect(self._row.name, [item.itself], whole=True)
+        if after.touched:
+            return None
+        if after.earlier:
+            raise _unproven(item, "cannot be read, and its shard refused the repair")
+        _log.warning("an unreadable version was repaired from a backup", bucket=item.bucket, key=item.slot.key)
+        self._repaired += 1
+        return await self._checked(item, item.itself, after)
 
     async def _read_back(self, item: Item, there: InspectedVersion) -> SavedVersion:
         keys, row, key = self._source.keys, self._row, item.slot.key
@@ -135,13 +167,19 @@ class Prover:
             )
 
 
-def _has_row(item: Item, there: InspectedVersion) -> bool:
+def _has_bytes(item: Item, there: InspectedVersion) -> bool:
+    """Returns whether it is the saved version. Its tags and its lock may have changed since."""
     found, wanted = there.content, item.content
-    if found is None or (there.name, found.lock, found.parts) != (item.slot.name, wanted.lock, wanted.parts):
+    if found is None or there.name != item.slot.name:
         return False
-    return look_alike(found, wanted)
+    return replace(found, headers=wanted.headers, lock=wanted.lock, sealing=wanted.sealing) == wanted
+
+
+def _has_row(item: Item, there: InspectedVersion) -> bool:
+    found = there.content
+    return found is not None and found.lock == item.content.lock and look_alike(found, item.content)
 
 
 def _unproven(item: Item, what: str) -> DwError:
-    hint = "delete that version and restore it again, or restore beside it with --to-bucket"
+    hint = "start the restore again, which repairs what cannot be read, or restore beside it with --to-bucket"
     return Corrupt("restore.unproven", f"{item} {what}", hint=hint)

@@ -2,12 +2,13 @@
 
 Invariants:
 * what the cluster had before the job stays as it is, but for its settings where accounts are asked for;
+* a bucket is made with its own settings and frameworks, before any of its objects can be read;
 * nothing that reaches other servers, or deletes by itself, comes back unless `connect` was asked for.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from dwd.access.keeping import ACL, BLOCK, OWNERSHIP, POLICY
@@ -15,7 +16,8 @@ from dwd.base.classification import CLASSIFICATION
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import AUTO, Policy
-from dwd.base.replication import REPLICATION
+from dwd.base.replication import REPLICATION, SEEDED
+from dwd.dr.control import FRAMEWORKS
 from dwd.dr.core.saved_control import SavedBucket, SavedControl, SavedRemote, SavedUser
 from dwd.dr.parts import DrParts
 from dwd.dr.restore.source import Source
@@ -29,7 +31,7 @@ from dwd.meta.core.control.commands import (
     SetUserState,
 )
 from dwd.meta.core.control.document_commands import SetBucketDocument
-from dwd.meta.core.control.documents import OBJECT_LOCK, RULES, VERSIONING
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, SetQuota
 from dwd.meta.core.control.remote_commands import SetRemote
@@ -42,11 +44,15 @@ from dwd.placement.core.depots import is_depot
 from dwd.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.security import access_keys, remote_keys
 from dwd.security.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
+from dwd.settings.keys import Level, Scope
+from dwd.settings.kinds import SWITCH
 
 TOKEN_LEFT_MS_MIN = 60_000
-_QUIET = (VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION, "cors", "tagging")
+_FIRST = (VERSIONING, OBJECT_LOCK)
 _ACCESS = (POLICY, OWNERSHIP, ACL, BLOCK)
-_ACTING = (LIFECYCLE, "notification", "logging")
+ACTING = (LIFECYCLE, "notification", "logging")
+_SPECIAL = frozenset({*_FIRST, *_ACCESS, *ACTING, REPLICATION, SEEDED})
+"""Every other kind of document comes back with its bucket."""
 
 
 class Settings:
@@ -60,14 +66,41 @@ class Settings:
     def commands(self, control: SavedControl) -> Iterator[ControlCommand]:
         for name, standing in control.named_keys:
             yield from self.named_key(name, standing)
-        if self._wish.accounts:
+        if self.with_accounts:
             yield from self._settings(control)
+            for name, settings in control.deleted_buckets:
+                yield from self._of_bucket(name, (one for one in settings if one[0] in FRAMEWORKS))
             for user in control.users:
-                yield from self._user(user)
-            yield from self._tokens(control)
-        known = {user.name for user in control.users} if self._wish.accounts else set()
+                yield from self._user(replace(user, keys=()) if self._wish.drill else user)
+            yield from () if self._wish.drill else self._tokens(control)
+        if self._wish.drill:
+            self.notes.append("a drill leaves out access keys, tokens, rules on access and frameworks")
+        known = {user.name for user in control.users} if self.with_accounts else set()
         for bucket in control.buckets:
-            yield from self.bucket(bucket, owner_known=bucket.owner in known)
+            name = self._wish.bucket_for(bucket.name)
+            row = self._view.bucket(name)
+            if bucket.created > self._source.earlier.settled or (row is None and self._wish.scope.bucket):
+                yield from self.bucket(bucket, owner_known=bucket.owner in known)
+            elif row is None:
+                self.notes.append(f"bucket {name} was deleted since this restore was first started, and stays so")
+            else:
+                self.require_owner(row, bucket.name, bucket.owner)
+                yield from self._documents(name, bucket, ACTING if self._wish.connect else ())
+        yield from self._remotes(control)
+
+    @property
+    def with_accounts(self) -> bool:
+        """Whether accounts are asked for, and no earlier attempt has brought them back."""
+        return self._wish.accounts and not self._source.earlier.accounts
+
+    def connections(self, control: SavedControl) -> Iterator[ControlCommand]:
+        """Yields only what `connect` adds, for the buckets that are here."""
+        yield from self._remotes(control)
+        for saved in control.buckets:
+            if (row := self._view.bucket(saved.name)) and row.owner == saved.owner:
+                yield from self._documents(saved.name, saved, ACTING)
+
+    def _remotes(self, control: SavedControl) -> Iterator[ControlCommand]:
         for remote in control.remotes if not self._wish.scope.bucket else ():
             if self._view.remote(remote.row.name) is not None:
                 continue
@@ -106,11 +139,18 @@ class Settings:
             )
             if saved.quota != NO_QUOTA:
                 yield SetQuota(holder=Holder.BUCKET, name=name, quota=saved.quota)
-        documents, present = dict(saved.documents), self._view.documents(name)
-        if LIFECYCLE in present:
+            yield from self._of_bucket(name, saved.settings)
+        if LIFECYCLE in self._view.documents(name):
             self.notes.append(f"the lifecycle rules of bucket {name} go by the old dates of what is restored")
-        for kind in self._kinds(name, documents, new=self.is_new(row), renamed=name != saved.name):
-            if kind in documents and kind not in present:
+        kinds = self._kinds(name, dict(saved.documents), new=self.is_new(row), renamed=name != saved.name)
+        yield from self._documents(name, saved, kinds)
+
+    def _documents(self, name: str, saved: SavedBucket, kinds: Iterable[str]) -> Iterator[ControlCommand]:
+        documents, present = dict(saved.documents), self._view.documents(name)
+        for kind in kinds:
+            # A bucket inherits the classes of its name and a plain object lock. What was saved adds to those.
+            inherited = kind == CLASSIFICATION or (kind == OBJECT_LOCK and present.get(kind) == ENABLED)
+            if kind in documents and (kind not in present or (inherited and present[kind] != documents[kind])):
                 yield SetBucketDocument(bucket=name, kind=kind, document=documents[kind], fenced=kind in FENCED)
 
     def require_owner(self, row: BucketRow, origin: str, owner: str) -> None:
@@ -129,14 +169,14 @@ class Settings:
                 yield REPLICATION  # first, since it may say that the objects must stay in some regions
             elif REPLICATION in documents:
                 self.notes.append(f"bucket {name} comes without its replication settings, which name other regions")
-            yield from _QUIET
+            yield from (*_FIRST, *sorted(documents.keys() - _SPECIAL))
             if not renamed:
-                yield from _ACCESS
+                yield from (BLOCK,) if self._wish.drill else _ACCESS
             elif documents.keys() & _ACCESS:
                 self.notes.append(f"bucket {name} is its owner's alone: the saved rules on access name another bucket")
         if self._wish.connect:
-            yield from _ACTING
-        elif new and (held := [kind for kind in _ACTING if kind in documents]):
+            yield from ACTING
+        elif new and (held := [kind for kind in ACTING if kind in documents]):
             self.notes.append(f"bucket {name} gets its {', '.join(held)} only with --connect")
 
     def _fitting(self, policy: Policy, what: str) -> str:
@@ -151,7 +191,7 @@ class Settings:
 
     def _settings(self, control: SavedControl) -> Iterator[ControlCommand]:
         edits, classes = [], {setting.name for setting in CLASS_PLACES.values()}
-        for name, value in control.settings:
+        for name, value in self._due(control.settings):
             if name in classes and self._view.topology().setting(name):
                 continue
             if name in classes and is_depot(value):
@@ -160,8 +200,21 @@ class Settings:
                 edits.append(SettingEdit(key=name, value=self._fitting(Policy(profile=value), name)))
             else:
                 edits.append(SettingEdit(key=name, value=value))
+        yield from self._change(edits)
+
+    def _of_bucket(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
+        suffix = Scope(bucket=name).suffix(Level.BUCKET)
+        yield from self._change([SettingEdit(key=key + suffix, value=value) for key, value in self._due(settings)])
+
+    def _due(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+        """A restore switches no framework off. A drill's own requests would not pass one."""
+        for name, value in settings:
+            if name not in FRAMEWORKS or (SWITCH.parse(value) and not self._wish.drill):
+                yield name, value
+
+    def _change(self, edits: list[SettingEdit]) -> Iterator[ControlCommand]:
         change = ChangeSettings(edits=tuple(edits), by="restore", reason=f"restored from repository {self._wish.repo}")
-        yield from commands_for(change, self._parts.meta.version(CONTROL_GROUP))
+        yield from commands_for(change, self._parts.meta.version(CONTROL_GROUP)) if edits else ()
 
     def _user(self, user: SavedUser) -> Iterator[ControlCommand]:
         row, ring = self._view.user(user.name), self._parts.ring.for_purpose(access_keys.PURPOSE)

@@ -16,10 +16,14 @@ from dwd.base.versions import Versioning
 from dwd.dr.core.saved import VersionName
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.parts import DrParts
+from dwd.dr.repository.archive import control_paths
+from dwd.dr.repository.core.values import Manifest
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.view import View
+from dwd.dr.restore.attempts import vigil_of
 from dwd.dr.restore.core.items import Chooser, Item, look_alike
 from dwd.dr.restore.core.wish import Which, Wish
+from dwd.dr.restore.history import Earlier
 from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
 from dwd.meta.core.shard.placing.commands import (
     NO_VIGIL,
@@ -48,11 +52,14 @@ class _EvenDisabled:
 
 
 class Source:
-    """One restore, on any node. A plan has the job 0."""
+    """One restore, on any node. A plan has the vigil 0. `started` is when its first attempt was asked for."""
 
-    def __init__(self, parts: DrParts, wish: Wish, view: View, *, job: JobId, started: Stamp) -> None:
+    def __init__(
+        self, parts: DrParts, wish: Wish, view: View, *, vigil: JobId, started: Stamp, earlier: Earlier
+    ) -> None:
         self.parts, self.wish, self.view = parts, wish, view
-        self.job, self.started = job, started
+        self.vigil, self.earlier = vigil, Earlier() if wish.fresh else earlier
+        self.started = self.earlier.started or started
         self.keys = ObjectKeys(parts.ring, _EvenDisabled(parts.meta.view))
         self._owners: dict[str, str] | None = None
 
@@ -93,12 +100,27 @@ class Source:
     async def inspect(
         self, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool = False
     ) -> list[InspectedVersion]:
-        """Returns what the cluster has in these places. Raises Conflict NO_VIGIL once the vigil has ended."""
+        """Returns what the cluster has in these places. Raises Conflict NO_VIGIL once the vigil has ended.
+
+        A place that clients have emptied since an earlier attempt began counts as touched too.
+        """
+        found = await self._inspect(self.vigil, bucket, sought, whole=whole)
+        for job in self.earlier.jobs:
+            empty = [number for number, one in enumerate(found) if one.content is None and not one.touched]
+            before = await self._inspect(vigil_of(job), bucket, [sought[number] for number in empty], whole=False)
+            for number, one in zip(empty, before, strict=True):
+                if one.touched and one.content is None:
+                    found[number] = one
+        return found
+
+    async def _inspect(
+        self, vigil: JobId, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool
+    ) -> list[InspectedVersion]:
         found: list[InspectedVersion] = []
         while rest := tuple(sought[len(found) : len(found) + PLACEMENTS_MAX]):
-            query = InspectVersions(job=self.job, bucket=bucket, sought=rest, whole=whole)
+            query = InspectVersions(job=vigil, bucket=bucket, sought=rest, whole=whole)
             answer = await self.parts.meta.following(partial(self._ask_first, query), deadline=self.parts.deadline())
-            if self.job and not answer.watching:
+            if vigil and vigil == self.vigil and not answer.watching:
                 raise Conflict(NO_VIGIL, "the restore has ended in a shard", hint="start it again")
             found += answer.found
         return found
@@ -129,6 +151,13 @@ class Source:
                 yield item
         for item in chooser.finish():
             yield item
+
+
+async def newest_control(reader: Reader, manifest: Manifest) -> SavedControl:
+    """Returns the last control that the policy of a backup has saved. Raises NotFound, Corrupt."""
+    newest, stamp = await reader.latest(policy=manifest.policy)
+    paths = await control_paths(reader.repository, newest, stamp, Stamp(0)) if newest.positions else [newest.control]
+    return await asyncio.to_thread(from_json, SavedControl, await reader.repository.load(paths[-1]))
 
 
 async def wished_view(reader: Reader, wish: Wish) -> View:

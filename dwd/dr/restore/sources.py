@@ -12,7 +12,7 @@ from dwd.dr.catalogue.opening import open_named
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.reader import Reader
 from dwd.dr.restore.core.wish import parse_wish
-from dwd.dr.restore.history import record_of
+from dwd.dr.restore.history import Restoration, record_of
 from dwd.dr.restore.source import Source
 from dwd.runtime.budget import ByteBudget
 
@@ -40,6 +40,12 @@ class Sources:
             raise found
         return found
 
+    async def open(self, record: Restoration, arguments: Mapping[str, str]) -> Source:
+        """Opens the state that a restore chose. Raises what reading the repository raises."""
+        reader, wish, vigil = await self.reader(record.repo), parse_wish(arguments), record.vigil or record.job
+        view = await reader.view(await reader.manifest(record.backup), record.recovered)
+        return Source(self.parts, wish, view, vigil=vigil, started=record.started, earlier=record.earlier)
+
     def forget_ended(self) -> None:
         """Lets go of the sources of jobs that are over."""
         live = {row.job for row in self.parts.meta.view.live_jobs()}
@@ -50,10 +56,7 @@ class Sources:
 
     async def _open(self, job: JobId, arguments: Mapping[str, str]) -> Source | DwError:
         try:
-            record = await record_of(self.parts, job)
-            reader = await self.reader(record.repo)
-            view = await reader.view(await reader.manifest(record.backup), record.recovered)
+            return await self.open(await record_of(self.parts, job), arguments)
         except DwError as error:
             self.forget(job)
             return error
-        return Source(self.parts, parse_wish(arguments), view, job=job, started=record.started)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import tempfile
+from collections.abc import Mapping
 from pathlib import Path
 
 from dwd.base.errors import InvalidArgument
@@ -27,12 +28,15 @@ REMOTE = "backup-origin"
 _S3 = "s3://"
 
 
-def restore_order(location: str, identity: Path | None, *, at: str, backup: str, policy: str, nodes: int) -> bytes:
-    """Returns the order, which holds secrets. Raises InvalidArgument, NotFound, PermissionDenied, Corrupt."""
+def restore_order(location: str, identity: Path | None, options: Mapping[str, str], *, nodes: int) -> bytes:
+    """Returns the order, which holds secrets. `options` are further arguments of the restore.
+
+    Raises InvalidArgument, NotFound, PermissionDenied, Corrupt.
+    """
     if not location or identity is None:
         hint = "dwd init --from-backup LOCATION --identity FILE"
         raise InvalidArgument("restore.arguments", "a restore needs a repository and an identity for it", hint=hint)
-    said = {"repo": ORIGIN, "accounts": "true", "at": at, "backup": backup, "policy": policy}
+    said = {"repo": ORIGIN, "accounts": "true", **options}
     arguments = {name: value for name, value in said.items() if value}
     secret = asyncio.run(_secret(location, read_identity(identity), parse_wish(arguments)))
     remote = _remote() if location.startswith(_S3) else None

@@ -39,5 +39,6 @@ class RestoresServicer(restores_pb2_grpc.RestoresServicer):
             started_unix_ms=stamp_ms(record.started),
             ended_unix_ms=record.ended_unix_ms,
             notes=record.notes,
+            remaining=record.remaining,
             proof=None if proof is None else pb.RestoreProof(**asdict(proof), manifest_root=record.manifest_root),
         )

@@ -99,7 +99,7 @@ async def restore_into(
     with os.fdopen(portable.memory_file("identity"), "wb", buffering=0) as memory:  # the identity touches no disk
         memory.write((identity or Identity(secret=repos(parts).secret(repo))).text().encode())
         key = f"--identity=/proc/{os.getpid()}/fd/{memory.fileno()}"
-        await scratch.up(f"--nodes={nodes}", f"--from-backup={location}", key, *which, variables=variables)
+        await scratch.up(f"--nodes={nodes}", f"--from-backup={location}", key, "--drill", *which, variables=variables)
     proof, notes = scratch.document["restore"]["proof"], scratch.document["restore"]["notes"]
     left_out = f"; {proof['left_out']:,} conflict records are not restored" if proof["left_out"] else ""
     drill.check(

@@ -13,7 +13,7 @@ from dwd.base.units import format_instant
 from dwd.dr.core.saved import Scope
 
 KIND = "backup.restore"
-_FLAGS = ("overwrite", "accounts", "connect", "instant")
+_FLAGS = ("overwrite", "accounts", "connect", "instant", "fresh", "drill")
 _TEXTS = ("repo", "backup", "at", "policy", "bucket", "prefix", "to_bucket", "prefix_map", "versions")
 _TRUTHS = {"": False, "false": False, "no": False, "true": True, "yes": True}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -44,9 +44,20 @@ class Wish:
     accounts: bool
     """Users, access keys, tokens and the cluster's settings come back too."""
     connect: bool
-    """So do remotes, and the documents that make a bucket act by itself."""
+    """So do remotes and the documents that make a bucket act by itself, and paused channels and sinks are resumed."""
     instant: bool
     """Buckets that exist already read through to the repository too."""
+    fresh: bool
+    """Unfinished attempts at the same restore do not count, so what clients deleted since them comes back."""
+    drill: bool
+    """Only this cluster's own keys get access: no saved key, token, rule on access or framework comes back."""
+
+    def is_like(self, other: Wish) -> bool:
+        """Returns whether both bring the same state to the same place."""
+        return all(
+            getattr(self, name) == getattr(other, name)
+            for name in ("repo", "backup", "at", "policy", "scope", "target")
+        )
 
     def bucket_for(self, saved: str) -> str:
         return self.target.bucket or saved

@@ -50,6 +50,7 @@ class RestoreInfo(_message.Message):
     ENDED_UNIX_MS_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
     PROOF_FIELD_NUMBER: _builtins.int
+    REMAINING_FIELD_NUMBER: _builtins.int
     job: _builtins.str
     repo: _builtins.str
     backup: _builtins.str
@@ -64,6 +65,10 @@ class RestoreInfo(_message.Message):
 
     @_builtins.property
     def proof(self) -> Global___RestoreProof: ...
+    @_builtins.property
+    def remaining(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What operators still have to do."""
+
     def __init__(
         self,
         *,
@@ -76,10 +81,11 @@ class RestoreInfo(_message.Message):
         ended_unix_ms: _builtins.int = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
         proof: Global___RestoreProof | None = ...,
+        remaining: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["proof", b"proof"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "ended_unix_ms", b"ended_unix_ms", "job", b"job", "notes", b"notes", "proof", b"proof", "recovered", b"recovered", "recovered_unix_ms", b"recovered_unix_ms", "repo", b"repo", "started_unix_ms", b"started_unix_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "ended_unix_ms", b"ended_unix_ms", "job", b"job", "notes", b"notes", "proof", b"proof", "recovered", b"recovered", "recovered_unix_ms", b"recovered_unix_ms", "remaining", b"remaining", "repo", b"repo", "started_unix_ms", b"started_unix_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -101,6 +107,7 @@ class RestoreProof(_message.Message):
     MANIFEST_ROOT_FIELD_NUMBER: _builtins.int
     UNSAVED_FIELD_NUMBER: _builtins.int
     UNSAVED_NAMES_FIELD_NUMBER: _builtins.int
+    REPAIRED_FIELD_NUMBER: _builtins.int
     proven: _builtins.int
     proven_bytes: _builtins.int
     spared: _builtins.int
@@ -115,6 +122,8 @@ class RestoreProof(_message.Message):
     """Only where the whole of a backup was asked for."""
     unsaved: _builtins.int
     """The backup lacks their bytes. The first few are named."""
+    repaired: _builtins.int
+    """They could not be read, and got their saved bytes again."""
     @_builtins.property
     def unsaved_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -130,10 +139,11 @@ class RestoreProof(_message.Message):
         manifest_root: _builtins.str = ...,
         unsaved: _builtins.int = ...,
         unsaved_names: _abc.Iterable[_builtins.str] | None = ...,
+        repaired: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept", b"kept", "left_out", b"left_out", "manifest_root", b"manifest_root", "proven", b"proven", "proven_bytes", b"proven_bytes", "restored_root", b"restored_root", "saved_root", b"saved_root", "spared", b"spared", "unsaved", b"unsaved", "unsaved_names", b"unsaved_names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept", b"kept", "left_out", b"left_out", "manifest_root", b"manifest_root", "proven", b"proven", "proven_bytes", b"proven_bytes", "repaired", b"repaired", "restored_root", b"restored_root", "saved_root", b"saved_root", "spared", b"spared", "unsaved", b"unsaved", "unsaved_names", b"unsaved_names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

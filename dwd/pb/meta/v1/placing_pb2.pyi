@@ -98,9 +98,11 @@ class VersionPlacement(_message.Message):
     BLOCK_FIELD_NUMBER: _builtins.int
     STORAGE_CLASS_FIELD_NUMBER: _builtins.int
     OVER_FIELD_NUMBER: _builtins.int
+    REPAIRS_FIELD_NUMBER: _builtins.int
     inline: _builtins.bytes
     storage_class: _builtins.str
     over: _builtins.int
+    repairs: _builtins.bool
     @_builtins.property
     def slot(self) -> _shared_pb2.Slot: ...
     @_builtins.property
@@ -116,10 +118,11 @@ class VersionPlacement(_message.Message):
         block: _shard_pb2.StoredBlock | None = ...,
         storage_class: _builtins.str = ...,
         over: _builtins.int = ...,
+        repairs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "block", b"block", "content", b"content", "inline", b"inline", "slot", b"slot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "block", b"block", "content", b"content", "inline", b"inline", "over", b"over", "slot", b"slot", "storage_class", b"storage_class"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "block", b"block", "content", b"content", "inline", b"inline", "over", b"over", "repairs", b"repairs", "slot", b"slot", "storage_class", b"storage_class"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__inline: _TypeAlias = _typing.Literal["inline"]  # noqa: Y015
     _WhichOneofArgType__inline: _TypeAlias = _typing.Literal["_inline", b"_inline"]  # noqa: Y015

@@ -3,6 +3,7 @@
 Invariants:
 * a version that others wrote, edited or deleted during the vigil stays as they left it;
 * a bucket that keeps versions loses none, so no lock is ever broken;
+* a repair leaves id, time, ETag, headers and lock as they are;
 * rows change through the functions that other writes use, so regions and backups learn of them.
 """
 
@@ -19,7 +20,7 @@ from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning
 from dwd.crdt.notes import UNEDITED
 from dwd.crdt.register import Register
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import blocks, objects, references, versions
+from dwd.meta.core.shard import blocks, objects, read_objects, references, versions
 from dwd.meta.core.shard.placing import vigils
 from dwd.meta.core.shard.placing.commands import (
     NO_VIGIL,
@@ -33,8 +34,10 @@ from dwd.meta.core.shard.placing.commands import (
     staging_dot,
 )
 from dwd.meta.core.shard.placing.read import occupant
+from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.shared import arrival, noted, slots, tracking
 from dwd.meta.core.shard.shared.commands import MergeRemote
+from dwd.meta.core.shard.shared.read import content_of
 from dwd.meta.core.shard.shared.rows import HERE
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
@@ -100,6 +103,8 @@ def _check(shard: Shard, command: PlaceVersions, one: VersionPlacement, at: At) 
     noted.check(content.headers, UNEDITED)
     if one.slot.name not in {NULL_VERSION, content.modified} or content.modified <= LATEST:
         raise InvalidArgument("restore.malformed", "a version is named by the stamp that it was written at")
+    if one.repairs and (one.over or content.marker):
+        raise InvalidArgument("restore.malformed", "a repair changes only the bytes of a version")
     plain = one.slot.name == NULL_VERSION and not content.marker and content.lock == UNLOCKED
     if command.versioning is Versioning.OFF and not plain:
         raise InvalidArgument("restore.needs_versioning", f"bucket {command.bucket} keeps no versions")
@@ -115,6 +120,9 @@ def _is_due(shard: Shard, command: PlaceVersions, one: VersionPlacement) -> bool
     bucket, key = command.bucket, one.slot.key.encode()
     if vigils.is_touched(shard.tx, command.job, bucket, key, LATEST if one.over else one.slot.name):
         return False
+    if one.repairs:
+        row = read_objects.head(shard.tx, HeadObject(bucket=bucket, key=one.slot.key, version=one.slot.name)).object
+        return row is not None and replace(content_of(shard.tx, row), sealing=one.content.sealing) == one.content
     if not one.over:
         return occupant(shard.tx, bucket, one.slot, one.content.modified) is None
     latest = versions.find(shard.tx, bucket, key, LATEST)
@@ -126,6 +134,8 @@ def _place(shard: Shard, command: PlaceVersions, one: VersionPlacement, inline_i
     new = replace(arrival.take(shard, _arriving(command, one), content, at), inline_id=inline_id)
     if not one.over or command.versioning is Versioning.OFF:
         slots.refill(shard, bucket, one.slot, (content, new), at, versioning=command.versioning, keep_as=0)
+        if one.repairs:  # other regions have this version already
+            return
         dotted = tracking.dotted(shard, bucket, at)
         tracking.written(shard, bucket, key, one.slot.name, dotted, size=content.size, etag=content.etag)
         return

@@ -13,6 +13,7 @@ from dwd.meta.core.shard.shared.commands import StageRemote
 from dwd.meta.core.shard.shared.rows import Content, Slot
 
 NO_VIGIL = "meta.no_vigil"
+REPAIR_VERSION = 19
 PLACEMENTS_MAX = 256
 """Ids of inline bytes are computed from this, so it never changes."""
 
@@ -47,6 +48,9 @@ class VersionPlacement:
 
     With `over` it goes over the key's latest version instead, if that still has this stamp. Where the bucket keeps
     versions it then becomes a new one, and nothing is lost.
+
+    With `repairs` it gives its bytes to the version in the slot, if that is the same in all else. So it breaks no lock.
+    Only daemons that know REPAIR_VERSION heed this.
     """
 
     slot: Slot
@@ -55,6 +59,7 @@ class VersionPlacement:
     block: StoredBlock | None = None
     storage_class: str = ""
     over: int = 0
+    repairs: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

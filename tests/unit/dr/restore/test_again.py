@@ -1,0 +1,136 @@
+"""A restore repairs what cannot be read, and one that is started again revives nothing that clients deleted."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from dwd.base.errors import Conflict, PermissionDenied
+from dwd.base.ids import JobId
+from dwd.base.versions import Lock, LockMode
+from dwd.dr.restore import attempts
+from dwd.dr.restore.placer import Placer
+from dwd.dr.restore.prover import Prover
+from dwd.jobs.runner import JobRunner
+from dwd.meta.core.shard.placing.commands import InspectVersions
+from dwd.objects.core.headers import DEFAULT
+from dwd.runtime.worker import Progress
+from tests.twins.meta_nodes import CLOCK, SHARD, soon
+from tests.twins.regions import later
+from tests.twins.restoring import OWNER, Site
+from tests.unit.dr.restore.test_restoring import BLOCK, SEALED, keep_versions, upload
+
+
+async def failed_restore(site: Site, **arguments: str) -> JobId:
+    """Returns a job that has placed everything, and then failed."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Prover, "prove", AsyncMock(side_effect=Conflict("test.ended", "the job ends here")))
+        job = await site.start(**arguments)
+        assert (await site.node.ended(job)).error_code == "test.ended"
+    return job
+
+
+async def is_watched(site: Site, job: JobId) -> bool:
+    query = InspectVersions(job=attempts.vigil_of(job), bucket="photos", sought=())
+    return (await site.meta.read_group(SHARD, query, deadline=soon())).watching
+
+
+@pytest.mark.parametrize("locked", [False, True])
+async def test_unreadable_versions_are_repaired_in_place(site: Site, locked: bool) -> None:
+    lock, large = Lock(mode=LockMode.COMPLIANCE, until_unix_ms=CLOCK.unix_ms() + 10**9), os.urandom(50_000)
+    if locked:
+        await keep_versions(site)
+    made = await site.put("k", BLOCK, encryption=SEALED, headers=replace(DEFAULT, lock=lock) if locked else DEFAULT)
+    await upload(site, "parts", large)
+    await site.back_up()
+    rows = await site.rows()
+    site.shelf.held.clear()
+
+    proof = await site.restore()
+
+    assert (proof.repaired, proof.proven, proof.restored_root) == (2, 2, proof.saved_root)
+    assert (await site.get("k"), await site.get("parts"), await site.rows()) == (BLOCK, large, rows)
+    if locked:
+        with pytest.raises(PermissionDenied):
+            await site.objects.delete_version(OWNER, "photos", "k", made.version, deadline=soon())
+    assert (await site.restore()).repaired == 0
+
+
+async def test_repair_keeps_a_hold_that_was_placed_after_the_backup(site: Site) -> None:
+    await keep_versions(site)
+    made = await site.put("k", BLOCK)
+    await site.back_up()
+    await site.objects.lock_version(OWNER, "photos", "k", version=made.version, hold=True, deadline=soon())
+    rows = await site.rows()
+    site.shelf.held.clear()
+    proof = await site.restore()
+    assert (proof.repaired, proof.kept, await site.get("k"), await site.rows()) == (1, 1, BLOCK, rows)
+
+
+async def test_shard_refuses_a_repair_that_would_change_the_lock(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    await keep_versions(site)
+    await site.put("k", BLOCK, headers=replace(DEFAULT, lock=Lock(hold=True)))
+    await site.back_up()
+    rows, repair = await site.rows(), Placer.repair
+    site.shelf.held.clear()
+    monkeypatch.setattr(
+        Placer, "repair", lambda self, item: repair(self, replace(item, content=replace(item.content, lock=Lock())))
+    )
+    assert "refused the repair" in (await site.node.ended(await site.start())).error
+    assert await site.rows() == rows
+
+
+async def test_restore_that_is_started_again_leaves_what_clients_did(site: Site, fresh: Site) -> None:
+    keys = ("deleted", "rewritten", "stays")
+    for key in keys:
+        await site.put(key, b"saved")
+    await site.objects.create_bucket(OWNER, "gone", deadline=soon())
+    await site.back_up()
+    first = await failed_restore(fresh)
+    await later()
+    await fresh.delete("deleted")
+    await fresh.put("rewritten", b"client")
+    await fresh.objects.delete_bucket(OWNER, "gone", deadline=soon())
+    assert "STAY DELETED: 1" in await fresh.plan()
+    await failed_restore(fresh, overwrite="true")
+
+    proof = await fresh.restore(overwrite="true")
+
+    assert [await fresh.get(key) for key in keys] == [None, b"client", b"saved"]
+    assert (proof.spared, fresh.meta.view.bucket("gone"), await is_watched(fresh, first)) == (1, None, False)
+    await fresh.restore()  # that one has finished, so this is a new restore
+    assert await fresh.get("deleted") == b"saved"
+
+
+async def test_fresh_restore_brings_back_what_was_deleted_since_an_unfinished_one(site: Site) -> None:
+    await site.put("k", b"saved")
+    await site.back_up()
+    await failed_restore(site)
+    await site.delete("k")
+    await site.restore(fresh="true")
+    assert await site.get("k") == b"saved"
+
+
+async def test_deletion_counts_while_the_job_is_queued(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    await site.put("k", b"saved")
+    await site.back_up()
+    with monkeypatch.context() as patch:
+        patch.setattr(JobRunner, "work", AsyncMock(return_value=Progress.IDLE))
+        job = await site.start()
+        await site.delete("k")
+    site.node.workers.wake(JobRunner.name)
+    assert ((await site.proof(job)).spared, await site.get("k")) == (1, None)
+
+
+async def test_unfinished_restore_is_forgotten_in_the_end(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    await site.put("k", b"saved")
+    await site.back_up()
+    job, sweeper = await failed_restore(site), attempts.AttemptSweeper(site.parts)
+    await sweeper.work()
+    assert await is_watched(site, job)
+    monkeypatch.setattr(attempts, "KEPT_DAYS", -1)
+    await sweeper.work()
+    assert (await is_watched(site, job), site.meta.view.has_records(attempts.KIND)) == (False, False)

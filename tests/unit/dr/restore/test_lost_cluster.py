@@ -1,0 +1,245 @@
+"""A restored cluster is the cluster that was lost, and says how far it is from that."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from dwd.alerting.channels.core.channel import Channel, Kind, Secrets
+from dwd.alerting.channels.store import ChannelStore
+from dwd.alerting.engine.core.values import Tuning
+from dwd.alerting.engine.store import LedgerStore
+from dwd.base.classification import Classification, DataClass, Hold, decode_classification, encode_classification
+from dwd.base.compliance import Framework
+from dwd.base.errors import Conflict, SafetyRefused
+from dwd.base.ids import ClusterId, JobId
+from dwd.base.json_form import to_json
+from dwd.compliance.core.grants import Grant, GrantRole, Purpose
+from dwd.compliance.register import Register
+from dwd.dr.backup import gathering
+from dwd.dr.backup.outlook import Outlook
+from dwd.dr.backup.policies import set_policy
+from dwd.dr.catalogue.entries import Policy, Repo, policies, repos
+from dwd.dr.control import save_control
+from dwd.dr.core.saved import Scope
+from dwd.dr.core.timetable import Timetable
+from dwd.dr.restore import progress
+from dwd.dr.restore.founding import ORIGIN, Founder, Order
+from dwd.dr.restore.history import record_of
+from dwd.dr.schedules import schedules
+from dwd.dr.upkeep.standing import schedule_upkeep
+from dwd.meta.core.control.commands import CreateAccessKey, CreateUser
+from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.job_rows import JobState
+from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
+from dwd.meta.core.control.records.commands import SetRecord
+from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.security.access_keys import new_access_key, seal_secret
+from dwd.security.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
+from dwd.settings.frameworks import frameworks_of
+from dwd.siem.core.sinks import Cursor, Sink, SinkKind
+from dwd.siem.store import SinkStore
+from tests.twins.dr_node import dr_node
+from tests.twins.meta_nodes import CLOCK, soon
+from tests.twins.regions import later
+from tests.twins.restoring import OWNER, Site, kinds_of
+
+HOOK, SECRETS = Channel(name="hook", kind=Kind.WEBHOOK), Secrets(url="https://hook.example/x", key="k")
+SINK = Sink(name="siem", kind=SinkKind.SPLUNK, endpoint="https://siem.example:8088", cursor=Cursor(next=900))
+TUNING = Tuning(rule="NodeFull", threshold=0.5)
+SETTINGS = {"audit.objects@bucket/photos": "writes", "compliance.hipaa@bucket/photos": "on", "survival.goal": "zone"}
+
+
+def channels(site: Site) -> ChannelStore:
+    return ChannelStore(meta=site.meta, clock=CLOCK, ring=site.parts.ring)
+
+
+def register(site: Site) -> Register:
+    return Register(meta=site.meta, clock=CLOCK, ring=site.parts.ring)
+
+
+async def restored(site: Site, repo: str = ORIGIN, **arguments: str) -> JobId:
+    await site.proof(job := await site.node.start("backup.restore", repo=repo, accounts="true", **arguments))
+    return job
+
+
+@pytest.fixture
+async def lost(site: Site) -> Site:
+    await channels(site).add(HOOK, SECRETS, replace=False)
+    await site.parts.records("siem.sink", Sink).put(SINK.name, SINK, secret=b"token")
+    await LedgerStore(site.meta, CLOCK, CLOCK.unix_ms).change(lambda draft: draft.tunings.update({TUNING.rule: TUNING}))
+    edits = tuple(SettingEdit(key=key, value=value) for key, value in SETTINGS.items())
+    await site.meta.control(ChangeSettings(edits=edits, by="op"), deadline=soon())
+    await set_policy(site.parts, "all", Policy(repo="vault"), Timetable(cron="daily"), by="op")
+    await schedule_upkeep(site.parts, "vault", "prune", "daily", by="op")
+    await site.put("k", b"1")
+    return site
+
+
+@pytest.fixture
+async def new(tmp_path: Path, site: Site) -> AsyncIterator[Site]:
+    """Knows the repository as `dwd init --from-backup` leaves it."""
+    async with dr_node(tmp_path / "new", kinds_of, cluster=ClusterId("f" * 32)) as node:
+        kept = await repos(site.parts).find("vault")
+        assert kept
+        origin = Repo(location=kept.value.location, read_only=True)
+        await repos(node.parts).put(ORIGIN, origin, secret=repos(site.parts).secret(kept))
+        yield Site(node)
+
+
+async def test_everything_comes_back_and_what_reaches_out_waits_for_the_take_over(lost: Site, new: Site) -> None:
+    old_row = lost.meta.view.bucket("photos")
+    assert old_row
+    grant = Grant(id="1", bucket="photos", person="ann", role=GrantRole.READER, purpose=next(iter(Purpose)))
+    await register(lost).grants.put(grant.name, replace(grant, bucket_created=old_row.created))
+    await register(lost).grants.put("photos/eve/2", replace(grant, person="eve", bucket_created=old_row.created - 1))
+    await lost.meta.control(SetBucketDocument(bucket="photos", kind="new-kind", document=b"x"), deadline=soon())
+    await lost.meta.control(SetRecord(path="audit.anchor/far", body=b"{}"), deadline=soon())
+    await lost.back_up()
+    ledger = LedgerStore(new.meta, CLOCK, CLOCK.unix_ms)
+    await ledger.change(lambda draft: draft.next_number("alert"))
+
+    tasks = "\n".join((await record_of(new.parts, await restored(new))).remaining)
+
+    topology, row = new.meta.view.topology(), new.meta.view.bucket("photos")
+    assert row
+    assert frameworks_of(topology, "photos") == {Framework.HIPAA}
+    assert (topology.setting("audit.objects@bucket/photos"), topology.setting("survival.goal")) == ("writes", "")
+    assert new.meta.view.documents("photos")["new-kind"] == b"x"
+    assert (await ledger.read()).tunings == {TUNING.rule: TUNING}
+    assert register(new).grants.known() == {grant.name: replace(grant, bucket_created=row.created)}
+    assert all(words in tasks for words in ("take-over origin", "SIEM sink (1)", "survival.goal was zone", "anchor"))
+    sinks = SinkStore(new.meta, CLOCK, new.parts.ring)
+    assert (await channels(new).all(), await sinks.all(), schedules(new.parts).known(new.meta.view)) == ((), [], ())
+    assert "alert channel (1)" in next(progress.status_lines(new.parts))
+
+    ended = await new.node.run("backup.take_over", repo=ORIGIN)
+
+    assert "dwctl backup repo schedule vault prune 'daily'" in ended.result, ended.error
+    assert await channels(new).open("hook") == (HOOK, SECRETS)
+    sink = await sinks.find("siem")
+    assert (sink.value.endpoint, sink.value.cursor.next, sinks.secret(sink)) == (SINK.endpoint, 1, "token")
+    assert [(kept.name, kept.value.read_only) async for kept in repos(new.parts).each()] == [("vault", False)]
+    assert [kept.name async for kept in schedules(new.parts).each()] == ["backup/all"]
+    (first,) = (await new.parts.jobs().page(over=True, kind="backup.run", limit=9, deadline=soon())).jobs
+    assert (await new.node.ended(first.job)).state is JobState.DONE
+    assert not list(progress.status_lines(new.parts))
+    assert (await lost.node.run("backup.run", policy="all")).error_code == "repository.not_owner"
+
+
+async def test_holds_and_frameworks_come_back_without_a_bucket_and_add_to_those_here(lost: Site, new: Site) -> None:
+    def held(name: str) -> SetRecord:
+        holds = (Hold(name=name, data_class=DataClass.PHI, everywhere=True),)
+        return SetRecord(path="classes/*", body=encode_classification(Classification(holds=holds)))
+
+    await lost.meta.control(held("old case"), deadline=soon())
+    await new.meta.control(held("new case"), deadline=soon())
+    await lost.delete("k")
+    await lost.objects.delete_bucket(OWNER, "photos", deadline=soon())
+    await lost.back_up()
+    await restored(new)
+    (row,) = new.meta.view.records("classes/*")
+    assert {hold.name for hold in decode_classification(row.body).holds} == {"old case", "new case"}
+    assert frameworks_of(new.meta.view.topology(), "photos") == {Framework.HIPAA}
+
+
+async def test_connect_resumes_channels_and_leaves_the_repository_alone(lost: Site, new: Site) -> None:
+    await lost.back_up()
+    await restored(new, connect="true")
+    assert (await channels(new).all(), await policies(new.parts).find("all")) == ((HOOK,), None)
+    await later()
+    await lost.back_up()
+    with pytest.raises(SafetyRefused, match="has written"):
+        await new.node.start("backup.take_over", repo=ORIGIN)
+    assert not (await new.node.run("backup.take_over", discard="true")).error
+    assert not list(progress.status_lines(new.parts))
+
+
+async def test_bucket_is_guarded_when_it_is_restored_under_another_name(lost: Site) -> None:
+    await policies(lost.parts).put("all", Policy(repo="vault", scope=Scope(bucket="photos")))
+    await lost.back_up()
+    await lost.restore(bucket="photos", to_bucket="copy")
+    assert frameworks_of(lost.meta.view.topology(), "copy") == {Framework.HIPAA}
+
+
+async def test_backup_of_an_earlier_release_is_restored_and_says_what_it_lacks(
+    lost: Site, new: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def earlier_form(value: object) -> bytes:
+        fields = json.loads(to_json(value))
+        if "local_settings" in fields:
+            del fields["local_settings"], fields["records"], fields["deleted_buckets"], fields["buckets"][0]["settings"]
+        return json.dumps(fields).encode()
+
+    monkeypatch.setattr(gathering, "to_json", earlier_form)
+    await lost.back_up()
+    assert "holds no alert channels" in (await new.node.ended(await restored(new))).result
+    assert await new.get("k") == b"1"
+
+
+async def test_archive_follows_records_but_not_their_progress_or_damage(lost: Site) -> None:
+    outlook = Outlook(lost.parts, Scope())
+    await outlook.look()
+    before = outlook.control
+    await lost.parts.records("siem.sink", Sink).put(SINK.name, replace(SINK, cursor=Cursor(next=901)))
+    await outlook.look()
+    assert outlook.control == before
+    await channels(lost).remove("hook")
+    await lost.meta.control(SetRecord(path="schedule/bad", body=b"\xff"), deadline=soon())
+    await outlook.look()
+    assert before != outlook.control == await save_control(lost.parts, Scope())
+    assert outlook.control.records
+    assert "the damaged record schedule/bad" in outlook.control.records.left_out
+
+
+async def test_drill_serves_by_no_saved_key_or_policy(lost: Site, new: Site) -> None:
+    key = new_access_key()
+    for command in (
+        CreateUser(name="ann"),
+        CreateAccessKey(access_key=key.id, user="ann", sealed_secret=seal_secret(lost.parts.ring, key)),
+        SetBucketDocument(bucket="photos", kind="policy", document=b"{}"),
+    ):
+        await lost.meta.control(command, deadline=soon())
+    await lost.back_up()
+    await restored(new, drill="true")
+    assert (new.meta.view.access_key(key.id).key, dict(new.meta.view.documents("photos"))) == (None, {})
+    assert (await new.get("k"), await channels(new).all()) == (b"1", ())
+
+
+async def test_named_key_stays_disabled_when_an_older_backup_is_restored(site: Site, new: Site) -> None:
+    sealed = OpenedKeys(site.parts.ring, purpose=NAMED_PURPOSE).seal("legal", new_key())
+    await site.meta.control(CreateNamedKey(name="legal", sealed_key=sealed), deadline=soon())
+    await site.back_up()
+    await site.meta.control(SetNamedKeyState(name="legal", standing=Standing.DISABLED), deadline=soon())
+    await site.back_up()
+    assert "legal was disabled later" in (await new.node.ended(await restored(new, backup="b1"))).result
+    row = new.meta.view.named_key("legal")
+    assert row
+    assert row.standing is Standing.DISABLED
+
+
+async def test_new_cluster_is_not_ready_until_its_objects_are_in_place(site: Site, fresh: Site) -> None:
+    await site.put("k", b"1")
+    await site.back_up()
+    parts, order = fresh.parts, Order(location="/x", secret=b"s", arguments={"repo": ORIGIN, "at": "latest"}, nodes=9)
+    founder = Founder(parts, order, lambda: None)
+    await founder.work()
+    assert "has 9 nodes" in progress.why_not_ready(parts)
+    assert list(progress.status_lines(parts)) == [f"restore: {progress.why_not_ready(parts)}"]
+    (pending,) = progress.pendings(parts).known(fresh.meta.view)
+    await progress.pendings(parts).put(ORIGIN, replace(pending.value, begun=True))
+    await fresh.restore(bucket="photos", to_bucket="beside")
+    assert "`dwctl restore origin --at latest`" in progress.why_not_ready(parts)
+
+    async with fresh.halted_restore() as job:
+        assert "restore objects" in progress.why_not_ready(parts)
+        with pytest.raises(Conflict, match="not complete"):
+            await fresh.node.start("backup.take_over", repo="vault")
+    await fresh.proof(job)
+
+    assert (progress.why_not_ready(parts), list(progress.status_lines(parts))) == ("", [])
