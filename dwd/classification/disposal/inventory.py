@@ -1,4 +1,8 @@
-"""Takes stock of what a disposal is about to delete, so that the devices can be asked for it afterwards."""
+"""Takes stock of what a disposal is about to delete, so that the devices can be asked for it afterwards.
+
+Tags can change, and a deleted version no longer tells why its older ones are to go. So where the class comes from tags,
+the versions are noted too, by digests that do not tell their keys.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import compress
 
-from dwd.base.classification import CLASSIFICATION
+from dwd.base.classification import CLASSIFICATION, Classification
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import BlockId, Stamp, job_name
 from dwd.classification.disposal.wish import Disposal
@@ -23,6 +27,8 @@ from dwd.runtime.abreast import abreast
 BLOCKS_MAX = 100_000
 """So many blocks are noted by name. For the others, the word of the collector has to do."""
 BLOCKS_A_RECORD = 500
+VERSIONS_MAX = 100_000
+"""So many versions are noted. Beyond that, older versions without the tag stay, behind a delete marker."""
 LOOKS_AT_ONCE = 8
 
 
@@ -47,11 +53,22 @@ class Inventory:
     records: int = 0
     sampled: bool = False
     """There were more blocks than BLOCKS_MAX."""
+    going_key: str = ""
+    """The last key of which a version goes. Versions are listed newest first, so its further ones are older."""
+    noted: int = 0
+    unnoted: int = 0
+    """Versions beyond VERSIONS_MAX."""
+    stricter: int = 0
+    """Older versions that stay for their own class."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Noted:
     blocks: tuple[bytes, ...]
+    tagged: tuple[bytes, ...] = ()
+    """Versions that go for their class."""
+    older: tuple[bytes, ...] = ()
+    """Versions that are covered only because a later one of their key goes."""
 
 
 class Stock:
@@ -61,6 +78,17 @@ class Stock:
         self._job, self._listing, self._disposal, self._name = job, listing, disposal, job_name(job.id)
         self._inventories = Records("class.inventory", Inventory, meta=listing.meta, clock=listing.clock)
         self._noted = Records("class.blocks", Noted, meta=listing.meta, clock=listing.clock)
+        self._tagged, self._older = set[bytes](), set[bytes]()
+
+    async def load(self) -> None:
+        """Reads the noted versions, which `covers`, `takes` and `lists` go by."""
+        async for kept in self._noted.each(f"{self._name}/"):
+            self._tagged.update(kept.value.tagged)
+            self._older.update(kept.value.older)
+
+    def lists(self, row: ObjectRow) -> bool:
+        """Returns whether the version was noted, whatever its tags are now."""
+        return bool(self._tagged) and ((name := _name_of(row)) in self._tagged or name in self._older)
 
     def classes(self) -> bytes:
         return _digest(self._listing.meta.view.documents(self._listing.wish.bucket).get(CLASSIFICATION, b""))
@@ -71,9 +99,11 @@ class Stock:
             message = f"the labels, retentions or holds of bucket {row.bucket} changed while the job ran"
             raise Conflict("disposal.reclassified", message, hint="start the job again for what is left")
         written = row.modified if isinstance(row, ObjectRow) else row.initiated
-        return written <= inventory.until and self._disposal.covers(
-            self._listing.meta.view.classification(row.bucket), row
-        )
+        if written > inventory.until:
+            return False
+        if self._older and isinstance(row, ObjectRow) and _name_of(row) in self._older:
+            return self._disposal.takes_along(self._classification(), row)
+        return self._disposal.covers(self._classification(), row)
 
     def takes(self, inventory: Inventory, row: ObjectRow | UploadRow) -> bool:
         """Returns whether it is to go. Raises as `covers` does."""
@@ -95,6 +125,8 @@ class Stock:
     async def add(self, inventory: Inventory, page: Page) -> Inventory:
         """Notes the blocks of a page. Returns the inventory behind it, which the caller keeps."""
         covered = await self.covered(inventory, page)
+        if self._disposal.goes_by_tags(self._classification()):
+            inventory, covered = await self._with_older(inventory, page, covered)
         going = [row for row in covered if not row.lock.protects(inventory.as_of_ms)]
         blocks, sampled = await self._blocks_of(going, BLOCKS_MAX - inventory.blocks)
         records, digest = inventory.records, inventory.digest
@@ -121,11 +153,47 @@ class Stock:
 
     async def blocks(self) -> AsyncIterator[tuple[BlockId, ...]]:
         async for kept in self._noted.each(f"{self._name}/"):
-            yield tuple(map(BlockId, kept.value.blocks))
+            if kept.value.blocks:
+                yield tuple(map(BlockId, kept.value.blocks))
 
     async def clear(self) -> None:
         await self._noted.trim(0, prefix=f"{self._name}/")
         await self._inventories.remove(self._name)
+
+    def _classification(self) -> Classification:
+        return self._listing.meta.view.classification(self._listing.wish.bucket)
+
+    async def _with_older(
+        self, inventory: Inventory, page: Page, by_class: Sequence[ObjectRow]
+    ) -> tuple[Inventory, list[ObjectRow]]:
+        """Notes the versions of a page that go. Returns the covered ones, the older among them."""
+        own, classification = {(row.key, row.version) for row in by_class}, self._classification()
+        along = await converted(self._disposal.takes_along(classification, row) for row in page.rows)
+        covered, tagged, older = list[ObjectRow](), list[bytes](), list[bytes]()
+        key, room, unnoted, stricter = inventory.going_key, VERSIONS_MAX - inventory.noted, 0, 0
+        for row, may_go in zip(page.rows, along, strict=True):
+            is_own, full = (row.key, row.version) in own, len(tagged) + len(older) >= room
+            if is_own:
+                covered.append(row)
+                if not row.lock.protects(inventory.as_of_ms):
+                    key, unnoted = row.key, unnoted + full
+                    tagged += [] if full else [_name_of(row)]
+            elif row.key == key and not row.marker:
+                stricter, unnoted = stricter + (not may_go), unnoted + (may_go and full)
+                if may_go and not full:
+                    covered.append(row)
+                    older.append(_name_of(row))
+        if tagged or older:
+            noted = Noted(blocks=(), tagged=tuple(tagged), older=tuple(older))
+            await self._noted.put(f"{self._name}/{numbered(inventory.records)}", noted, fence=self._job.fence)
+        return replace(
+            inventory,
+            going_key=key,
+            records=inventory.records + bool(tagged or older),
+            noted=inventory.noted + len(tagged) + len(older),
+            unnoted=inventory.unnoted + unnoted,
+            stricter=inventory.stricter + stricter,
+        ), covered
 
     async def _blocks_of(self, rows: Sequence[ObjectRow], room: int) -> tuple[list[BlockId], bool]:
         """Returns their blocks, and whether there was no room for some."""
@@ -157,6 +225,10 @@ class Stock:
 
         await abreast((row for row in rows if row.inline_bytes < 0), look, at_once=LOOKS_AT_ONCE)
         return sorted(found)[:room], len(found) > room
+
+
+def _name_of(row: ObjectRow) -> bytes:
+    return hashlib.blake2b(f"{row.key}\0{row.version}\0{row.modified}".encode(), digest_size=16).digest()
 
 
 @lru_cache(maxsize=8)

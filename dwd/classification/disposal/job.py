@@ -1,7 +1,8 @@
 """The job `class.dispose`: it deletes data for good, proves that, and ends in a signed certificate.
 
 Invariants: nothing goes that a lock, a retention or a hold keeps. There is no certificate while a shard lists a version
-of the inventory. Whatever else is left of the data, the certificate names it.
+of the inventory. Whatever else is left of the data, the certificate names it. No version that stays becomes the current
+one of its key.
 """
 
 from __future__ import annotations
@@ -14,31 +15,35 @@ from dwd.audit.ports import Trail
 from dwd.base import subjects
 from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.base.classification import VERSION, Classification
-from dwd.base.errors import Conflict, InvariantViolation, SafetyRefused
+from dwd.base.errors import Conflict, InvariantViolation, SafetyRefused, Unavailable
 from dwd.base.ids import ClusterId, Stamp, job_name, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import counted, format_instant
+from dwd.base.versions import CURRENT, Versioning
 from dwd.classification.disposal import proof
 from dwd.classification.disposal.certificates import Certificates, Signer, Statement, certify
 from dwd.classification.disposal.inventory import Inventory, Stock
 from dwd.classification.disposal.wish import KIND, Disposal, read_disposal
 from dwd.emptying.core.progress import Phase, Progress
 from dwd.emptying.job import require_possible
-from dwd.emptying.listing import Listing
+from dwd.emptying.listing import Listing, Page
 from dwd.emptying.walk import Walk, time_of_shards
 from dwd.healing.recount import Recount
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_queries import GetJob
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.batch_commands import DeleteVersions, NamedVersion
 from dwd.meta.core.shard.queries import GcPage, GetCounts
-from dwd.objects.context import Context
+from dwd.objects.context import Context, converted
 from dwd.objects.documents import require_known
 from dwd.objects.keeping import classification_of
 from dwd.placement.topology import Topology
+from dwd.runtime.abreast import abreast
 
 STEPS = ("take stock", "delete", "collect blocks", "certify")
 LOOK_SECONDS = 1.0
+MARKERS_AT_ONCE = 16
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,11 +65,17 @@ class DisposalKind:
         disposal, listing = self._read(arguments)
         bucket = await listing.bucket()
         require_possible(listing.meta.view, bucket)
-        require_no_hold(disposal, classification_of(listing.meta.view, bucket))
+        require_no_hold(disposal, classification := classification_of(listing.meta.view, bucket))
+        by_tags = disposal.goes_by_tags(classification)
         return JobPlan(
             steps=STEPS,
             lines=(
                 f"delete for good {disposal.words}, with all its versions and open uploads",
+                *(
+                    ("older versions of those keys go too, unless they have another class as strict",)
+                    if by_tags
+                    else ()
+                ),
                 "what a lock or a retention keeps stays, and so does what is written after the job has begun",
                 "wait until its blocks are collected, ask every device for them, and sign a certificate",
             ),
@@ -117,7 +128,10 @@ class DisposalKind:
 
     async def _delete(self, job: RunningJob, stock: Stock) -> None:
         (_, listing), inventory = self._read(job.arguments), await _taken(stock)
+        await stock.load()
         if not job.cursor:
+            if inventory.kept or inventory.stricter or inventory.unnoted:
+                await self._mark(job, stock, inventory)
             begun = Progress(until=inventory.until, phase=Phase.UPLOADS)
             await job.report(total=inventory.versions, cursor=to_json(begun), flush=True)
         await Walk(job, listing, created=int(job.plan.details), chosen=partial(stock.takes, inventory)).run()
@@ -129,6 +143,24 @@ class DisposalKind:
             if left > inventory.kept or any(stock.takes(inventory, row) for row in rows):
                 message = "versions of the inventory are still there, because they were locked meanwhile"
                 raise Conflict("disposal.incomplete", message, hint="start the job again for what can go")
+            if any(await converted(stock.lists(row) and not stock.covers(inventory, row) for row in page.rows)):
+                message = "versions of the inventory are still there, because their tags were changed meanwhile"
+                raise Conflict("disposal.incomplete", message, hint="tag them again, and start the job again")
+
+    async def _mark(self, job: RunningJob, stock: Stock, inventory: Inventory) -> None:
+        """Puts a delete marker on each key whose current version goes, and would uncover one that stays."""
+        _, listing = self._read(job.arguments)
+        page, going = Page(rows=(), more=True, key=""), ""
+        while page.more:
+            bucket = await self._bucket(job, listing)
+            page, keys = await listing.page(bucket, page.key, page.version), list[str]()
+            for row, goes in zip(page.rows, await converted(stock.takes(inventory, r) for r in page.rows), strict=True):
+                if goes and row.latest:
+                    going = row.key
+                elif not goes and row.key == going:
+                    keys, going = keys if row.marker else [*keys, row.key], ""
+            await abreast(keys, partial(_put_marker, job, listing, bucket, inventory.until), at_once=MARKERS_AT_ONCE)
+            await job.report()
 
     async def _collect(self, job: RunningJob, _stock: Stock) -> None:
         """Large objects give up their blocks bit by bit. Only after that does the collector's queue tell all."""
@@ -164,7 +196,7 @@ class DisposalKind:
             versions=inventory.versions,
             size=inventory.size,
             inventory=inventory.digest.hex(),
-            complete=traces.none and not inventory.sampled,
+            complete=traces.none and not (inventory.sampled or inventory.unnoted),
             proven=tuple(proof.proven(inventory, traces)),
             remains=tuple(remains),
         )
@@ -210,6 +242,20 @@ def require_no_hold(disposal: Disposal, classification: Classification) -> None:
     if disposal.data_class and (hold := classification.hold_on(frozenset({disposal.data_class}))):
         message = f"{disposal.words} is on the legal hold {hold.name}"
         raise SafetyRefused("disposal.held", message, hint=f"first say `dwctl compliance hold release {hold.name}`")
+
+
+async def _put_marker(job: RunningJob, listing: Listing, bucket: BucketRow, until: Stamp, key: str) -> None:
+    """The marker is a version of its own also while versioning is suspended, so it replaces none."""
+    named = (NamedVersion(key=key, version=CURRENT),)
+    command = DeleteVersions(
+        bucket=bucket.name, bucket_epoch=bucket.epoch, until=until, marking=Versioning.ENABLED, versions=named
+    )
+    try:
+        await job.shard(listing.meta.view.group_of(bucket.name, key), command)
+    except Conflict as error:
+        if error.code == "meta.bucket_stale":
+            raise Unavailable(error.code, error.message) from error
+        raise
 
 
 async def _taken(stock: Stock) -> Inventory:

@@ -69,8 +69,7 @@ def proven(inventory: Inventory, traces: Traces) -> Iterator[str]:
 def remaining(
     inventory: Inventory, traces: Traces, *, repositories: Sequence[str], regions: Sequence[str]
 ) -> Iterator[str]:
-    if inventory.kept:
-        yield f"A lock, a retention or a hold keeps {counted(inventory.kept, 'other version')} of this selection."
+    yield from _versions_left(inventory)
     if traces.shared:
         yield (
             f"The devices still hold {counted(traces.shared, 'block')} with bytes of these versions, because a copy, "
@@ -98,3 +97,15 @@ def remaining(
         f"Of {counted(inventory.versions, 'version')}, {inventory.encrypted:,} had been stored encrypted."
     )
     yield "Copies that clients, mirrors or copy jobs have made are not known here."
+
+
+def _versions_left(inventory: Inventory) -> Iterator[str]:
+    if inventory.kept:
+        yield f"A lock, a retention or a hold keeps {counted(inventory.kept, 'other version')} of this selection."
+    if inventory.stricter:
+        yield f"Another class that is as strict keeps {counted(inventory.stricter, 'older version')} of these keys."
+    if inventory.unnoted:
+        yield (
+            f"Only the first {inventory.noted:,} versions were followed by name. Of the other keys, older versions "
+            "without the class stay, and so may a version whose tags changed meanwhile."
+        )

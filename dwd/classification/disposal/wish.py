@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from dwd.base.classification import Classification, DataClass, parse_class, strictest
+from dwd.base.classification import Classes, Classification, DataClass, lowers, parse_class, strictest
 from dwd.base.errors import InvalidArgument
 from dwd.classification.core.changes import Selector, check_reason
 from dwd.emptying.core.wish import PACE_DEFAULT, Wish
@@ -31,8 +31,15 @@ class Disposal:
         """An object is covered only by its strictest class, so that PHI does not go along with internal data."""
         if self.data_class is None:
             return True
-        tags = decode_headers(row.headers).tags if row.headers else {}
-        return self.data_class in strictest(classification.of(row.key, tags))
+        return self.data_class in strictest(_classes(classification, row))
+
+    def takes_along(self, classification: Classification, older: ObjectRow) -> bool:
+        """Returns whether a version goes with a later one of its key: it has no other class that is as strict."""
+        return self.data_class is None or not lowers(_classes(classification, older), frozenset({self.data_class}))
+
+    def goes_by_tags(self, classification: Classification) -> bool:
+        """Returns whether the versions of one key can differ in being covered."""
+        return self.data_class is not None and any(one.tag for one in classification.labels)
 
 
 def read_disposal(arguments: Mapping[str, str]) -> Disposal:
@@ -47,3 +54,7 @@ def read_disposal(arguments: Mapping[str, str]) -> Disposal:
         data_class=parse_class(arguments["class"]) if arguments.get("class") else None,
         reason=check_reason(arguments.get("reason", "")),
     )
+
+
+def _classes(classification: Classification, row: ObjectRow | UploadRow) -> Classes:
+    return classification.of(row.key, decode_headers(row.headers).tags if row.headers else {})

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
 import pytest
@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from dwd.base.ids import BlockId, DeviceId, Stamp
 from dwd.base.json_form import from_json
 from dwd.base.signed_reports import signature_of
+from dwd.base.versions import Versioning
 from dwd.classification.disposal.certificates import Certificates, Statement
 from dwd.classification.disposal.job import STEPS, DisposalKind
 from dwd.meta.catalogue import ClientCatalogue
@@ -160,3 +161,59 @@ async def test_there_is_no_certificate_when_a_hold_comes_between(node: ObjectNod
         await disposing.steps(1)
     assert await keys(node) == ["a"]
     assert not node.meta.view.has_records("class.inventory")
+
+
+async def with_versions(node: ObjectNode) -> None:
+    await node.service.set_versioning(OWNER, "bkt", Versioning.ENABLED, deadline=soon())
+    await label(node, "internal", tag=("kind", "contract"))
+    await label(node, "phi", tag=("kind", "chart"))
+
+
+async def test_older_versions_go_with_a_tagged_one_and_later_ones_stay(node: ObjectNode) -> None:
+    await with_versions(node)
+    for kind in ("", "", "", "contract", "", "contract"):
+        await put(node, "a", LARGE, kind=kind)
+    for key, kind in (("b", ""), ("b", "contract"), ("b", ""), ("c", "")):
+        await put(node, key, kind=kind)
+    said = await Disposing(node).run(**{"class": "internal"})
+    assert (await keys(node), said.versions, said.complete) == (["b", "c"], 8, True)
+    assert "Asked for 6 blocks by name, 1 device had no fragment." in said.proven
+
+
+@pytest.mark.parametrize("deleted", [False, True])
+@pytest.mark.parametrize("why", ["as strict", "a lock"])
+async def test_version_that_stays_is_not_uncovered(node: ObjectNode, why: str, deleted: bool) -> None:
+    await with_versions(node)
+    if why == "a lock":
+        await retain(node, "phi")
+    for kind in ("chart", "", "contract"):
+        await put(node, "a", kind=kind)
+    if deleted:
+        await node.service.delete(OWNER, "bkt", "a", deadline=soon())
+    said = await Disposing(node).run(**{} if why == "a lock" else {"class": "internal"})
+    assert (await keys(node), said.versions) == (["a!", "a"], 2)
+    assert why in said.remains[0].lower()
+
+
+async def test_certificate_is_not_complete_beyond_the_noted_versions(
+    node: ObjectNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.classification.disposal.inventory.VERSIONS_MAX", 2)
+    await with_versions(node)
+    for key in "ab":
+        await put(node, key)
+        await put(node, key, kind="contract")
+    said = await Disposing(node).run(**{"class": "internal"})
+    assert (await keys(node), said.versions, said.complete) == (["b!", "b"], 3, False)
+
+
+async def test_there_is_no_certificate_when_a_version_loses_its_tag_meanwhile(node: ObjectNode) -> None:
+    await with_versions(node)
+    await put(node, "a", kind="contract")
+    disposing = Disposing(node)
+    await disposing.plan(**{"class": "internal"})
+    await disposing.steps(0)
+    await node.service.describe(ADMIN, "bkt", "a", lambda old: replace(old, tags={}), deadline=soon())
+    with refused("disposal.incomplete"):
+        await disposing.steps(1)
+    assert await keys(node) == ["a"]
