@@ -49,7 +49,8 @@ class History:
             async with aclosing(listed(self._vault, 1)) as segments:
                 oldest = await anext(segments, None)
             first = min(first, oldest.first) if oldest else first
-        root = await self.reader.root_of(first - 1) if first > 1 else None
+        unexplained = first > 1 and first - 1 > (await self._vault.current()).expired
+        root = await self.reader.root_of(first - 1) if unexplained else None
         if root and stamp_ms(root.stamp) + 1000 * years_seconds(self._vault.years()) > self._clock.unix_ms():
             raise _missing(first - 1)
         return first
@@ -123,7 +124,7 @@ class History:
 
     async def _open(self, segment: Segment, first: int, last: int) -> list[Record]:
         records = await records_of(self._vault, segment, await self.reader.public_key())
-        return records[first - segment.first : last - segment.first + 1]
+        return records[first - segment.first : min(last, segment.last) - segment.first + 1]
 
 
 def _missing(sequence: int) -> Corrupt:

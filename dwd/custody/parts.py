@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import assert_never
 
-from dwd.audit.ports import TrailReader
+from dwd.audit.ports import Trail, TrailReader
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId
 from dwd.base.units import years_seconds
@@ -14,7 +14,9 @@ from dwd.custody.anchors.ports import Anchor, AnchorKind, AnchorRow
 from dwd.custody.anchors.region import RegionAnchor
 from dwd.custody.anchors.remote import RemoteAnchor
 from dwd.custody.anchors.timestamp import TimestampAnchor
+from dwd.custody.expiry import Expiry
 from dwd.custody.history import History
+from dwd.custody.reconciling import Reconciler
 from dwd.custody.sealer import Sealer
 from dwd.custody.vault import Vault
 from dwd.federation.ports import Links
@@ -24,23 +26,31 @@ from dwd.transfer.remotes import Remotes
 
 
 class Custody:
-    """`sealer` and `anchors` are workers. `needed_from` is as in `Sealer`."""
+    """`sealer` and `anchors` are workers. `recoveries` is as in `Reconciler`."""
 
     def __init__(
         self,
         *,
         cluster: ClusterId,
+        trail: Trail,
         reader: TrailReader,
         meta: MetaClient,
         objects: Objects,
         remotes: Remotes,
         links: Links,
         clock: Clock,
-        needed_from: Callable[[], Awaitable[int | None]],
+        recoveries: Callable[[], int],
     ) -> None:
         self.vault = vault = Vault(meta=meta, objects=objects, reader=reader, clock=clock)
         self.history = History(cluster=cluster, reader=reader, vault=vault, clock=clock)
-        self.sealer = Sealer(history=self.history, vault=vault, view=meta.view, clock=clock, needed_from=needed_from)
+        self.sealer = Sealer(
+            history=self.history,
+            vault=vault,
+            view=meta.view,
+            clock=clock,
+            reconciler=Reconciler(history=self.history, vault=vault, trail=trail, clock=clock, recoveries=recoveries),
+            expiry=Expiry(vault=vault, reader=reader, trail=trail, clock=clock),
+        )
 
         def locked_until() -> int:
             return clock.unix_ms() + 1000 * years_seconds(vault.years())

@@ -5,7 +5,7 @@ Invariant: a record is trimmed only after its segment was read back, and the rec
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from contextlib import aclosing
 
 from dwd.audit.core.queries import Head
@@ -16,8 +16,10 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt
 from dwd.base.ids import stamp_ms
 from dwd.custody import segments
+from dwd.custody.expiry import Expiry
 from dwd.custody.exporting import Pages, signed
 from dwd.custody.history import History
+from dwd.custody.reconciling import Reconciler
 from dwd.custody.settings import HOT_PERIOD, SEAL_AFTER
 from dwd.custody.vault import Vault
 from dwd.meta.view import ControlView
@@ -27,10 +29,7 @@ RELOCKS_A_TURN = 100
 
 
 class Sealer:
-    """Implements `Worker`, on the leader of the trail's group.
-
-    `needed_from` returns the oldest record that somebody else has yet to read from the group, if anybody reads there.
-    """
+    """Implements `Worker`, on the leader of the trail's group."""
 
     name = "audit.seal"
     idle_seconds = 30.0
@@ -42,10 +41,11 @@ class Sealer:
         vault: Vault,
         view: ControlView,
         clock: Clock,
-        needed_from: Callable[[], Awaitable[int | None]],
+        reconciler: Reconciler,
+        expiry: Expiry,
     ) -> None:
         self._history, self._reader, self._vault = history, history.reader, vault
-        self._view, self._clock, self._needed_from = view, clock, needed_from
+        self._view, self._clock, self._reconciler, self._expiry = view, clock, reconciler, expiry
 
     async def work(self) -> Progress:
         if not self._reader.leads() or self._stores_nothing():
@@ -53,18 +53,21 @@ class Sealer:
         head, state = await self._reader.head(), self._vault.state()
         if state.bucket and (state.relock_after is not None or state.years < self._vault.years()):
             await self._vault.relock(RELOCKS_A_TURN)
+        elif state.bucket and self._reconciler.is_due(state):
+            await self._reconciler.step()
         elif await self._is_due(head, state.sealed):
             await self.seal(head.rooted)
         elif root := await self._trimmable(head, state.sealed):
             await self._require_sealed(root)
             await self._reader.trim(root.number)
-        else:
+        elif not (state.bucket and await self._expiry.step(head)):
             return Progress.IDLE
         return Progress.BUSY
 
     async def seal(self, through: int) -> int:
         """Seals the next segment, with no record after `through`. Returns the last sealed record. Any node may."""
-        state = (await self._vault.open()).value
+        while self._reconciler.is_due(state := (await self._vault.open()).value):
+            await self._reconciler.step()
         if state.sealed >= through:
             return state.sealed
         records = await self._next_records(state.sealed + 1, through)
@@ -72,7 +75,7 @@ class Sealer:
         content = b"".join([piece.data async for piece in signed(self._history, _paged(records), first, last)])
         segment = await segments.store(self._vault, state, records, content)
         await segments.records_of(self._vault, segment, await self._reader.public_key())
-        return await self._vault.note_sealed(last)
+        return await self._vault.note_sealed(state, last)
 
     def _stores_nothing(self) -> bool:
         return self._view.topology_or_none() is None or bool((known := self._view.federation()) and known.own.witness)
@@ -102,8 +105,7 @@ class Sealer:
             return None
         if stamp_ms(root.stamp) + 1000 * HOT_PERIOD.of(self._view.topology()) > self._clock.unix_ms():
             return None
-        needed = await self._needed_from()
-        return root if needed is None or root.last < needed else None
+        return root
 
     async def _require_sealed(self, root: Root) -> None:
         tree = Tree()

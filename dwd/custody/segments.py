@@ -3,14 +3,15 @@
     segments/LAST-FIRST-EARLIEST-LATEST.TAG.jsonl
 
 The key names the last and the first sequence number, and the earliest and the latest time of an act in Unix ms. So the
-listing of the bucket is the index: the first key behind a sequence number is that of its segment.
+listing of the bucket is the index: the first key behind a sequence number is that of its segment. After a
+recovery the folder is `segments-NAME`, and each folder counts up to the record at which a later one begins.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import starmap
 
 from dwd.audit.core.queries import Query
@@ -21,6 +22,7 @@ from dwd.base.errors import Corrupt
 from dwd.base.units import KIB, MIB
 from dwd.base.work import Work, collect
 from dwd.custody.vault import Vault, VaultState
+from dwd.meta.core.tx import INTEGER_MAX
 from dwd.meta.records import numbered
 from dwd.objects.values import ObjectInfo
 from dwd.runtime.turns import in_turns
@@ -31,7 +33,6 @@ SEGMENT_BYTES_MAX = MIB
 PIECE_BYTES = 128 * KIB
 PIECE_RECORDS = 250
 """So much is worked on in one turn of the event loop."""
-_FOLDER = "segments/"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,18 +47,51 @@ class Segment:
         return self.latest_ms >= query.since_ms and not 0 < query.until_ms <= self.earliest_ms
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Folder:
+    """The trail's records from `first` to `last` lie below this prefix. Any others there were lost in a recovery."""
+
+    prefix: str
+    first: int
+    last: int
+
+
+def folders(state: VaultState) -> list[Folder]:
+    """Returns the oldest first."""
+    starts = [("segments/", 1), *((f"segments-{one.name}/", one.first) for one in state.branches)]
+    return [
+        Folder(prefix=prefix, first=first, last=min((later - 1 for _, later in starts[at + 1 :]), default=INTEGER_MAX))
+        for at, (prefix, first) in enumerate(starts)
+    ]
+
+
 async def store(vault: Vault, state: VaultState, records: Sequence[Record], content: bytes) -> Segment:
     """Stores the export of these records."""
     times = await in_turns(collect((split_act(record.body)[0] for record in records), PIECE_RECORDS))
-    stem = f"{_FOLDER}{numbered(records[-1].sequence)}-{records[0].sequence}-{min(times)}-{max(times)}"
+    prefix = folders(state)[-1].prefix
+    stem = f"{prefix}{numbered(records[-1].sequence)}-{records[0].sequence}-{min(times)}-{max(times)}"
     return _segment(await vault.put(state, stem, "jsonl", content))
 
 
 async def listed(vault: Vault, sequence: int) -> AsyncGenerator[Segment, None]:
     """Yields the segments that end at this record or later. Two nodes that sealed at once leave some that overlap."""
-    async with aclosing(vault.entries(_FOLDER, after=_FOLDER + numbered(sequence))) as entries:
-        async for entry in entries:
-            yield _segment(entry)
+    state = await vault.current()
+    sequence = max(sequence, state.expired + 1)
+    for folder in folders(state):
+        if max(sequence, folder.first) > folder.last:
+            continue
+        async with aclosing(vault.entries(folder.prefix, after=folder.prefix + numbered(sequence))) as entries:
+            async for entry in entries:
+                if (segment := _segment(entry)).first <= folder.last:
+                    yield replace(segment, last=min(segment.last, folder.last))
+                if segment.last >= folder.last:
+                    break
+
+
+async def oldest_in(vault: Vault, folder: Folder) -> Segment | None:
+    async with aclosing(vault.entries(folder.prefix)) as entries:
+        entry = await anext(entries, None)
+    return _segment(entry) if entry else None
 
 
 async def records_of(vault: Vault, segment: Segment, key: bytes) -> list[Record]:
@@ -85,5 +119,5 @@ def _verified(content: bytes, key: bytes) -> Work[list[Record]]:
 
 
 def _segment(entry: ObjectInfo) -> Segment:
-    last, first, earliest, latest = map(int, entry.key.removeprefix(_FOLDER).partition(".")[0].split("-"))
+    last, first, earliest, latest = map(int, entry.key.partition("/")[2].partition(".")[0].split("-"))
     return Segment(first=first, last=last, earliest_ms=earliest, latest_ms=latest, entry=entry)

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 
 from dwd.audit.ports import TrailReader
 from dwd.base.clock import Clock
-from dwd.base.errors import AlreadyExists
+from dwd.base.errors import AlreadyExists, Conflict
 from dwd.base.units import years_seconds
 from dwd.base.versions import Lock, LockMode, Versioning
 from dwd.custody.settings import RETENTION_YEARS
@@ -43,6 +43,14 @@ _TAG_MESSAGE = b"dwd audit vault 1\n"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Branch:
+    """After a recovery, the records from `first` on are sealed in a folder with this name in it."""
+
+    name: str
+    first: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class VaultState:
     bucket: str = ""
     """The name is drawn at random, so that no user can take it first."""
@@ -54,6 +62,11 @@ class VaultState:
     """The reason of a legal hold, while there is one."""
     relock_after: str | None = None
     """Objects behind this key may still be locked as `years` and `hold` were before. None: no object is."""
+    expired: int = 0
+    """The segments up to this record were deleted after their retention."""
+    recoveries: int = 0
+    """The segments were compared with the trail after so many recoveries."""
+    branches: tuple[Branch, ...] = ()
 
 
 def is_vault(view: ControlView, name: str) -> bool:
@@ -74,6 +87,11 @@ class Vault:
         """Returns what this node's copy of control says. It wakes nobody."""
         return next((kept.value for kept in self._records.known(self._meta.view)), VaultState())
 
+    async def current(self) -> VaultState:
+        """Returns the state as it is now."""
+        kept = await self._records.find(_NAME)
+        return kept.value if kept else VaultState()
+
     def years(self) -> int:
         """Returns the retention. A setting that was lowered behind the API's back does not lower it."""
         return max(self.state().years, RETENTION_YEARS.of(self._meta.view.topology()))
@@ -90,12 +108,28 @@ class Vault:
             await self._make(bucket)
         return kept
 
-    async def note_sealed(self, last: int) -> int:
+    async def note_sealed(self, before: VaultState, last: int) -> int:
         """Notes that a segment ends at this record. Returns the last sealed one: another node may be further."""
-        state = await self._records.update(
-            _NAME, lambda old: replace(old or VaultState(), sealed=max(last, old.sealed if old else 0))
-        )
-        return state.sealed
+
+        def sealed(old: VaultState | None) -> VaultState:
+            old = old or VaultState()
+            return replace(old, sealed=max(last, old.sealed)) if old.branches == before.branches else old
+
+        return (await self._records.update(_NAME, sealed)).sealed
+
+    async def branch(self, kept: Kept[VaultState], first: int, recoveries: int) -> None:
+        """Has the records from `first` on sealed in a new folder. Raises Conflict if the state has changed."""
+        old, branch = kept.value, Branch(name=f"{self._meta.random_id():016x}", first=first)
+        new = replace(old, sealed=first - 1, expired=min(old.expired, first - 1), recoveries=recoveries)
+        await self._change(kept, replace(new, branches=(*old.branches, branch)))
+
+    async def delete(self, entry: ObjectInfo, expired: int) -> None:
+        """Deletes an object whose lock has ended, and with it the records up to `expired`. Raises Conflict."""
+        kept = await self.open()
+        if kept.value.hold or kept.value.relock_after is not None:
+            raise Conflict("audit.locks_changed", "the locks of the sealed trail have just changed")
+        await self._change(kept, replace(kept.value, expired=max(expired, kept.value.expired)))
+        await self._objects.delete_version(TRANSFER, entry.bucket, entry.key, entry.version, deadline=self._deadline())
 
     async def set_hold(self, reason: str) -> VaultState:
         """Places a legal hold on all that is and will be here. An empty reason releases it. `relock` applies that."""
@@ -120,10 +154,9 @@ class Vault:
 
     async def entries(self, prefix: str = "", *, after: str = "") -> AsyncGenerator[ObjectInfo, None]:
         """Yields what `put` stored, by key, whatever was put over it or seems to have deleted it."""
-        kept = await self._records.find(_NAME)
-        if kept is None or not kept.value.bucket:
+        if not (bucket := self.state().bucket or (await self.current()).bucket):
             return
-        request = VersionRequest(bucket=kept.value.bucket, prefix=prefix, after_key=after, limit=200)
+        request = VersionRequest(bucket=bucket, prefix=prefix, after_key=after, limit=200)
         oldest: ObjectInfo | None = None
         while True:
             page = await self._objects.list_versions(TRANSFER, request, deadline=self._deadline())

@@ -104,7 +104,7 @@ class Listeners:
             _follow_keyring(essentials, metadata, stack)
             rest = rest_server(essentials, metadata, background.objects, services, queries, health, admin_tls)
             mount_console(rest, settings, admin_context, services, seam)
-            background.workers.add(await stack.enter_async_context(siem_courier(essentials, metadata)))
+            background.workers.add(await stack.enter_async_context(siem_courier(essentials, metadata, admin_context)))
             add_usher(essentials, admin_context, metadata.trail)
             rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
             _heed(background.survival.door, rest, s3, crew)

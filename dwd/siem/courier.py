@@ -10,12 +10,11 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import accumulate
 
 import structlog
 
-from dwd.audit.ports import TrailReader
 from dwd.base.audit.records import Record
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
@@ -27,6 +26,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 from dwd.siem.core.events import shortened
 from dwd.siem.core.sinks import Cursor, Receipt, Sink
+from dwd.siem.outbox import Outbox
 from dwd.siem.store import SinkStore
 
 BATCH_RECORDS = 200
@@ -64,6 +64,8 @@ class _Route:
     cursor: Cursor
     task: asyncio.Task[None] | None = None
     batch: int = BATCH_RECORDS
+    read: Sequence[Record] = field(default=(), repr=False)
+    """What was read last. A sealed segment is read once, and sent in many batches."""
     waiting_since_ms: int = 0
     back_off_seconds: float = 0.0
     due: float = -math.inf
@@ -76,12 +78,12 @@ class Courier:
     name = "siem.courier"
     idle_seconds = 1.0
 
-    def __init__(self, store: SinkStore, reader: TrailReader, send: Send, clock: Clock, tasks: Tasks) -> None:
-        self._store, self._reader, self._send, self._clock, self._tasks = store, reader, send, clock, tasks
+    def __init__(self, store: SinkStore, outbox: Outbox, send: Send, clock: Clock, tasks: Tasks) -> None:
+        self._store, self._outbox, self._send, self._clock, self._tasks = store, outbox, send, clock, tasks
         self._routes: dict[str, _Route] = {}
 
     async def work(self) -> Progress:
-        known = {kept.name: kept for kept in self._store.known()} if self._reader.leads() else {}
+        known = {kept.name: kept for kept in self._store.known()} if self._outbox.leads() else {}
         for name, route in list(self._routes.items()):
             if name not in known or not _is_same(known[name].value, route.kept.value):
                 if route.task is not None:
@@ -118,7 +120,7 @@ class Courier:
         records, sink = await self._next_records(route), route.kept.value
         route.waiting_since_ms = stamp_ms(records[0].stamp) if records else 0
         if not records:
-            route.cursor = Cursor(next=route.cursor.next)
+            route.cursor = route.cursor.without_failure()
             return False
         wanted, secret = [one for one in records if sink.takes(one.act)], self._store.secret(route.kept)
         receipt, form = await self._send(sink, secret, wanted) if wanted else Receipt(taken=0), "whole"
@@ -126,10 +128,14 @@ class Courier:
             receipt, form = await self._send(sink, secret, [shortened(wanted[0])]), "shortened"
         _EVENTS.add(receipt.taken, sink=sink.name, form=form)
         if not receipt.failure:
-            route.cursor, route.back_off_seconds = Cursor(next=records[-1].sequence + 1), 0.0
+            last, route.back_off_seconds = records[-1], 0.0
+            route.cursor = Cursor(next=last.sequence + 1, previous=last.hash, taken_ms=stamp_ms(last.stamp))
             route.batch = min(BATCH_RECORDS, 2 * route.batch)
             return True
-        route.cursor = replace(route.cursor, next=wanted[receipt.taken].sequence)
+        lacking = wanted[receipt.taken]
+        route.cursor = replace(
+            route.cursor, next=lacking.sequence, previous=lacking.previous, taken_ms=stamp_ms(lacking.stamp)
+        )
         if receipt.blames_event and len(wanted) > 1:
             route.batch = 1  # the event that it objects to is found by sending it alone
         else:
@@ -137,14 +143,10 @@ class Courier:
         return True
 
     async def _next_records(self, route: _Route) -> Sequence[Record]:
-        head, first = await self._reader.head(), route.cursor.next
-        if first > head.last + 1:
-            head = await self._reader.head(fresh=True)
-        if not head.first <= first <= head.last + 1:
-            # The trail was trimmed while the sink was being added, or it has lost its end in a recovery.
-            _log.warning("a sink begins anew at the oldest record", sink=route.kept.name, was=first, now=head.first)
-            route.cursor, first = replace(route.cursor, next=head.first), head.first
-        records = await self._reader.read(first, route.batch) if first <= head.last else ()
+        route.read = [one for one in route.read if one.sequence >= route.cursor.next]
+        if not route.read:
+            route.cursor, route.read = await self._outbox.read(route.kept.name, route.cursor, route.batch)
+        records = route.read[: route.batch]
         fitting = sum(size <= BATCH_BYTES for size in accumulate(len(one.body) for one in records))
         return records[: max(1, fitting)]
 

@@ -52,7 +52,7 @@ class SinkStore:
             message = f"a cluster has at most {SINKS_MAX} sinks"
             raise InvalidArgument("siem.sinks_full", message, hint="`dwctl security siem remove` makes room")
         if old is not None and keeps_cursor:
-            sink = replace(sink, cursor=Cursor(next=old.cursor.next))
+            sink = replace(sink, cursor=old.cursor.without_failure())
         await self._records.put(sink.name, sink, expected=None if replacing else ABSENT, secret=secret.encode())
         return sink
 
@@ -64,8 +64,3 @@ class SinkStore:
         """Raises NotFound."""
         await self.find(name)
         await self._records.remove(name)
-
-
-async def oldest_needed(meta: MetaClient, clock: Clock) -> int | None:
-    """Returns the sequence number of the first record that some sink still needs, or None without sinks."""
-    return min((sink.cursor.next for sink in await SinkStore(meta, clock).all()), default=None)

@@ -48,21 +48,22 @@ async def exported(history: History, form: Form = Form.JSONL, **query: Any) -> b
 
 
 class Kept:
-    """`needed` is the oldest record that a sink waits for."""
+    """`recoveries` is how many control has on record."""
 
     def __init__(self, node: ObjectNode, *, remotes: Any = None, links: Any = None) -> None:
         self.node, self.clock = node, Calendar()
         self.trail = MemoryTrail(self.clock)
-        self.needed: int | None = None
+        self.recoveries = 0
         self.custody = Custody(
             cluster=CLUSTER,
+            trail=self.trail,
             reader=self.trail,
             meta=node.meta,
             objects=node.service,
             remotes=remotes,
             links=links,
             clock=self.clock,
-            needed_from=self._needed_from,
+            recoveries=lambda: self.recoveries,
         )
         self.history, self.vault, self.anchors = self.custody.history, self.custody.vault, self.custody.anchors
 
@@ -81,9 +82,6 @@ class Kept:
 
     async def set(self, setting: AnySetting, text: str) -> None:
         await self.node.meta.control(SetSetting(name=setting.name, value=text), deadline=soon())
-
-    async def _needed_from(self) -> int | None:
-        return self.needed
 
 
 @asynccontextmanager

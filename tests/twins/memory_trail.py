@@ -110,6 +110,11 @@ class MemoryTrail:
             raise InvalidArgument("audit.no_such_root", f"the trail has no signed root {root}")
         self._first = max(self._first, self._roots[root - 1].last + 1)
 
+    def lose(self, kept: int) -> None:
+        """Loses all records but the first so many, as a recovery may."""
+        self.records, self._roots = self.records[:kept], [root for root in self._roots if root.last <= kept]
+        self._first = min(self._first, kept + 1)
+
     def leads(self) -> bool:
         return self.leader
 

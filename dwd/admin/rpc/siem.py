@@ -39,6 +39,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
 
     async def AddSink(self, request: pb.AddSinkRequest, context: Context) -> pb.Sink:
         head = await self._context.custody.history.reader.head(fresh=True)
+        at_end = Cursor(next=head.last + 1, previous=head.hash, taken_ms=self._context.clock.unix_ms())
         wished = Sink(
             name=request.name,
             kind=parse_kind(request.kind),
@@ -50,7 +51,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
             authority=request.authority,
             changed_unix_ms=self._context.clock.unix_ms(),
             changed_by=str(peer_of(context)),
-            cursor=Cursor(next=head.first if request.from_start else head.last + 1),
+            cursor=Cursor(next=head.first) if request.from_start else at_end,
         )
         sink = checked(wished, request.secret)
         check_authority(sink.authority)

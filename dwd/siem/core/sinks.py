@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from ipaddress import ip_network
 
@@ -38,6 +38,13 @@ class Cursor:
     """The sequence number of the first record that it is not known to have."""
     failure: str = ""
     failing_since_ms: int = 0
+    previous: bytes = field(default=b"", compare=False)
+    """The hash of the record before `next`, if it is known. It shows when a recovery has given that number again."""
+    taken_ms: int = field(default=0, compare=False)
+    """About when the trail took that record."""
+
+    def without_failure(self) -> Cursor:
+        return replace(self, failure="", failing_since_ms=0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

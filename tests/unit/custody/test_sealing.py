@@ -16,7 +16,7 @@ from dwd.base.audit.verifier import verify
 from dwd.base.errors import Corrupt, PermissionDenied
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Lock, LockMode
-from dwd.custody import history, sealer, segments
+from dwd.custody import expiry, history, reconciling, sealer, segments
 from dwd.custody.proofs import prove
 from dwd.custody.settings import RETENTION_YEARS
 from dwd.objects.bodies import GivenBody
@@ -50,7 +50,7 @@ async def found(kept: Kept, query: Query, limit: int) -> list[int]:
     return [record.sequence for page in pages for record in page.records]
 
 
-async def test_records_are_sealed_after_a_day_and_trimmed_when_old_and_delivered(kept: Kept) -> None:
+async def test_records_are_sealed_after_a_day_and_trimmed_when_old(kept: Kept) -> None:
     await kept.settle(0.9)
     assert not kept.node.meta.view.buckets(), "a young cluster has no bucket that it did not ask for"
     kept.trail.leader = False
@@ -60,9 +60,8 @@ async def test_records_are_sealed_after_a_day_and_trimmed_when_old_and_delivered
     kept.trail.note(act())
     await kept.settle(88)
     assert (kept.vault.state().sealed, (await kept.trail.head()).first) == (10, 1), "11 is under no root"
-    for kept.needed, first in ((4, 1), (5, 5), (None, 11)):
-        await kept.settle(1)
-        assert (await kept.trail.head()).first == first
+    await kept.settle(1)
+    assert (await kept.trail.head()).first == 11
     key = await kept.trail.public_key()
     assert [verify([await kept.vault.read(entry)], key).last for entry in await entries(kept)] == [3, 6, 9, 10]
 
@@ -176,5 +175,50 @@ async def test_lost_segment_is_an_error_unless_it_is_the_oldest_and_past_its_ret
         with pytest.raises(Corrupt, match="no sealed segment"):
             await reading
     if not lost:
-        await kept.settle(2_200)
+        kept.clock.advance(2_200 * 86_400)
         assert verify([await exported(kept.history)], await kept.trail.public_key()).first == 4
+
+
+@pytest.mark.parametrize(("left", "written"), [(10, 2), (5, 1), (5, 9), (4, 3), (0, 4)])
+async def test_sealing_and_trimming_go_on_and_tell_when_a_recovery_has_lost_sealed_records(
+    kept: Kept, left: int, written: int
+) -> None:
+    await kept.settle(2)
+    old = await entries(kept)
+    kept.trail.lose(left)
+    await kept.write(*["eve"] * written)
+    await kept.settle(2)  # control hears of the recovery late, and meanwhile more may be sealed
+    kept.recoveries = 1
+    await kept.settle()
+    told = [one.detail for one in kept.trail.acts if one.action == reconciling.ACTION]
+    assert [f"sealed records {left + 1} to" in detail for detail in told] == [True] * (left < 10)
+    before, count = await exported(kept.history), len(kept.trail.records)
+    await kept.settle(91)
+    assert (await kept.trail.head()).first == count + 1
+    assert await exported(kept.history) == before
+    assert await found(kept, Query(newest_first=True), 100) == list(range(count, 0, -1))
+    assert {one.key for one in old} <= {one.key for one in await entries(kept)}
+
+
+async def test_segments_are_deleted_and_recorded_when_expired_and_not_held(tmp_path: Path) -> None:
+    async with custody_node(tmp_path) as kept:
+        now_ms = kept.clock.unix_ms()
+        kept.clock.set_unix_ms(now_ms - 3_000 * DAY_MS)  # so the locks have ended by the shard's clock too
+        await kept.write("ann", "bob")
+        await kept.settle(91)
+        (expiring,) = await entries(kept)
+        kept.clock.set_unix_ms(now_ms + 2_100 * DAY_MS)
+        await kept.write("eve")
+        await kept.settle(2)
+        assert expiring in await entries(kept)
+        await kept.vault.set_hold("case 7")
+        kept.clock.set_unix_ms(now_ms + 2_200 * DAY_MS)
+        assert not await kept.custody.sealer._expiry.step(await kept.trail.head())
+        await kept.vault.set_hold("")
+        held = await kept.vault.open()
+        await kept.vault._change(held, replace(held.value, relock_after=None))  # relocking goes by the shard's clock
+        await kept.settle(2)
+        assert [one.target for one in kept.trail.acts if one.action == expiry.ACTION] == [expiring.key]
+        assert [one.key.partition("-")[0][-2:] for one in await entries(kept)] == ["03"]
+        await kept.set(RETENTION_YEARS, "100")
+        assert verify([await exported(kept.history)], await kept.trail.public_key()).first == 3

@@ -13,16 +13,16 @@ import pytest
 from dwd.base.audit.acts import Kind, Outcome
 from dwd.base.audit.records import Record
 from dwd.base.errors import AlreadyExists
-from dwd.meta.client import MetaClient
 from dwd.runtime.tasks import Tasks
 from dwd.security.keyring import new_keyring
 from dwd.siem.core.sinks import Cursor, Receipt, Sink, SinkKind
 from dwd.siem.courier import BACK_OFF_SECONDS_MAX, BATCH_RECORDS, LAG, Courier
 from dwd.siem.delivery import deliver
-from dwd.siem.store import SinkStore, oldest_needed
+from dwd.siem.outbox import REWOUND_ACTION, Outbox
+from dwd.siem.store import SinkStore
 from tests.twins.alert_bench import Bench
+from tests.twins.custody_node import Kept
 from tests.twins.manual_clock import ManualClock
-from tests.twins.memory_trail import MemoryTrail
 from tests.twins.meta_nodes import CLOCK
 from tests.twins.object_node import object_node
 from tests.twins.proofs import proves
@@ -34,17 +34,19 @@ from tests.unit.alerting.rules.test_causes import alerts  # noqa: F401 - a fixtu
 
 @dataclass
 class Rig:
-    meta: MetaClient
+    kept: Kept
     tasks: Tasks
 
     def __post_init__(self) -> None:
         self.clock = ManualClock()
-        self.trail, self.store = MemoryTrail(self.clock), SinkStore(self.meta, CLOCK, new_keyring())
+        self.clock.set_unix_ms(self.kept.clock.unix_ms())
+        self.trail, self.store = self.kept.trail, SinkStore(self.kept.node.meta, CLOCK, new_keyring())
         self.stuck = asyncio.Event()
         self.change_leader()
 
     def change_leader(self) -> None:
-        self.courier = Courier(self.store, self.trail, self._send, self.clock, self.tasks)
+        outbox = Outbox(self.trail, self.trail, self.kept.history, self.clock)
+        self.courier = Courier(self.store, outbox, self._send, self.clock, self.tasks)
 
     async def _send(self, sink: Sink, secret: str, records: Sequence[Record]) -> Receipt:
         if sink.name == "stuck":
@@ -71,7 +73,7 @@ class Rig:
 @pytest.fixture
 async def rig(tmp_path: Path) -> AsyncIterator[Rig]:
     async with object_node(tmp_path) as node, Tasks("test", lambda _, error: pytest.fail(repr(error))) as tasks:
-        yield Rig(node.meta, tasks)
+        yield Rig(Kept(node), tasks)
 
 
 def numbers(vendor: Splunk | Elastic) -> list[int]:
@@ -92,7 +94,6 @@ async def test_nothing_is_lost_when_a_sink_is_down_for_a_day(alerts: Bench, rig:
             rig.clock.advance(6 * 3_600)
             cursor = await rig.turn()
         assert (cursor.next, cursor.failure) == (4, "it answered 403: the token is wrong")
-        assert await oldest_needed(rig.meta, CLOCK) == 4
         await alerts.fires("SiemBehind")
         splunk.revoked = False
         rig.change_leader()
@@ -173,5 +174,37 @@ async def test_sink_begins_anew_when_the_trail_has_lost_its_end(rig: Rig) -> Non
     with Splunk() as splunk:
         await rig.add(splunk, cursor=Cursor(next=50))
         rig.note(2)
-        assert await rig.turn() == Cursor(next=3)
-    assert numbers(splunk) == [1, 2]
+        assert await rig.turn() == Cursor(next=4)
+    assert numbers(splunk) == [1, 2, 3]
+
+
+@pytest.mark.parametrize("written", [1, 2, 5])
+async def test_sink_gets_the_records_whose_numbers_a_recovery_gave_again(rig: Rig, written: int) -> None:
+    with Splunk() as splunk:
+        await rig.add(splunk)
+        for count in (3, 4):
+            rig.kept.clock.advance(86_400)
+            rig.note(count)
+        await rig.turn()
+        rig.trail.lose(5)
+        rig.note(written, user="eve")
+        rig.change_leader()
+        await rig.turn()
+    again = [one["event"]["hash"] for one in splunk.taken[7:]]
+    assert again == [one.hash.hex() for one in rig.trail.records[3:]]
+    assert (rig.trail.acts[-1].action, rig.trail.acts[-1].target) == (REWOUND_ACTION, "soc")
+
+
+async def test_dead_sink_stops_no_trimming_and_catches_up_from_the_segments(rig: Rig) -> None:
+    with Splunk() as splunk:
+        await rig.add(splunk)
+        splunk.revoke()
+        await rig.kept.write("ann", "bob", "eve")
+        await rig.turn()
+        await rig.kept.settle(91)
+        assert (await rig.trail.head()).first == 4
+        rig.note(1)
+        splunk.revoked = False
+        rig.change_leader()
+        assert await rig.turn() == Cursor(next=5)
+    assert numbers(splunk) == [1, 2, 3, 4]

@@ -10,6 +10,8 @@ from dwd.meta.core.query import StaleQuery
 
 VERSION = 17
 """The group begins at this version, once control has it."""
+RENEWAL_VERSION = 19
+"""From this version of control on, every node follows a new key, a restart, and a new folder of segments."""
 FOUNDED_KIND = "trail-group"
 """Control has a record of this kind once the group exists. Before that, it takes neither members nor records."""
 

@@ -1,0 +1,80 @@
+"""Lets sealing go on after a recovery, which may have lost records that were sealed already.
+
+The trail then gives their numbers to other records. Locked segments cannot be replaced, so the new ones go into a
+folder of their own, from the first record that differs.
+
+Invariant: only a recovery or a restart that control has on record begins a folder. Any other difference between the
+trail and its segments is an error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import takewhile
+
+import structlog
+
+from dwd.audit.ports import Trail
+from dwd.base.audit.acts import Act, Kind, Outcome
+from dwd.base.clock import Clock
+from dwd.base.errors import Corrupt
+from dwd.custody.history import History
+from dwd.custody.vault import Vault, VaultState
+
+ACTION = "audit:SealedRecordsLost"
+_log = structlog.get_logger("dwd.audit")
+
+
+class Reconciler:
+    """`recoveries` returns how often the cluster was recovered or the trail restarted."""
+
+    def __init__(
+        self, *, history: History, vault: Vault, trail: Trail, clock: Clock, recoveries: Callable[[], int]
+    ) -> None:
+        self._history, self._vault, self._trail, self._clock = history, vault, trail, clock
+        self._recoveries = recoveries
+        self._compared = (0, 0)
+        """After so many recoveries, the records up to this one were found equal."""
+
+    def is_due(self, state: VaultState) -> bool:
+        return state.recoveries < self._recoveries()
+
+    async def step(self) -> None:
+        """Compares one segment with the trail. After the last, or at a difference, it begins the new folder."""
+        recoveries, kept = self._recoveries(), await self._vault.open()
+        if kept.value.recoveries >= recoveries:
+            return
+        head, sealed = await self._history.reader.head(fresh=True), kept.value.sealed
+        first = max(head.first, self._compared[1] + 1 if self._compared[0] == recoveries else 1)
+        if first <= (last := min(sealed, head.last)):
+            equal, whole = await self._compare(first, last)
+            first += equal
+            if whole:
+                self._compared = (recoveries, first - 1)
+                return
+        if first <= sealed:
+            await self._tell(kept.value.bucket, first, sealed)
+        await self._vault.branch(kept, first, recoveries)
+
+    async def _compare(self, first: int, last: int) -> tuple[int, bool]:
+        """Returns how many records of a segment equal the trail's, and whether that is all of them."""
+        try:
+            sealed = await self._history.sealed(first, last)
+        except Corrupt as error:
+            if error.code not in {"audit.segment_broken", "audit.segment_missing"}:
+                raise
+            return 0, False
+        hot = [record async for page in self._history.pages(first, sealed[-1].sequence) for record in page]
+        equal = len(list(takewhile(bool, (one.hash == other.hash for one, other in zip(sealed, hot, strict=True)))))
+        return equal, equal == len(sealed)
+
+    async def _tell(self, bucket: str, first: int, last: int) -> None:
+        detail = (
+            f"after a recovery the trail lacks the sealed records {first} to {last}, and gives their numbers again; "
+            "their segments stay, and verify offline"
+        )
+        now_ms = self._clock.unix_ms()
+        await self._trail.record(
+            Act(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=ACTION, bucket=bucket, detail=detail)
+        )
+        _log.warning("the audit trail has lost sealed records", first=first, last=last, bucket=bucket)
