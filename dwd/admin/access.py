@@ -128,6 +128,8 @@ METHODS: Mapping[str, Access] = {
         "Audit/GetAuditStatus": _LOOK,
         "Audit/SealAudit": _ADMIN,
         "Audit/HoldAudit": _ADMIN,
+        "Audit/RotateAuditKey": _ADMIN,
+        "Audit/RestartAudit": _ADMIN,
         "Audit/AddAnchor": _ADMIN,
         "Audit/RemoveAnchor": _ADMIN,
         "Backups/SetBackupPolicy": _ADMIN,

@@ -6,35 +6,45 @@
 
 Invariant: there is never a second group. Only the founder makes one, and it takes neither members nor records before
 step 3. So a founder that loses its disk before then can begin anew, and one that was removed can be replaced.
+
+A restart takes step 3 back after all replicas were lost. The founder then appends its note before it does that step.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from dwd.audit.core.standing import unavailable
+from dwd.audit.core.queries import FormerKey
+from dwd.base.audit.acts import Act, encode_act
 from dwd.base.clock import Clock
+from dwd.base.errors import InvariantViolation
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, ReplicaId
+from dwd.base.json_form import to_json
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
 from dwd.meta.core.migrations.commands import BY_FOUNDING
-from dwd.meta.core.trail.commands import FOUNDED_KIND, VERSION
-from dwd.meta.records import CALL_SECONDS, Records
+from dwd.meta.core.since import too_early
+from dwd.meta.core.trail.commands import FOUNDED_KIND, RENEWAL_VERSION, VERSION, AppendActs
+from dwd.meta.records import CALL_SECONDS, Kept, Records
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.runtime.worker import Progress
 from dwd.security.keyring import Keyring
 
 KEY_KIND = "trail-key"
-_ONE = "current"
+NAME = "current"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Founding:
     node: int
     at_ms: int
+    former: tuple[FormerKey, ...] = ()
+    restarts: int = 0
+    note: bytes = b""
+    """The act with which the trail begins after a restart."""
 
 
 class FoundingHost(Protocol):
@@ -42,7 +52,7 @@ class FoundingHost(Protocol):
 
 
 class Founder:
-    """Worker "audit.found". Changes of control wake it. It also gives out the key."""
+    """Worker "audit.found". Changes of control wake it."""
 
     name = "audit.found"
 
@@ -50,7 +60,6 @@ class Founder:
         self._node, self._meta, self._host, self._clock = node, meta, host, clock
         self._claims = Records(KEY_KIND, Founding, meta=meta, clock=clock, ring=ring)
         self._groups = Records(FOUNDED_KIND, Founding, meta=meta, clock=clock)
-        self._key: Ed25519PrivateKey | None = None
 
     @property
     def idle_seconds(self) -> float:
@@ -61,31 +70,65 @@ class Founder:
             await self._found()
         return Progress.IDLE
 
-    def key(self) -> Ed25519PrivateKey:
-        """Returns the key that signs the roots. It needs no quorum. Raises Unavailable before there is a trail."""
-        if self._key is None:
-            claims = self._claims.known(self._meta.view)
-            if not claims:
-                raise unavailable(exists=False)
-            self._key = Ed25519PrivateKey.from_private_bytes(self._claims.secret(claims[0]))
-        return self._key
-
     async def _found(self) -> None:
         own = Founding(node=self._node, at_ms=self._clock.unix_ms())
-        claim = await self._claims.find(_ONE)
-        if await self._groups.find(_ONE) is not None:  # this node's copy of control was behind
+        claim = await self._claims.find(NAME)
+        if await self._groups.find(NAME) is not None:  # this node's copy of control was behind
             return
         if claim is None or self._meta.view.topology().node(NodeId(claim.value.node)) is None:
             if not self._meta.leads(CONTROL_GROUP):
                 return
             secret = None if claim else Ed25519PrivateKey.generate().private_bytes_raw()
-            await self._claims.put(_ONE, own, expected=claim.revision if claim else ABSENT, secret=secret)
+            own = replace(claim.value, node=own.node, at_ms=own.at_ms) if claim else own
+            await self._claims.put(NAME, own, expected=claim.revision if claim else ABSENT, secret=secret)
         elif claim.value.node != self._node:
             return
+        else:
+            own = claim.value
         voter = Member(node=self._node, replica=ReplicaId(self._meta.random_id()), role=MemberRole.VOTER)
         await self._host.bootstrap(AUDIT_GROUP, Configuration(members=(voter,)))
         for version in range(max(VERSION, self._meta.version(AUDIT_GROUP)), self._meta.version(CONTROL_GROUP)):
             await self._meta.set_version(
                 AUDIT_GROUP, version + 1, deadline=self._clock.monotonic() + CALL_SECONDS, by=BY_FOUNDING
             )
-        await self._groups.put(_ONE, own, expected=ABSENT)
+        if own.note:
+            note = AppendActs(node=self._node, stream=own.at_ms, number=1, acts=(own.note,))
+            await self._meta.trail(note, deadline=self._clock.monotonic() + CALL_SECONDS)
+        await self._groups.put(NAME, Founding(node=own.node, at_ms=own.at_ms, restarts=own.restarts), expected=ABSENT)
+
+
+class Restart:
+    """Has a new group founded, with the same key."""
+
+    def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._claims = Records(KEY_KIND, Founding, meta=meta, clock=clock)
+        self._groups = Records(FOUNDED_KIND, Founding, meta=meta, clock=clock)
+
+    def count(self) -> int:
+        """Returns how many restarts there were, by this node's copy of control."""
+        return sum(kept.value.restarts for kept in self._groups.known(self._meta.view))
+
+    async def founded(self) -> Kept[Founding] | None:
+        """Returns the record of the present group, or None while one is being founded. Raises Conflict."""
+        if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
+            raise too_early("a restart of the audit trail", RENEWAL_VERSION)
+        return await self._groups.find(NAME)
+
+    async def order(self, founded: Kept[Founding], founder: NodeId, note: Act) -> None:
+        """The caller has made sure that this group has no replica. Raises Conflict if another was founded since."""
+        claim = await self._claims.find(NAME)
+        if claim is None:
+            raise InvariantViolation("the audit trail has a group, and no key")
+        new = Founding(
+            node=founder,
+            at_ms=note.at_ms,
+            former=tuple(replace(one, last_root=0) for one in claim.value.former),
+            restarts=founded.value.restarts + 1,
+            note=encode_act(note),
+        )
+        changes = (
+            SetRecord(path=f"{KEY_KIND}/{NAME}", body=to_json(new), expected=claim.revision),
+            SetRecord(path=f"{FOUNDED_KIND}/{NAME}", body=b"", expected=founded.revision),
+        )
+        await self._meta.control(SetRecords(records=changes), deadline=self._clock.monotonic() + CALL_SECONDS)

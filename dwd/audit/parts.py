@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from dwd.audit import metrics
 from dwd.audit.founding import Founder
+from dwd.audit.keys import Keys
 from dwd.audit.reader import Reader
 from dwd.audit.recorder import Recorder
 from dwd.audit.replicas import Replicas
@@ -29,9 +30,11 @@ class TrailParts:
     clock: Clock
 
     @classmethod
-    def of(cls, recorder: Recorder, founder: Founder, replicas: Replicas, meta: MetaClient, clock: Clock) -> TrailParts:
-        rooting = Rooting(replicas, meta=meta, key=founder.key, clock=clock)
-        reader = Reader(replicas, rooting, key=founder.key, flush=recorder.flush)
+    def of(
+        cls, recorder: Recorder, founder: Founder, keys: Keys, replicas: Replicas, meta: MetaClient, clock: Clock
+    ) -> TrailParts:
+        rooting = Rooting(replicas, meta=meta, keys=keys, clock=clock)
+        reader = Reader(replicas, rooting, keys=keys, flush=recorder.flush)
         return cls(recorder=recorder, reader=reader, founder=founder, rooting=rooting, clock=clock)
 
     def found_wrong(self, group: GroupId, why: str) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from dwd.audit.core.queries import Head, Page, Query
+from dwd.audit.core.queries import FormerKey, Head, Page, Query
 from dwd.base.audit.acts import Act
 from dwd.base.audit.records import Record
 from dwd.base.audit.roots import Root
@@ -65,6 +65,18 @@ class TrailReader(Protocol):
 
     async def public_key(self) -> bytes:
         """Returns the 32 raw bytes of the Ed25519 key that signs the roots."""
+        ...
+
+    def former_keys(self) -> tuple[FormerKey, ...]:
+        """Returns the keys before that one, oldest first. Every root that is read bears the present key's signature."""
+        ...
+
+    def tag_secret(self) -> bytes:
+        """Returns a secret of this trail that no rotation changes."""
+        ...
+
+    async def rotate_key(self) -> None:
+        """Replaces the key, and forgets its private half. It needs the quorums of the trail and of control."""
         ...
 
     async def sign(self, message: bytes) -> bytes:

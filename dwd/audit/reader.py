@@ -6,17 +6,17 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
+from itertools import takewhile
 from operator import attrgetter
 
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-
-from dwd.audit.core.queries import MATCHED, Head, Page, Query
+from dwd.audit.core.queries import MATCHED, FormerKey, Head, Page, Query
+from dwd.audit.keys import Keys, SigningKey
 from dwd.audit.replicas import Replicas, broken
 from dwd.audit.rooting import Rooting
 from dwd.base.audit.acts import TEXT_FIELDS
 from dwd.base.audit.records import Record
 from dwd.base.audit.roots import ROOT_PREFIX, Root
-from dwd.base.errors import Corrupt, InvalidArgument, InvariantViolation, NotFound
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, InvariantViolation, NotFound, Unavailable
 from dwd.meta.core.trail.chunks import unpack_records
 from dwd.meta.core.trail.commands import ListRoots, SelectRecords, TrailHead, TrimTrail
 from dwd.meta.core.trail.read import SELECTED_MAX
@@ -31,10 +31,10 @@ class Reader:
         replicas: Replicas,
         rooting: Rooting,
         *,
-        key: Callable[[], Ed25519PrivateKey],
+        keys: Keys,
         flush: Callable[[], Awaitable[None]],
     ) -> None:
-        self._replicas, self._rooting, self._key, self._flush = replicas, rooting, key, flush
+        self._replicas, self._rooting, self._keys, self._flush = replicas, rooting, keys, flush
 
     async def head(self, *, fresh: bool = False) -> Head:
         head = await (self._confirmed_head() if fresh else self._replicas.head())
@@ -91,12 +91,24 @@ class Reader:
         return await self.root_of((await self._replicas.head()).rooted)
 
     async def public_key(self) -> bytes:
-        return self._key().public_key().public_bytes_raw()
+        return self._keys.known().public
+
+    def former_keys(self) -> tuple[FormerKey, ...]:
+        return self._keys.known().former
+
+    def tag_secret(self) -> bytes:
+        return self._keys.known().tag_secret
+
+    async def rotate_key(self) -> None:
+        await self.root_now()  # without the trail's quorum nothing changes
+        await self._keys.rotate()
+        with suppress(Conflict):  # the leader's worker was quicker
+            await self._rooting.bound_former_keys()
 
     async def sign(self, message: bytes) -> bytes:
         if message.startswith(ROOT_PREFIX):
             raise InvariantViolation("only the trail signs roots")
-        return self._key().sign(message)
+        return self._keys.known().private.sign(message)
 
     async def trim(self, root: int) -> None:
         if not 1 <= root <= INTEGER_MAX:
@@ -133,10 +145,18 @@ class Reader:
 
     async def _signed(self, question: ListRoots) -> tuple[Root, ...]:
         roots = (await self._replicas.agreed(question, attrgetter("roots"))).roots
-        key = await self.public_key()
-        if forged := await asyncio.to_thread(lambda: [root.number for root in roots if not root.signed_by(key)]):
-            raise await self._wrong(f"root {forged[0]} does not bear its signature")
-        return roots
+        vouched = await asyncio.to_thread(_vouched, self._keys.known(), roots)
+        if len(vouched) < len(roots):
+            with suppress(Unavailable):  # this node may not have heard of a rotation yet
+                vouched = await asyncio.to_thread(_vouched, await self._keys.fresh(), roots)
+        if len(vouched) < len(roots):
+            raise await self._wrong(f"root {roots[len(vouched)].number} does not bear its signature")
+        return vouched
+
+
+def _vouched(key: SigningKey, roots: tuple[Root, ...]) -> tuple[Root, ...]:
+    """Returns the roots before the first forged one."""
+    return tuple(filter(None, takewhile(bool, map(key.vouched, roots))))
 
 
 def _question(query: Query, head: TrailHead, cursor: int, limit: int) -> SelectRecords:

@@ -7,10 +7,8 @@ and signs. An hour without records gets no root, so an idle cluster stays idle.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
 
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-
+from dwd.audit.keys import Keys
 from dwd.audit.replicas import Replicas
 from dwd.base.clock import Clock
 from dwd.base.ids import AUDIT_GROUP, LogIndex, stamp_ms
@@ -26,10 +24,8 @@ class Rooting:
     name = "audit.roots"
     idle_seconds = 10.0
 
-    def __init__(
-        self, replicas: Replicas, *, meta: MetaClient, key: Callable[[], Ed25519PrivateKey], clock: Clock
-    ) -> None:
-        self._replicas, self._meta, self._key, self._clock = replicas, meta, key, clock
+    def __init__(self, replicas: Replicas, *, meta: MetaClient, keys: Keys, clock: Clock) -> None:
+        self._replicas, self._meta, self._keys, self._clock = replicas, meta, keys, clock
         self._seen = LogIndex(0)
         self._due_ms = math.inf
 
@@ -37,6 +33,8 @@ class Rooting:
         return self._meta.leads(AUDIT_GROUP) and self._meta.has_trail()
 
     async def work(self) -> Progress:
+        if self.leads() and any(one.last_root is None for one in self._keys.known().former):
+            await self.bound_former_keys()
         position, now_ms = self._meta.position(AUDIT_GROUP), self._clock.unix_ms()
         if not self.leads() or (position == self._seen and now_ms < self._due_ms):
             return Progress.IDLE
@@ -53,11 +51,17 @@ class Rooting:
             head = await self._replicas.head()
         await self._sign(head)
 
+    async def bound_former_keys(self) -> None:
+        """Finishes a rotation, also one whose node has crashed."""
+        key = await self._keys.fresh()
+        if any(one.last_root is None for one in key.former):
+            await self._keys.bound(key, (await self._replicas.head(fresh=True)).roots)
+
     async def _sign(self, head: TrailHead) -> None:
         """Signs what two replicas agree on, so that one edited disk does not get a signature."""
         for number in range(head.signed + 1, head.roots + 1):
             question = ListRoots(index_min=head.index, first=number, last=number)
             answer = await self._replicas.agreed(question, lambda found: tuple(one.digest for one in found.roots))
             for root in answer.roots:
-                signature = self._key().sign(root.message)
+                signature = (await self._keys.fresh()).private.sign(root.message)
                 await self._replicas.propose(SignRoot(number=number, digest=root.digest, signature=signature))

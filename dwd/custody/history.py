@@ -123,7 +123,7 @@ class History:
                 first = segment.last + 1
 
     async def _open(self, segment: Segment, first: int, last: int) -> list[Record]:
-        records = await records_of(self._vault, segment, await self.reader.public_key())
+        records = await records_of(self._vault, segment, self.reader)
         return records[first - segment.first : min(last, segment.last) - segment.first + 1]
 
 

@@ -10,7 +10,7 @@ from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId
 from dwd.base.units import years_seconds
 from dwd.custody.anchors.book import Anchors
-from dwd.custody.anchors.ports import Anchor, AnchorKind, AnchorRow
+from dwd.custody.anchors.ports import Anchor, AnchorKind, AnchorRow, trail_name
 from dwd.custody.anchors.region import RegionAnchor
 from dwd.custody.anchors.remote import RemoteAnchor
 from dwd.custody.anchors.timestamp import TimestampAnchor
@@ -58,11 +58,20 @@ class Custody:
         def opened(name: str, row: AnchorRow) -> Anchor:
             match row.kind:
                 case AnchorKind.REGION:
-                    return RegionAnchor(name=row.place, view=meta.view, links=links, reader=reader, clock=clock)
+                    return RegionAnchor(
+                        name=row.place, view=meta.view, links=links, reader=reader, clock=clock, restarts=row.restarts
+                    )
                 case AnchorKind.REMOTE:
-                    return RemoteAnchor(place=row.place, cluster=cluster, remotes=remotes, locked_until=locked_until)
+                    return RemoteAnchor(
+                        place=row.place,
+                        cluster=cluster,
+                        remotes=remotes,
+                        locked_until=locked_until,
+                        restarts=row.restarts,
+                    )
                 case AnchorKind.TIMESTAMP:
-                    folder = f"stamps/{name}-{row.added_ms}/"  # a namesake may have had another authority
+                    # A namesake may have had another authority.
+                    folder = trail_name(f"stamps/{name}-{row.added_ms}", row.restarts) + "/"
                     return TimestampAnchor(url=row.place, authority=row.authority, folder=folder, vault=vault)
                 case _:
                     assert_never(row.kind)

@@ -72,9 +72,12 @@ class Sealer:
             return state.sealed
         records = await self._next_records(state.sealed + 1, through)
         first, last = records[0].sequence, records[-1].sequence
+        key = await self._reader.public_key()
         content = b"".join([piece.data async for piece in signed(self._history, _paged(records), first, last)])
+        if key != await self._reader.public_key():  # no one key would verify it
+            return state.sealed
         segment = await segments.store(self._vault, state, records, content)
-        await segments.records_of(self._vault, segment, await self._reader.public_key())
+        await segments.records_of(self._vault, segment, self._reader)
         return await self._vault.note_sealed(state, last)
 
     def _stores_nothing(self) -> bool:

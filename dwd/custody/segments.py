@@ -15,11 +15,12 @@ from dataclasses import dataclass, replace
 from itertools import starmap
 
 from dwd.audit.core.queries import Query
+from dwd.audit.ports import TrailReader
 from dwd.base.audit.acts import split_act
 from dwd.base.audit.records import Record, decode_record
-from dwd.base.audit.verifier import Broken, Verifier
+from dwd.base.audit.verifier import Broken, Fault, Verifier
 from dwd.base.errors import Corrupt
-from dwd.base.units import KIB, MIB
+from dwd.base.units import HOUR_MS, KIB, MIB
 from dwd.base.work import Work, collect
 from dwd.custody.vault import Vault, VaultState
 from dwd.meta.core.tx import INTEGER_MAX
@@ -30,6 +31,8 @@ from dwd.runtime.turns import in_turns
 SEGMENT_RECORDS_MAX = 4_096
 SEGMENT_BYTES_MAX = MIB
 """A segment ends with the record by which its acts reach this size."""
+KEY_OVERLAP_MS = HOUR_MS
+"""A segment that was being written during a rotation is stored at most so much later."""
 PIECE_BYTES = 128 * KIB
 PIECE_RECORDS = 250
 """So much is worked on in one turn of the event loop."""
@@ -94,16 +97,26 @@ async def oldest_in(vault: Vault, folder: Folder) -> Segment | None:
     return _segment(entry) if entry else None
 
 
-async def records_of(vault: Vault, segment: Segment, key: bytes) -> list[Record]:
-    """Reads a segment and verifies it. Raises Corrupt audit.segment_broken."""
-    try:
-        return await in_turns(_verified(await vault.read(segment.entry), key))
-    except Broken as broken:
-        raise Corrupt(
-            "audit.segment_broken",
-            f"the sealed records {segment.first} to {segment.last} are damaged: {broken}",
-            hint=f"restore {segment.entry.bucket}/{segment.entry.key} from a backup, and verify that copy offline",
-        ) from None
+async def records_of(vault: Vault, segment: Segment, reader: TrailReader) -> list[Record]:
+    """Reads a segment and verifies it. A former key counts only for what was stored in its time.
+
+    Raises Corrupt audit.segment_broken.
+    """
+    content, stored_ms = await vault.read(segment.entry), segment.entry.modified_unix_ms
+    former = (one.public for one in reader.former_keys() if stored_ms <= one.retired_ms + KEY_OVERLAP_MS)
+    faults: list[Broken] = []
+    for key in (*former, await reader.public_key()):
+        try:
+            return await in_turns(_verified(content, key))
+        except Broken as broken:
+            faults.append(broken)
+            if broken.fault is not Fault.SIGNATURE_INVALID:
+                break
+    raise Corrupt(
+        "audit.segment_broken",
+        f"the sealed records {segment.first} to {segment.last} are damaged: {faults[-1]}",
+        hint=f"restore {segment.entry.bucket}/{segment.entry.key} from a backup, and verify that copy offline",
+    )
 
 
 def _verified(content: bytes, key: bytes) -> Work[list[Record]]:

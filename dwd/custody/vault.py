@@ -3,7 +3,7 @@
 It is an ordinary bucket, so it is healed, replicated and backed up like any other. It is made at its first use.
 
 Invariant: only what this cluster wrote is ever listed. Administrators can write into any bucket, so each key ends in a
-tag that only the trail's key yields, and of a key's versions the oldest counts. The lock keeps that one in place.
+tag that only the trail's secret yields, and of a key's versions the oldest counts. The lock keeps that one in place.
 """
 
 from __future__ import annotations
@@ -38,8 +38,6 @@ CALL_SECONDS = 30.0
 COMPRESSION_LEVEL = 3
 _NAME = "state"
 _TAG_DIGITS = 16
-_TAG_MESSAGE = b"dwd audit vault 1\n"
-"""Its signature is the secret of the tags. Nothing else has it signed, and it is never shown."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -228,7 +226,7 @@ class Vault:
         return hmac.compare_digest(key.encode(), (await self._key(tagged.rpartition(".")[0], suffix)).encode())
 
     async def _key(self, stem: str, suffix: str) -> str:
-        self._tag_secret = self._tag_secret or await self._reader.sign(_TAG_MESSAGE)
+        self._tag_secret = self._tag_secret or self._reader.tag_secret()
         tag = hmac.digest(self._tag_secret, f"{stem}.{suffix}".encode(), "sha256").hex()[:_TAG_DIGITS]
         return f"{stem}.{tag}.{suffix}"
 

@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 
 from dwd.admin.recoveries import records as recovery_records
+from dwd.audit.founding import Restart
 from dwd.base.ids import CONTROL_GROUP
 from dwd.custody.anchors.book import BEHIND
 from dwd.custody.parts import Custody
@@ -19,10 +20,12 @@ from dwd.objects.service import ObjectService
 async def keeping(background: Background) -> AsyncIterator[Custody]:
     metadata, workers = background.metadata, background.workers
 
+    restart = Restart(meta=metadata.client, clock=background.essentials.clock)
+
     def recoveries() -> int:
         if metadata.client.version(CONTROL_GROUP) < RENEWAL_VERSION:
             return 0
-        return len(recovery_records(metadata.client.view.topology()))
+        return len(recovery_records(metadata.client.view.topology())) + restart.count()
 
     custody = Custody(
         cluster=background.essentials.identity.cluster_id,

@@ -8,6 +8,7 @@ from functools import partial
 
 from dwd.audit import metrics
 from dwd.audit.founding import Founder
+from dwd.audit.keys import Keys
 from dwd.audit.parts import TrailParts
 from dwd.audit.quota import Quota
 from dwd.audit.recorder import Recorder
@@ -50,7 +51,8 @@ async def open_trail(
     recorder = Recorder(node=node, meta=meta, spool=Spool(essentials.files, essentials.paths.audit), clock=clock)
     founder = Founder(node=node, meta=meta, host=host, ring=essentials.keyring, clock=clock)
     replicas = Replicas(node=node, meta=meta, local=local, peers=peers, suspect=suspect, clock=clock)
-    parts = TrailParts.of(recorder, founder, replicas, meta, clock)
+    keys = Keys(meta=meta, ring=essentials.keyring, clock=clock)
+    parts = TrailParts.of(recorder, founder, keys, replicas, meta, clock)
     audit.on_wrong.append(parts.found_wrong)
     with ExitStack() as stack:
         stack.callback(meta.view.watch(recorder.wake))

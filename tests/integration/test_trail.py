@@ -116,3 +116,31 @@ def test_trail_rests_and_keeps_its_key_when_the_keyring_is_rotated(make_cluster:
     cluster.act("start", "n1")
     assert cluster.dwctl("audit", "key").good().json == key
     until("it rests", lambda: cluster.status()["groups"][-1]["hibernating"], seconds=120)
+
+
+def test_trail_begins_again_when_all_replicas_are_lost_and_takes_a_new_key(
+    make_cluster: Callable[..., Cluster],
+) -> None:
+    cluster = make_cluster(3)
+    audited(cluster, "strict", "strict")
+    put(cluster, "n1", "strict", "before")
+    sealed = cluster.dwctl("audit", "seal").good().json["sealed"]
+    for name in ("n1", "n2"):
+        cluster.dwctl("raft", "member", "remove", GROUP, name, "--force", "--yes").good()
+    restart = ("audit", "restart", "--reason", "fire", "--yes")
+    assert "audit.replica_left" in str(cluster.dwctl(*restart))
+    until("only n3 has a replica", lambda: "replica on n3" in str(cluster.dwctl(*restart)))
+    cluster.act("kill", "n3")
+    until("n3 is missed", lambda: "audit.node_silent" in str(cluster.dwctl(*restart)))
+    until("n3 is down", lambda: any(node["state"] == "down" for node in cluster.status()["nodes"]))
+    cluster.dwctl("node", "remove", "n3", "--force", "--yes").good()
+    assert cluster.dwctl(*restart).good().json["rooted"] >= 1
+    note = records(cluster)[0]
+    assert (note["sequence"], note["action"], note["purpose"]) == (1, "audit:TrailRestarted", "fire")
+    assert f"after {sealed} " in note["detail"]
+    put(cluster, "n1", "strict", "after")
+    assert puts(cluster, "strict") == ["after"]
+    key = cluster.dwctl("audit", "rotate-key", "--yes").good().json["public_key"]
+    cluster.dwctl("audit", "seal").good()
+    assert records(cluster, "--action", "audit:SealedRecordsLost")
+    cluster.dwctl("audit", "verify", "--key", key).good()

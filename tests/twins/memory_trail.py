@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from dwd.audit.core.queries import Head, Page, Query
+from dwd.audit.core.queries import FormerKey, Head, Page, Query
 from dwd.base.audit.acts import Act, encode_act
 from dwd.base.audit.merkle import Tree
 from dwd.base.audit.records import GENESIS, Record, chained
@@ -33,6 +33,8 @@ class MemoryTrail:
         self._roots: list[Root] = []
         self._spool: list[bytes] = []
         self._first = 1
+        self._former: list[FormerKey] = []
+        self._tag_secret = self.key.sign(b"tags")
 
     @property
     def acts(self) -> list[Act]:
@@ -100,6 +102,17 @@ class MemoryTrail:
 
     async def public_key(self) -> bytes:
         return self.key.public_key().public_bytes_raw()
+
+    def former_keys(self) -> tuple[FormerKey, ...]:
+        return tuple(self._former)
+
+    def tag_secret(self) -> bytes:
+        return self._tag_secret
+
+    async def rotate_key(self) -> None:
+        public, self.key = await self.public_key(), Ed25519PrivateKey.generate()
+        self._former.append(FormerKey(public=public, retired_ms=self._clock.unix_ms(), last_root=len(self._roots)))
+        self._roots = [replace(root, signature=self.key.sign(root.message)) for root in self._roots]
 
     async def sign(self, message: bytes) -> bytes:
         return self.key.sign(message)

@@ -10,6 +10,7 @@ from typing import Any
 import apsw
 
 from dwd.audit.founding import Founder
+from dwd.audit.keys import Keys
 from dwd.audit.parts import TrailParts
 from dwd.audit.recorder import Recorder
 from dwd.audit.replicas import Replicas
@@ -54,7 +55,8 @@ class TrailNode:
         self.recorder = Recorder(node=node.id, meta=meta, spool=spool, clock=CLOCK)
         self.founder = Founder(node=node.id, meta=meta, host=self, ring=ring, clock=CLOCK)
         replicas = Replicas(node=node.id, meta=meta, local=local, peers=node.peers, suspect=self._suspect, clock=CLOCK)
-        parts = TrailParts.of(self.recorder, self.founder, replicas, meta, self.clock)
+        self.keys = Keys(meta=meta, ring=ring, clock=CLOCK)
+        parts = TrailParts.of(self.recorder, self.founder, self.keys, replicas, meta, self.clock)
         self.reader, self.rooting = parts.reader, parts.rooting
 
     async def bootstrap(self, group: GroupId, _configuration: Configuration, /) -> None:

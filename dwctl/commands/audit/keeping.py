@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import audit_pb2
 
 ANCHOR_SECONDS = 60.0
+RESTART_SECONDS = 60.0
 NameArgument = Annotated[str, typer.Argument(help="What to call the anchor.")]
 _ANCHOR_COLUMNS = (
     "anchor",
@@ -48,6 +49,28 @@ def key(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     with admin(context) as client:
         found = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
     output(as_json).value({"public_key": found.public_key}, found.public_key)
+
+
+def rotate_key(yes: YesFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Replace the key that signs the trail. After a break-in, run `dwctl keyring rotate` first."""
+    confirm("Replace the key of the audit trail? Auditors need the new one for all later exports.", yes=yes)
+    with admin(context) as client:
+        found = client.change(client.audit.RotateAuditKey, client.audit_pb.RotateAuditKeyRequest())
+    output(as_json).value(as_document(found), f"the new key is {found.public_key}; give it to your auditors")
+
+
+def restart(
+    reason: Annotated[str, typer.Option(help="What happened. It stands in the first record of the new trail.")],
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Begin a new trail after all replicas of the old one were lost. Sealed segments stay in their bucket."""
+    confirm("Give up the records that were not sealed, and begin a new audit trail?", yes=yes)
+    with admin(context) as client:
+        request = client.audit_pb.RestartAuditRequest(reason=reason)
+        found = client.change(client.audit.RestartAudit, request, seconds=RESTART_SECONDS)
+    output(as_json).value(as_document(found), "a new trail has begun; `dwctl audit show 1` shows the note of the gap")
 
 
 def seal(context: ContextOption = None, as_json: JsonFlag = False) -> None:
@@ -127,3 +150,4 @@ def _sentences(found: audit_pb2.AuditStatus) -> Iterator[str]:
         yield "locks:     being changed, segment by segment"
     yield from (f"space:     {shortage}" for shortage in found.shortages)
     yield f"key:       {found.public_key}"
+    yield from (f"former:    {one.public_key}, until {when(one.retired_unix_ms)}" for one in found.former_keys)

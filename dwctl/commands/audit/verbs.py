@@ -15,6 +15,8 @@ app.command(epilog="Example: dwctl audit export trail.jsonl --since 2026-01-01 -
 app.command(epilog="Example: dwctl audit prove 1042 proof.jsonl")(exporting.prove)
 app.command(epilog="Example: dwctl audit verify; dwctl audit verify trail.jsonl --key audit.key")(verify.verify)
 app.command(epilog="Example: dwctl audit key")(keeping.key)
+app.command("rotate-key", epilog="Example: dwctl audit rotate-key")(keeping.rotate_key)
+app.command(epilog="Example: dwctl audit restart --reason 'incident 2026-31'")(keeping.restart)
 app.command(epilog="Example: dwctl audit seal")(keeping.seal)
 app.command(epilog="Example: dwctl audit hold --reason 'case 2026-114'")(keeping.hold)
 

@@ -27,6 +27,16 @@ class Head:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class FormerKey:
+    """A key that has signed the trail, and was replaced."""
+
+    public: bytes
+    retired_ms: int
+    last_root: int | None = None
+    """Its signature of a later root is a forgery. This is None for a moment during the rotation."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Query:
     """Selects the records whose acts equal it in every text that is not empty."""
 

@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from dataclasses import replace
 
+from dwd.audit.founding import Restart
 from dwd.audit.ports import TrailReader
 from dwd.base.audit.roots import Root
 from dwd.base.clock import Clock
@@ -68,15 +69,16 @@ class Anchors:
     ) -> None:
         self._view, self._reader, self._clock, self._opened = meta.view, reader, clock, opened
         self._records = Records("audit.anchor", AnchorRow, meta=meta, clock=clock)
+        self._restart = Restart(meta=meta, clock=clock)
         self._waiting_since_ms: dict[str, int | None] = {}
 
     async def rows(self) -> list[Kept[AnchorRow]]:
         """Returns the anchors as control has them now."""
-        return [kept async for kept in self._records.each()]
+        return [self._of_this_trail(kept) async for kept in self._records.each()]
 
     def known(self) -> tuple[Kept[AnchorRow], ...]:
         """Returns the anchors as this node's copy of control has them."""
-        return self._records.known(self._view)
+        return tuple(map(self._of_this_trail, self._records.known(self._view)))
 
     async def add(self, name: str, row: AnchorRow) -> AnchorRow:
         """Adds the anchor once it has taken a root. Raises InvalidArgument, AlreadyExists, and what it raises."""
@@ -90,7 +92,9 @@ class Anchors:
             raise InvalidArgument("audit.anchors", f"there may be {ANCHORS_MAX} anchors", hint="remove one first")
         if (root := await self._reader.root_now()) is None:
             raise Unavailable("audit.empty", "the trail has no record to anchor yet", hint="try again")
-        row = await self._deposit(name, replace(row, added_ms=self._clock.unix_ms()), root)
+        row = await self._deposit(
+            name, replace(row, added_ms=self._clock.unix_ms(), restarts=self._restart.count()), root
+        )
         await self._records.put(name, row, expected=ABSENT)
         return row
 
@@ -122,6 +126,12 @@ class Anchors:
             (root,) = await self._reader.roots((await self._reader.head()).roots, 1)
             await asyncio.gather(*(self._catch_up(kept, root) for kept in late))
         return Progress.IDLE
+
+    def _of_this_trail(self, kept: Kept[AnchorRow]) -> Kept[AnchorRow]:
+        """After a restart the anchor holds no root of the new trail yet."""
+        if (restarts := self._restart.count()) <= kept.value.restarts:
+            return kept
+        return replace(kept, value=replace(kept.value, anchored=0, anchored_ms=0, restarts=restarts))
 
     async def _waiting_since(self, row: AnchorRow) -> int | None:
         lacking = await self._reader.roots(row.anchored + 1, 1)

@@ -32,6 +32,8 @@ class AnchorRow:
     anchored_ms: int = 0
     error: str = ""
     """Why the last try failed."""
+    restarts: int = 0
+    """The anchor takes the roots of the trail that began with this restart, apart from those of earlier ones."""
 
 
 class Anchor(Protocol):
@@ -52,3 +54,8 @@ class Anchor(Protocol):
 def file_stem(root: Root) -> str:
     """Returns the name that `dwd.base.audit.verifier.read_anchor` reads."""
     return f"{numbered(root.number)}-{root.digest.hex()}"
+
+
+def trail_name(name: str, restarts: int) -> str:
+    """Returns the name under which an anchor keeps roots. Each restart begins with root 1 again, so it has its own."""
+    return f"{name}.{restarts}" if restarts else name

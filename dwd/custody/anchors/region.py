@@ -15,7 +15,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.json_form import from_json, to_json
 from dwd.base.regions import Region
-from dwd.custody.anchors.ports import CALL_SECONDS
+from dwd.custody.anchors.ports import CALL_SECONDS, trail_name
 from dwd.federation.ports import Ask, Links
 from dwd.meta.client import MetaClient
 from dwd.meta.records import Records
@@ -37,6 +37,7 @@ class AnchorRoots(Ask[AnchoredRoot]):
     """Offers consecutive roots, as JSON. Without any it only asks."""
 
     roots: tuple[bytes, ...] = ()
+    restarts: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +49,7 @@ class RegionAnchor:
     links: Links
     reader: TrailReader
     clock: Clock
+    restarts: int = 0
 
     async def deposit(self, root: Root) -> None:
         held = await self._offer(())
@@ -67,7 +69,7 @@ class RegionAnchor:
         if region is None:
             message = f"this cluster knows no other region {self.name[:64]!r}"
             raise InvalidArgument("audit.anchor_place", message, hint="`dwctl region list` shows them")
-        request = AnchorRoots(roots=tuple(map(to_json, roots)))
+        request = AnchorRoots(roots=tuple(map(to_json, roots)), restarts=self.restarts)
         return await self.links.ask(region, request, deadline=self.clock.monotonic() + CALL_SECONDS)
 
 
@@ -76,10 +78,11 @@ def hold_roots_of_others(links: Links, meta: MetaClient, clock: Clock) -> None:
     records = Records("audit.foreign_root", AnchoredRoot, meta=meta, clock=clock)
 
     async def answer(asker: Region, request: AnchorRoots) -> AnchoredRoot:
+        name = trail_name(asker.cluster, request.restarts)
         if request.roots:
             offered = [from_json(Root, one) for one in request.roots[:ROOTS_A_REQUEST]]
-            return await records.update(asker.cluster, lambda held: _extended(held or AnchoredRoot(), offered))
-        kept = await records.find(asker.cluster)
+            return await records.update(name, lambda held: _extended(held or AnchoredRoot(), offered))
+        kept = await records.find(name)
         return kept.value if kept else AnchoredRoot()
 
     links.serve(AnchorRoots, answer)

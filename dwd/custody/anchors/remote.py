@@ -14,7 +14,7 @@ from dwd.base.audit.roots import Root
 from dwd.base.audit.verifier import read_anchor
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import ClusterId
-from dwd.custody.anchors.ports import file_stem
+from dwd.custody.anchors.ports import file_stem, trail_name
 from dwd.objects.bodies import GivenBody
 from dwd.s3client.bucket import HttpBucket
 from dwd.transfer.remotes import Remotes
@@ -28,6 +28,7 @@ class RemoteAnchor:
     cluster: ClusterId
     remotes: Remotes
     locked_until: Callable[[], int]
+    restarts: int = 0
 
     async def deposit(self, root: Root) -> None:
         bucket, folder = await self._open()
@@ -50,4 +51,6 @@ class RemoteAnchor:
         bucket, _, prefix = rest.partition("/")
         if not bucket:
             raise InvalidArgument("audit.anchor_place", "name a bucket too", hint="write REMOTE/BUCKET[/PREFIX]")
-        return await self.remotes.bucket(remote, bucket), f"{prefix.strip('/')}/{self.cluster}/".lstrip("/")
+        return await self.remotes.bucket(
+            remote, bucket
+        ), f"{prefix.strip('/')}/{trail_name(self.cluster, self.restarts)}/".lstrip("/")

@@ -222,3 +222,14 @@ async def test_segments_are_deleted_and_recorded_when_expired_and_not_held(tmp_p
         assert [one.key.partition("-")[0][-2:] for one in await entries(kept)] == ["03"]
         await kept.set(RETENTION_YEARS, "100")
         assert verify([await exported(kept.history)], await kept.trail.public_key()).first == 3
+
+
+async def test_segments_of_a_former_key_are_read_unless_stored_after_its_time(kept: Kept) -> None:
+    await kept.settle(91)
+    await kept.trail.rotate_key()
+    await kept.write("eve")
+    await kept.settle(91)
+    assert verify([await exported(kept.history)], await kept.trail.public_key()).records == 11
+    kept.trail._former = [replace(one, retired_ms=0) for one in kept.trail.former_keys()]
+    with pytest.raises(Corrupt, match="SignatureInvalid"):
+        await exported(kept.history)

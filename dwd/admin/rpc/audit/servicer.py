@@ -11,6 +11,7 @@ import grpc
 
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.audit.messages import PAGE_BYTES_MAX, anchor_message, page_message, query_of
+from dwd.admin.rpc.audit.restart import restart_trail
 from dwd.audit.quota import shortages
 from dwd.base.choices import parse_choice
 from dwd.base.errors import DwError, InvalidArgument, InvariantViolation
@@ -20,6 +21,7 @@ from dwd.custody.exporting import Form, export
 from dwd.custody.history import PAGE_RECORDS
 from dwd.custody.proofs import prove
 from dwd.custody.vault import VaultState
+from dwd.doors.current import changed
 from dwd.pb.admin.v1 import audit_pb2 as pb
 from dwd.pb.admin.v1 import audit_pb2_grpc
 from dwd.rpc.guard import peer_of
@@ -95,6 +97,18 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         self._context.workers.wake(self._custody.sealer.name)
         return await self._status(state)
 
+    async def RotateAuditKey(self, request: pb.RotateAuditKeyRequest, context: Context) -> pb.AuditStatus:
+        reader = self._history.reader
+        await reader.rotate_key()
+        changed("public_key", reader.former_keys()[-1].public.hex(), (await reader.public_key()).hex())
+        return await self._status(self._custody.vault.state())
+
+    async def RestartAudit(self, request: pb.RestartAuditRequest, context: Context) -> pb.AuditStatus:
+        reason = kept_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX, required=True)
+        await restart_trail(self._context, reason, str(peer_of(context)))
+        self._context.workers.wake(self._custody.sealer.name)
+        return await self._status(self._custody.vault.state())
+
     async def AddAnchor(self, request: pb.AddAnchorRequest, context: Context) -> pb.AuditAnchor:
         kind = parse_choice(AnchorKind, request.kind, "kind of anchor", "audit.word")
         row = AnchorRow(kind=kind, place=request.place, authority=request.authority)
@@ -136,6 +150,10 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             relocking=bool(state.bucket) and (state.relock_after is not None or state.years < years),
             anchors=(anchor_message(kept.name, kept.value) for kept in self._custody.anchors.known()),
             stale=stale,
+            former_keys=(
+                pb.FormerAuditKey(public_key=one.public.hex(), retired_unix_ms=one.retired_ms)
+                for one in self._history.reader.former_keys()
+            ),
             shortages=(f"on {name}, {one.reason}" for name, one in short.items()),
         )
 

@@ -406,6 +406,7 @@ class AuditStatus(_message.Message):
     ANCHORS_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
     SHORTAGES_FIELD_NUMBER: _builtins.int
+    FORMER_KEYS_FIELD_NUMBER: _builtins.int
     public_key: _builtins.str
     """Ed25519, in hex"""
     newest: _builtins.int
@@ -432,6 +433,10 @@ class AuditStatus(_message.Message):
     def shortages(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """one sentence for each voter that is short of space"""
 
+    @_builtins.property
+    def former_keys(self) -> _containers.RepeatedCompositeFieldContainer[Global___FormerAuditKey]:
+        """oldest first"""
+
     def __init__(
         self,
         *,
@@ -448,14 +453,74 @@ class AuditStatus(_message.Message):
         anchors: _abc.Iterable[Global___AuditAnchor] | None = ...,
         stale: _builtins.bool = ...,
         shortages: _abc.Iterable[_builtins.str] | None = ...,
+        former_keys: _abc.Iterable[Global___FormerAuditKey] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anchors", b"anchors", "bucket", b"bucket", "hold", b"hold", "newest", b"newest", "oldest_hot", b"oldest_hot", "public_key", b"public_key", "relocking", b"relocking", "retention_years", b"retention_years", "rooted", b"rooted", "roots", b"roots", "sealed", b"sealed", "shortages", b"shortages", "stale", b"stale"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anchors", b"anchors", "bucket", b"bucket", "former_keys", b"former_keys", "hold", b"hold", "newest", b"newest", "oldest_hot", b"oldest_hot", "public_key", b"public_key", "relocking", b"relocking", "retention_years", b"retention_years", "rooted", b"rooted", "roots", b"roots", "sealed", b"sealed", "shortages", b"shortages", "stale", b"stale"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AuditStatus: _TypeAlias = AuditStatus  # noqa: Y015
+
+@_typing.final
+class FormerAuditKey(_message.Message):
+    """It verifies the segments, exports and reports that were made before it was replaced."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PUBLIC_KEY_FIELD_NUMBER: _builtins.int
+    RETIRED_UNIX_MS_FIELD_NUMBER: _builtins.int
+    public_key: _builtins.str
+    retired_unix_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        public_key: _builtins.str = ...,
+        retired_unix_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["public_key", b"public_key", "retired_unix_ms", b"retired_unix_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FormerAuditKey: _TypeAlias = FormerAuditKey  # noqa: Y015
+
+@_typing.final
+class RotateAuditKeyRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RotateAuditKeyRequest: _TypeAlias = RotateAuditKeyRequest  # noqa: Y015
+
+@_typing.final
+class RestartAuditRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REASON_FIELD_NUMBER: _builtins.int
+    reason: _builtins.str
+    """stands in the first record of the new trail"""
+    def __init__(
+        self,
+        *,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestartAuditRequest: _TypeAlias = RestartAuditRequest  # noqa: Y015
 
 @_typing.final
 class SealAuditRequest(_message.Message):

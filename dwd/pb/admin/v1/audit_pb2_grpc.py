@@ -69,6 +69,16 @@ class AuditStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_audit__pb2.HoldAuditRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_audit__pb2.AuditStatus.FromString,
                 _registered_method=True)
+        self.RotateAuditKey = channel.unary_unary(
+                '/dwd.admin.v1.Audit/RotateAuditKey',
+                request_serializer=dwd_dot_admin_dot_v1_dot_audit__pb2.RotateAuditKeyRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_audit__pb2.AuditStatus.FromString,
+                _registered_method=True)
+        self.RestartAudit = channel.unary_unary(
+                '/dwd.admin.v1.Audit/RestartAudit',
+                request_serializer=dwd_dot_admin_dot_v1_dot_audit__pb2.RestartAuditRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_audit__pb2.AuditStatus.FromString,
+                _registered_method=True)
         self.AddAnchor = channel.unary_unary(
                 '/dwd.admin.v1.Audit/AddAnchor',
                 request_serializer=dwd_dot_admin_dot_v1_dot_audit__pb2.AddAnchorRequest.SerializeToString,
@@ -137,6 +147,20 @@ class AuditServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RotateAuditKey(self, request, context):
+        """Replaces the key that signs the audit trail, its exports and reports.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RestartAudit(self, request, context):
+        """Begins a new audit trail after all replicas were lost. It is refused while a node may still have one.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def AddAnchor(self, request, context):
         """Adds an anchor, once it has taken the newest root.
         """
@@ -194,6 +218,16 @@ def add_AuditServicer_to_server(servicer, server):
             'HoldAudit': grpc.unary_unary_rpc_method_handler(
                     servicer.HoldAudit,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_audit__pb2.HoldAuditRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_audit__pb2.AuditStatus.SerializeToString,
+            ),
+            'RotateAuditKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.RotateAuditKey,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_audit__pb2.RotateAuditKeyRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_audit__pb2.AuditStatus.SerializeToString,
+            ),
+            'RestartAudit': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestartAudit,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_audit__pb2.RestartAuditRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_audit__pb2.AuditStatus.SerializeToString,
             ),
             'AddAnchor': grpc.unary_unary_rpc_method_handler(
@@ -400,6 +434,60 @@ class Audit:
             target,
             '/dwd.admin.v1.Audit/HoldAudit',
             dwd_dot_admin_dot_v1_dot_audit__pb2.HoldAuditRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_audit__pb2.AuditStatus.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RotateAuditKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Audit/RotateAuditKey',
+            dwd_dot_admin_dot_v1_dot_audit__pb2.RotateAuditKeyRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_audit__pb2.AuditStatus.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestartAudit(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Audit/RestartAudit',
+            dwd_dot_admin_dot_v1_dot_audit__pb2.RestartAuditRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_audit__pb2.AuditStatus.FromString,
             options,
             channel_credentials,

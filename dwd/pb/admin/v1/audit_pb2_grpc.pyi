@@ -44,6 +44,10 @@ class AuditStub:
     """Seals the next segment now."""
     HoldAudit: _grpc.UnaryUnaryMultiCallable[_audit_pb2.HoldAuditRequest, _audit_pb2.AuditStatus]
     """Places a legal hold on all sealed segments, or releases it."""
+    RotateAuditKey: _grpc.UnaryUnaryMultiCallable[_audit_pb2.RotateAuditKeyRequest, _audit_pb2.AuditStatus]
+    """Replaces the key that signs the audit trail, its exports and reports."""
+    RestartAudit: _grpc.UnaryUnaryMultiCallable[_audit_pb2.RestartAuditRequest, _audit_pb2.AuditStatus]
+    """Begins a new audit trail after all replicas were lost. It is refused while a node may still have one."""
     AddAnchor: _grpc.UnaryUnaryMultiCallable[_audit_pb2.AddAnchorRequest, _audit_pb2.AuditAnchor]
     """Adds an anchor, once it has taken the newest root."""
     RemoveAnchor: _grpc.UnaryUnaryMultiCallable[_audit_pb2.RemoveAnchorRequest, _audit_pb2.RemoveAnchorReply]
@@ -67,6 +71,10 @@ class AuditAsyncStub(AuditStub):
     """Seals the next segment now."""
     HoldAudit: _aio.UnaryUnaryMultiCallable[_audit_pb2.HoldAuditRequest, _audit_pb2.AuditStatus]  # type: ignore[assignment]
     """Places a legal hold on all sealed segments, or releases it."""
+    RotateAuditKey: _aio.UnaryUnaryMultiCallable[_audit_pb2.RotateAuditKeyRequest, _audit_pb2.AuditStatus]  # type: ignore[assignment]
+    """Replaces the key that signs the audit trail, its exports and reports."""
+    RestartAudit: _aio.UnaryUnaryMultiCallable[_audit_pb2.RestartAuditRequest, _audit_pb2.AuditStatus]  # type: ignore[assignment]
+    """Begins a new audit trail after all replicas were lost. It is refused while a node may still have one."""
     AddAnchor: _aio.UnaryUnaryMultiCallable[_audit_pb2.AddAnchorRequest, _audit_pb2.AuditAnchor]  # type: ignore[assignment]
     """Adds an anchor, once it has taken the newest root."""
     RemoveAnchor: _aio.UnaryUnaryMultiCallable[_audit_pb2.RemoveAnchorRequest, _audit_pb2.RemoveAnchorReply]  # type: ignore[assignment]
@@ -129,6 +137,22 @@ class AuditServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_audit_pb2.AuditStatus, _abc.Awaitable[_audit_pb2.AuditStatus]]:
         """Places a legal hold on all sealed segments, or releases it."""
+
+    @_abc_1.abstractmethod
+    def RotateAuditKey(
+        self,
+        request: _audit_pb2.RotateAuditKeyRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_audit_pb2.AuditStatus, _abc.Awaitable[_audit_pb2.AuditStatus]]:
+        """Replaces the key that signs the audit trail, its exports and reports."""
+
+    @_abc_1.abstractmethod
+    def RestartAudit(
+        self,
+        request: _audit_pb2.RestartAuditRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_audit_pb2.AuditStatus, _abc.Awaitable[_audit_pb2.AuditStatus]]:
+        """Begins a new audit trail after all replicas were lost. It is refused while a node may still have one."""
 
     @_abc_1.abstractmethod
     def AddAnchor(
