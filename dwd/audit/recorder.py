@@ -4,6 +4,7 @@ One task sends a batch at a time, and goes on trying until the trail has it. Ano
 to wait. Neither is a worker, because no operator may pause them, and neither runs while nothing happens.
 
 Hazard: a crash loses the acts that were noted, and neither committed nor spooled yet. That is about a second at most.
+The next start tells the trail so.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from typing import Protocol
 import structlog
 
 from dwd.audit import metrics
-from dwd.audit.core.backlog import BACKLOG_BYTES_MAX, Backlog, Batch, lost_acts
+from dwd.audit.core.backlog import BACKLOG_BYTES_MAX, Backlog, Batch, crash_note, lost_acts
 from dwd.audit.core.standing import Standing, unavailable
 from dwd.audit.spool import Spool
 from dwd.base.audit.acts import Act, decode_act, encode_act
@@ -109,6 +110,10 @@ class Recorder:
         found = await asyncio.to_thread(self._spool.found, self._clock.unix_ms())
         self._backlog.adopt(found)
         self._on_disk.update(found)
+        if await asyncio.to_thread(self._spool.was_running):
+            self.note(crash_note(self._clock.unix_ms()))
+        else:
+            await self._mark(self._spool.mark_running)
         async with Tasks("audit", lambda _name, error: on_fatal(error)) as tasks:
             sending = tasks.spawn(self._keep_sending(), name="send")
             saving = tasks.spawn(self._keep_saving(), name="save")
@@ -122,6 +127,8 @@ class Recorder:
                 self._stopping.set()
                 self._filled.set()
                 await asyncio.wait({saving})
+                if all(batch.saved for batch in self._backlog.batches):
+                    await self._mark(self._spool.mark_stopped)
 
     def note(self, act: Act | bytes) -> None:
         if self._add(act) is None:
@@ -156,6 +163,13 @@ class Recorder:
             behind_seconds=max(0, self._clock.unix_ms() - batches[0].since_ms) / 1000 if batches else 0.0,
             lost=self._lost,
         )
+
+    async def _mark(self, change: Callable[[], None]) -> None:
+        """A full disk must not keep the daemon from starting."""
+        try:
+            await asyncio.to_thread(change)
+        except DwError as error:
+            _log.error("the audit trail may not hear of a crash of this node", code=error.code, error=error.message)
 
     def _add(self, act: Act | bytes) -> Batch | None:
         batch = self._backlog.add(act if isinstance(act, bytes) else encode_act(act))

@@ -2,6 +2,7 @@
 
     audit/STREAM.NUMBER    u32 CRC-32C of the next three | u8 format = 1 | u32 count | u64 since_ms
                            | u32 CRC-32C of the rest | the acts, as in a chunk              numbers are big-endian
+    audit/running          empty; it is there from the daemon's start until it has stopped in order
 
 The head has a checksum of its own, so that a damaged file can still say how many acts it had.
 """
@@ -22,6 +23,7 @@ from dwd.runtime.files import Files
 
 FORMAT = 1
 
+_RUNNING = "running"
 _NAME = re.compile(r"([0-7][0-9a-f]{15})\.([0-9]{12})")
 _HEAD = struct.Struct(">BIQ")
 _CRC_BYTES = 4
@@ -40,12 +42,24 @@ class Spool:
         for name in self._files.list(self._directory) if self._files.exists(self._directory) else ():
             if named := _NAME.fullmatch(name):
                 batches.append(self._described(int(named[1], 16), int(named[2]), now_ms))
-            else:  # a write was cut off
+            elif name != _RUNNING:  # a write was cut off
                 self._files.remove(self._directory / name)
         began: dict[int, int] = {}
         for batch in batches:
             began.setdefault(batch.stream, batch.since_ms)
         return sorted(batches, key=lambda batch: (began[batch.stream], batch.stream, batch.number))
+
+    def was_running(self) -> bool:
+        """Returns whether the last daemon ended without `mark_stopped`."""
+        return self._files.exists(self._directory / _RUNNING)
+
+    def mark_running(self) -> None:
+        self._files.make_directory(self._directory)
+        self._files.write_durably(self._directory / _RUNNING, b"")
+
+    def mark_stopped(self) -> None:
+        self._files.remove(self._directory / _RUNNING)
+        self._files.sync_directory(self._directory)
 
     def write(self, batch: Batch, acts: Sequence[bytes]) -> None:
         if not self._files.exists(self._directory):

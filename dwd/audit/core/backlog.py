@@ -21,6 +21,7 @@ HELD_BYTES_MAX = 8 * MIB
 BACKLOG_BYTES_MAX = 256 * MIB
 """The first limit is for memory alone, the second for memory and disk."""
 LOST_ACTION = "audit:ActsLost"
+CRASH_ACTION = "audit:ActsMayBeLost"
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -111,3 +112,12 @@ def lost_acts(count: int, since_ms: int, why: str) -> bytes:
     """Returns the act that stands in the trail for lost ones. A count of zero says that the number is not known."""
     detail = f"{count or 'an unknown number of'} acts were lost: {why}"
     return encode_act(Act(at_ms=since_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=LOST_ACTION, detail=detail))
+
+
+def crash_note(now_ms: int) -> Act:
+    """Returns the act with which a daemon begins after a crash."""
+    detail = (
+        "the daemon of this node did not stop in order: acts of about its last second, queries that ran, and the "
+        "counts of refusals of its last minute may be missing"
+    )
+    return Act(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=CRASH_ACTION, detail=detail)

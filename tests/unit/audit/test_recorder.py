@@ -13,7 +13,7 @@ import pytest
 
 from dwd.audit import recorder as limits
 from dwd.audit.core import backlog
-from dwd.audit.core.backlog import LOST_ACTION
+from dwd.audit.core.backlog import CRASH_ACTION, LOST_ACTION
 from dwd.audit.recorder import Recorder
 from dwd.audit.spool import Spool
 from dwd.base.audit.acts import Act, encode_act
@@ -67,7 +67,7 @@ class World:
         assert not failures
 
     def spooled(self) -> list[str]:
-        return self.files.list(SPOOL) if self.files.exists(SPOOL) else []
+        return [name for name in self.files.list(SPOOL) if name != "running"]
 
     def acts(self) -> list[Act]:
         last = self.group.ask(GetTrailHead()).last
@@ -101,7 +101,7 @@ async def test_noted_acts_share_a_commit_and_touch_no_file(world: World) -> None
             recorder.note(one)
             await asyncio.sleep(0.001)
         await asyncio.sleep(60)
-        assert (world.acts(), world.commits, world.files.exists(SPOOL)) == (acts(50), 1, False)
+        assert (world.acts(), world.commits, world.spooled()) == (acts(50), 1, [])
         loop: Any = asyncio.get_running_loop()
         before = loop.callbacks_run
         await asyncio.sleep(3600)
@@ -267,3 +267,27 @@ async def test_acts_are_spooled_when_they_come_during_a_write_and_the_node_stops
     async with world.daemon() as recorder:
         await recorder.flush()
     assert world.acts() == acts(3)
+
+
+@virtually
+async def test_start_after_a_crash_tells_once_that_acts_may_be_lost(world: World) -> None:
+    async with world.daemon() as recorder:
+        await recorder.record(act(0))
+        at_the_crash = {name: world.files.read(SPOOL / name) for name in world.files.list(SPOOL)}
+    for name, content in at_the_crash.items():
+        world.files.write_durably(SPOOL / name, content)
+    for number in (1, 2):
+        async with world.daemon() as recorder:
+            await recorder.record(act(number))
+    assert [one.target or one.action for one in world.acts()] == ["key-0", CRASH_ACTION, "key-1", "key-2"]
+
+
+@virtually
+async def test_start_tells_of_a_loss_when_the_last_stop_could_not_spool(world: World) -> None:
+    async with world.daemon() as recorder:
+        world.quorum, world.files.space_bytes = False, 0
+        recorder.note(act(0))
+    world.quorum = True
+    async with world.daemon() as recorder:
+        await recorder.flush()
+    assert [one.action for one in world.acts()] == [CRASH_ACTION]
