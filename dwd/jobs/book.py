@@ -6,9 +6,11 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Iterable, Mapping
 
+from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
+from dwd.base.redaction import redact_text
 from dwd.jobs.kinds import JobKind, JobPlan, Queued
 from dwd.jobs.ports import JobMeta
 from dwd.meta.core.control.job_commands import AskJob, CreateJob
@@ -34,7 +36,7 @@ class JobBook:
 
     async def plan(self, kind: str, arguments: Mapping[str, str], *, force: bool) -> tuple[JobPlan, str]:
         """The plan and its hash. Raises NotFound job.no_such_kind and what the kind's `plan` raises."""
-        found = self._kinds.get(kind)
+        found, arguments = self._kinds.get(kind), _without_secrets(arguments)
         if found is None:
             raise NotFound(
                 "job.no_such_kind",
@@ -60,7 +62,7 @@ class JobBook:
         was, whatever is planned now will do. A job that starts another gives its `fence`.
         Raises Conflict job.plan_changed.
         """
-        began = self._clock.monotonic()
+        began, arguments = self._clock.monotonic(), _without_secrets(arguments)
         plan, found = await self.plan(kind, arguments, force=force)
         deadline += self._clock.monotonic() - began  # a plan has deadlines of its own, and may take minutes
         if agreed not in {"", found}:
@@ -118,3 +120,10 @@ class JobBook:
                 changed.clear()
         finally:
             stop()
+
+
+def _without_secrets(arguments: Mapping[str, str]) -> dict[str, str]:
+    """Every role reads a job's row, and its reason goes on into events, records and certificates."""
+    return {
+        name: mask_card_numbers(redact_text(text)[0]) if name == "reason" else text for name, text in arguments.items()
+    }

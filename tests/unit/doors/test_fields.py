@@ -6,6 +6,7 @@ import json
 import re
 from typing import Any
 
+import pytest
 from google.protobuf import descriptor_pool, message_factory
 
 import dwd.node.servicers  # noqa: F401 - it loads every service
@@ -18,6 +19,7 @@ from dwd.base.redaction import SECRET_NAME
 from dwd.doors.request import Door, Effect, Request
 from dwd.pb.admin.v1 import alert_channels_pb2, jobs_pb2
 from dwd.pb.admin.v1.runbooks_pb2 import RunbookOrder
+from dwd.sql.service.shapes import shape_of
 
 NAMES = sorted(name.removeprefix(PREFIX) for name in METHODS if name.startswith(PREFIX))
 SECRET = re.compile(
@@ -74,3 +76,24 @@ def test_method_that_sounds_like_a_change_is_recorded() -> None:
     verbs = r"/(Add|Apply|Change|Create|Delete|Disable|Enable|Export|Put|Remove|Revoke|Set|Start)[A-Z]"
     unrecorded = {name for name in NAMES if re.search(verbs, name) and effect_of(name) is Effect.LOOK}
     assert unrecorded == {"Bulk/PutObjects"}  # each of its objects is a request of its own
+
+
+def test_only_the_known_arguments_of_a_job_are_told() -> None:
+    job = jobs_pb2.StartJobRequest(arguments={"bucket": "b", "pw": "hush", "hush": "", "reason": "see token=hush"})
+    told = {"bucket": "b", "reason": "see token=[redacted]", "[redacted]": "2 more"}
+    assert json.loads(told_fields(job)) == {"arguments": told}
+
+
+@pytest.mark.parametrize(
+    ("text", "code", "target"),
+    [
+        ("hunter2", "sql.syntax", "?"),
+        ("Set!my-password", "sql.syntax", "?"),
+        ("correct horse", "sql.busy", "?"),
+        ("/* x */ select my pass word", "sql.syntax", "/*?*/ select ..."),
+        ("drop table events", "sql.read_only", "drop table events"),
+    ],
+)
+def test_text_that_is_no_query_is_not_told(text: str, code: str, target: str) -> None:
+    request = Request(door=Door.REST, effect=Effect.QUERY, target=shape_of(text, parsed=False), code=code)
+    assert act_of(request, Outcome.FAILED, 0).target == target

@@ -384,3 +384,16 @@ def test_a_job_is_started_however_long_its_plan_took() -> None:
         assert (await cluster.over(job)).state is JobState.DONE
 
     run_mortally(run())
+
+
+def test_secret_in_the_reason_of_a_job_is_not_stored() -> None:
+    async def run() -> None:
+        cluster = JobCluster(lambda _node: (Counting(),))
+        book = JobBook(meta=cluster.nodes[NodeId(1)], kinds=(Counting(),), clock=cluster.clock)
+        typed, deadline = {"reason": "password=hush for 4111111111111111"}, cluster.clock.monotonic() + 25
+        job, _ = await book.start("test.count", typed, agreed="", force=False, asked_by="ann", deadline=deadline)
+        (reason,) = (await cluster.over(job)).arguments
+        assert reason.value.startswith("password=[redacted] for ")
+        assert "4111111111111111" not in reason.value
+
+    run_mortally(run())

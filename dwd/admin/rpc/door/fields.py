@@ -1,13 +1,14 @@
 """Tells what a call of the admin API asks for, without secrets and without contents.
 
 Invariants: bytes are never told. A text is told only if its field's name stands in `TOLD`, so a new field is withheld
-until somebody has thought about it.
+until somebody has thought about it. The same goes for the arguments of a job and `TOLD_ARGUMENTS`.
 """
 
 from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from typing import Any
 
 from google.protobuf.message import Message
@@ -26,6 +27,16 @@ TOLD = frozenset(
     value version voters work zone framework note person pattern
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
+TOLD_ARGUMENTS = frozenset(
+    """
+    accounts approve at at_once authority auto_finalize backup bucket canary class connect convert criticality delete
+    depth device drain every fallback forget from full group here hold instant leave method node on_failure
+    operators_minutes order outward overwrite pace pages policy prefix prefix_map profile rate reason region regions
+    remote replace repo return rows_per_second rpo rto runbook scenario serve shard soak speed successor target there
+    tier timeout to to_bucket versions waive zone
+    """.split()  # noqa: SIM905 - a list would take a line for each
+)
+"""People choose the names of a job's arguments freely, so an unknown name may be a secret too."""
 ITEMS_MAX = 100
 TEXT_CHARACTERS_MAX = 1_024
 _SECRET = re.compile(rf"{SECRET_NAME}$", re.IGNORECASE)
@@ -45,12 +56,20 @@ def _field(field: Any, value: Any) -> object:
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
         if not _is_told(field):
             return REDACTED
+        if field.name == "arguments":
+            return _arguments(value)
         names = sorted(value)[:ITEMS_MAX]
         return {_text(name): REDACTED if _SECRET.search(str(name)) else _text(value[name]) for name in names}
     if not field.is_repeated:
         return _single(field, value)
     items = [_single(field, one) for one in value[:ITEMS_MAX]]
     return items if len(value) <= ITEMS_MAX else [*items, f"and {len(value) - ITEMS_MAX} more"]
+
+
+def _arguments(arguments: Mapping[str, str]) -> dict[str, str]:
+    told = {name: _text(arguments[name]) for name in sorted(TOLD_ARGUMENTS.intersection(arguments))}
+    others = len(arguments) - len(told)
+    return {**told, REDACTED: f"{others} more"} if others else told
 
 
 def _single(field: Any, value: Any) -> object:
