@@ -569,7 +569,7 @@ groups:
       severity: warning
     annotations:
       summary: The sink {{ $labels.sink }} is behind the audit trail
-      description: The sink is down, refuses its token, or takes events more slowly than they come. Whoever watches that sink does not see what happens. Nothing is lost, but the trail is not trimmed.
+      description: The sink is down, refuses its token, or takes events more slowly than they come. Whoever watches that sink does not see what happens. It is sent all of it once it is back.
       command: dwctl security siem list
       runbook: docs/how-to/send-the-trail-to-a-siem.md
 - name: 'dwd: audit trail'

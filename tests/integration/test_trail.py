@@ -134,6 +134,7 @@ def test_trail_begins_again_when_all_replicas_are_lost_and_takes_a_new_key(
     cluster.act("kill", "n3")
     until("n3 is missed", lambda: "audit.node_silent" in str(cluster.dwctl(*restart)))
     until("n3 is down", lambda: any(node["state"] == "down" for node in cluster.status()["nodes"]))
+    cluster.dwctl("raft", "member", "auto", GROUP, "--yes").good()
     cluster.dwctl("node", "remove", "n3", "--force", "--yes").good()
     assert cluster.dwctl(*restart).good().json["rooted"] >= 1
     note = records(cluster)[0]

@@ -38,9 +38,9 @@ async def test_flood_from_one_address_is_counted(watched: Watched) -> None:
 
 def test_query_that_has_read_something_cannot_hide_among_refusals(watched: Watched) -> None:
     for size in (*[0] * 2 * SINGLES_PER_SOURCE, 7):
-        query = Request(door=Door.REST, who="user/eve", effect=Effect.QUERY, target=f"shape {size}", size=size)
+        query = Request(door=Door.REST, who="user/eve", effect=Effect.QUERY, target=f"select {size}", size=size)
         watched.seam.refuse(query, PermissionDenied("objects.access_denied", "no"))
-    assert [one.target for one in watched.trail.acts if one.target] == ["shape 0"] * SINGLES_PER_SOURCE + ["shape 7"]
+    assert [one.target for one in watched.trail.acts if one.target] == ["select 0"] * SINGLES_PER_SOURCE + ["select 7"]
 
 
 def test_flood_from_many_addresses_is_bounded_and_hides_no_known_caller(watched: Watched) -> None:
