@@ -154,7 +154,7 @@ def _change(
             confirm(f"change the members of group {group}?", yes=yes)
         request.dry_run = False
         done = client.change(client.raft.ChangeMembers, request)
-        if wait:
+        if wait and done.wanted:  # a group without a leader names none
             _follow(client, done, sink)
     summary = f"group {group}: members are {'as pinned' if done.membership == 'pinned' else 'up to the cluster'}"
     sink.value(as_document(done), summary + ("" if wait else "; see `dwctl raft status`"))

@@ -44,7 +44,7 @@ class Founding:
     former: tuple[FormerKey, ...] = ()
     restarts: int = 0
     note: bytes = b""
-    """The act with which the trail begins after a restart."""
+    """The act that tells of a restart. Only batches that were on their way to the lost group can precede it."""
 
 
 class FoundingHost(Protocol):

@@ -1197,7 +1197,7 @@ COMMENTS = {
     'dwd.admin.v1.ResponseTimes': 'Both means count from the moment of firing.',
     'dwd.admin.v1.ResponseTimes.mtta_seconds': 'mean time to acknowledge; absent where none was acknowledged',
     'dwd.admin.v1.ResponseTimes.mttr_seconds': 'mean time to resolve',
-    'dwd.admin.v1.RestartAuditRequest.reason': 'stands in the first record of the new trail',
+    'dwd.admin.v1.RestartAuditRequest.reason': "stands in the new trail's note of the gap",
     'dwd.admin.v1.RestoreInfo.notes': 'What differs from the saved settings.',
     'dwd.admin.v1.RestoreInfo.recovered': 'The instant whose state comes back.',
     'dwd.admin.v1.RestoreInfo.remaining': 'What operators still have to do.',

@@ -137,8 +137,8 @@ def test_trail_begins_again_when_all_replicas_are_lost_and_takes_a_new_key(
     cluster.dwctl("raft", "member", "auto", GROUP, "--yes").good()
     cluster.dwctl("node", "remove", "n3", "--force", "--yes").good()
     assert cluster.dwctl(*restart).good().json["rooted"] >= 1
-    note = records(cluster)[0]
-    assert (note["sequence"], note["action"], note["purpose"]) == (1, "audit:TrailRestarted", "fire")
+    (note,) = records(cluster, "--action", "audit:TrailRestarted")
+    assert note["purpose"] == "fire"
     assert f"after {sealed} " in note["detail"]
     put(cluster, "n1", "strict", "after")
     assert puts(cluster, "strict") == ["after"]

@@ -60,7 +60,7 @@ def rotate_key(yes: YesFlag = False, context: ContextOption = None, as_json: Jso
 
 
 def restart(
-    reason: Annotated[str, typer.Option(help="What happened. It stands in the first record of the new trail.")],
+    reason: Annotated[str, typer.Option(help="What happened. It stands in the new trail's note of the gap.")],
     yes: YesFlag = False,
     context: ContextOption = None,
     as_json: JsonFlag = False,
@@ -70,7 +70,7 @@ def restart(
     with admin(context) as client:
         request = client.audit_pb.RestartAuditRequest(reason=reason)
         found = client.change(client.audit.RestartAudit, request, seconds=RESTART_SECONDS)
-    output(as_json).value(as_document(found), "a new trail has begun; `dwctl audit show 1` shows the note of the gap")
+    output(as_json).value(as_document(found), "a new trail has begun; its record audit:TrailRestarted tells of the gap")
 
 
 def seal(context: ContextOption = None, as_json: JsonFlag = False) -> None:

@@ -9,8 +9,8 @@ import structlog
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.leaders import at_leader
 from dwd.admin.rpc.raft_status import role_name
-from dwd.base.errors import InvalidArgument
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, group_kind, hex_id
+from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, group_kind, hex_id
 from dwd.meta.core import pins
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.naming import node_named
@@ -32,13 +32,24 @@ async def change_members(
     context: AdminContext, request: pb.ChangeMembersRequest, *, forwarded: bool
 ) -> pb.ChangeMembersReply:
     """Raises SafetyRefused, Conflict, AlreadyExists, NotFound, InvalidArgument, Unavailable."""
-    return await at_leader(
-        context,
-        GroupId(request.group),
-        forwarded=forwarded,
-        here=lambda: _change(context, request),
-        there=lambda stub, seconds: call(stub.ChangeMembers, request, seconds=seconds, mutation=True),
-    )
+    try:
+        return await at_leader(
+            context,
+            GroupId(request.group),
+            forwarded=forwarded,
+            here=lambda: _change(context, request),
+            there=lambda stub, seconds: call(stub.ChangeMembers, request, seconds=seconds, mutation=True),
+        )
+    except Unavailable:
+        if request.group != AUDIT_GROUP or request.verb != _Verb.AUTO or request.voters or forwarded:
+            raise
+    # A cluster outlives its audit trail, whose pin would keep the lost nodes from being removed.
+    name = pins.setting_of(AUDIT_GROUP)
+    changed = bool(context.meta.view.topology().setting(name)) and not request.dry_run
+    if changed:
+        await context.meta.control(SetSetting(name=name, value=""), deadline=context.deadline())
+    remark = "the group has no leader, so its members stay as they are until it has one"
+    return pb.ChangeMembersReply(group=AUDIT_GROUP, membership="auto", remarks=(remark,), changed=changed)
 
 
 async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb.ChangeMembersReply:

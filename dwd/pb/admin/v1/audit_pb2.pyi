@@ -508,7 +508,7 @@ class RestartAuditRequest(_message.Message):
 
     REASON_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
-    """stands in the first record of the new trail"""
+    """stands in the new trail's note of the gap"""
     def __init__(
         self,
         *,
