@@ -19,6 +19,7 @@ PROOFS = (
     "tests/unit/alerting/rules/test_causes.py",
     "tests/unit/alerting/rules/test_audit.py",
     "tests/unit/custody/test_anchors.py",
+    "tests/unit/audit/test_quota.py",
     "tests/unit/siem/test_courier.py",
 )
 SAMPLES = {"group": "3", "depth": "content", "job_id": "j7", "region": "us"}
