@@ -591,7 +591,7 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: '{{ $labels.node }} refuses access to audited buckets, because the audit trail is short of space'
+      summary: '{{ $labels.node }} refuses audited requests: the audit trail lacks space'
       description: The trail is near or at `audit.quota`, or a data disk is close to the reserve for the metadata. Audited buckets refuse anonymous and presigned requests first, and then all. Other buckets go on.
       command: dwctl audit status
       runbook: docs/how-to/mend-the-audit-trail.md

@@ -30,10 +30,10 @@ TOLD = frozenset(
 TOLD_ARGUMENTS = frozenset(
     """
     accounts approve at at_once authority auto_finalize backup bucket canary class connect convert criticality delete
-    depth device drain every fallback forget from full group here hold instant leave method node on_failure
-    operators_minutes order outward overwrite pace pages policy prefix prefix_map profile rate reason region regions
-    remote replace repo return rows_per_second rpo rto runbook scenario serve shard soak speed successor target there
-    tier timeout to to_bucket versions waive zone
+    depth device discard drain drill every fallback forget fresh from full group here hold instant leave method node
+    on_failure operators_minutes order outward overwrite pace pages policy prefix prefix_map profile rate reason
+    region regions remote replace repo return rows_per_second rpo rto runbook scenario serve shard soak speed
+    successor target there tier timeout to to_bucket versions waive zone
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
 """People choose the names of a job's arguments freely, so an unknown name may be a secret too."""
