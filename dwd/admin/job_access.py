@@ -17,6 +17,7 @@ JOBS: Mapping[str, frozenset[Role]] = {
     "backup.run": CONTENTS,
     "backup.restore": ADMINS,
     "backup.take_over": ADMINS,
+    "backup.lock": ADMINS,
     "backup.prune": ADMINS,
     "backup.verify": CONTENTS,
     "bucket.copy": RUNNING,

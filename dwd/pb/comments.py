@@ -655,6 +655,7 @@ COMMENTS = {
     'dwd.admin.v1.Healing.RetryRepairs': 'Errors: NotFound (no such block is parked).',
     'dwd.admin.v1.Healing.SetHealing': 'For the whole cluster. Errors: InvalidArgument.',
     'dwd.admin.v1.HoldAuditRequest.reason': 'empty releases the hold',
+    'dwd.admin.v1.HoldBackupReply.job': "The job that tells the target's object lock; empty if the target has none.",
     'dwd.admin.v1.HotKeyInfo.error': 'the true figure may be lower by this much',
     'dwd.admin.v1.HotKeyInfo.key': 'BUCKET/KEY',
     'dwd.admin.v1.HotKeyInfo.operations': 'a second, at most',

@@ -185,6 +185,10 @@ class HttpBucket:
             if (parse_iso_date(head.headers.get("x-amz-object-lock-retain-until-date", "")) or 0) < until_unix_ms:
                 raise
 
+    async def set_legal_hold(self, key: str, *, held: bool) -> None:
+        """Sets or lifts the legal hold on the current version."""
+        _ = await self._dialogue.ask(_with_document("PUT", key, "legal-hold", answers.legal_hold(held=held)))
+
     async def _with_tags(self, found: RemoteObject, headers: Mapping[str, str]) -> RemoteObject:
         """The head of an answer says only how many there are."""
         if not has_tags(headers):

@@ -18,6 +18,7 @@ from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.resharding_commands import SHARD_BUSY, BeginResharding
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
+from dwd.meta.core.shard.history.schema import INHERITED_VERSION
 from dwd.meta.core.shard.resharding import schema
 from dwd.meta.core.shard.resharding.apply import data_voters
 from dwd.meta.core.shard.resharding.commands import CloseShard, GetShardStanding, ShardStanding
@@ -172,8 +173,8 @@ def shard_named(arguments: Mapping[str, str], shard_map: ShardMap, *others: str)
 
 
 def backup_warnings(steps: Steps) -> tuple[str, ...]:
-    """Backups follow shards by their ids, so new ones make them begin anew."""
-    if not steps.meta.view.has_records(BACKUP_TRACKS):
+    """Until an upgrade from 1.1 is finalised, backups follow shards by their ids, and new ones make them begin anew."""
+    if steps.meta.version(CONTROL_GROUP) >= INHERITED_VERSION or not steps.meta.view.has_records(BACKUP_TRACKS):
         return ()
     return ("backups take a new base; a continuous one cannot restore to the moments until that is done",)
 

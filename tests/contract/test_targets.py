@@ -99,6 +99,11 @@ async def test_files_are_locked_when_the_bucket_has_object_lock(tmp_path, monkey
             async for file in locked.files():
                 answer = await running.call("GET", f"/bkt/backups/{file.path}?retention")
                 assert (b"COMPLIANCE" in answer.body) == (file.path != "manifests/0000000003")
+            for held, status in ((True, b">ON<"), (False, b">OFF<")):
+                await locked.hold("manifests/0000000003", held=held)
+                assert status in (await running.call("GET", "/bkt/backups/manifests/0000000003?legal-hold")).body
+            with pytest.raises(Corrupt, match="is missing"):
+                await locked.hold("packs/none", held=True)
 
 
 @pytest.mark.parametrize("location", ["", "s3://", "remote:bucket/x", "https://host/x", "s3://key:secret@bucket"])

@@ -17,6 +17,7 @@ class LyingTarget:
         self.stored = dict(stored)
         self.hidden = set()
         self.retained = {}
+        self.held = set()
         self.puts = []
         self.gets = []
         self.failing_put = 0
@@ -64,3 +65,6 @@ class LyingTarget:
 
     async def retain(self, path, until_unix_ms):
         self.retained[path] = max(until_unix_ms, self.retained.get(path, 0))
+
+    async def hold(self, path, *, held):
+        (self.held.add if held else self.held.discard)(path)

@@ -111,8 +111,13 @@ def hold(
         confirm(f"Lift the legal hold on {backup}? The next prune may remove it.", yes=yes)
     with admin(context) as client:
         request = client.repositories_pb.HoldBackupRequest(name=name, backup=backup, reason=reason, release=release)
-        client.change(client.repositories.HoldBackup, request, seconds=TARGET_SECONDS)
-    output(as_json).value({"backup": backup, "held": not release}, f"{backup} is {'released' if release else 'held'}")
+        job = client.change(client.repositories.HoldBackup, request, seconds=TARGET_SECONDS).job
+    said = f"{backup} is {'released' if release else 'held'}"
+    if job:
+        said += f"; the target's object lock follows: see `dwctl job watch {job}`"
+    elif not release:
+        said += "; this binds prunes only, as the target offers no object lock"
+    output(as_json).value({"backup": backup, "held": not release, "job": job}, said)
 
 
 @app.command(epilog="Example: dwctl backup verify vault --depth content")

@@ -11,13 +11,16 @@ from dataclasses import dataclass, replace
 import structlog
 
 from dwd.base.errors import DwError
-from dwd.base.ids import CONTROL_GROUP, Stamp
+from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
+from dwd.base.units import DAY_MS
 from dwd.dr.backup.blocked import is_blocked, start_prune
+from dwd.dr.backup.policies import schedule_name
 from dwd.dr.backup.shipper import Shipper
-from dwd.dr.backup.tracks import RUN_KIND, TRACK_KIND, Track, live_runs, tracks
+from dwd.dr.backup.tracks import ANY_MAP, RUN_KIND, TRACK_KIND, Track, is_outdated, live_runs, tracks
 from dwd.dr.catalogue.entries import Policy, policies
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.targets.port import is_full
+from dwd.dr.schedules import schedules
 from dwd.meta.core.control.state import Part
 from dwd.runtime.worker import Progress
 
@@ -25,6 +28,9 @@ _log = structlog.get_logger("dwd.dr")
 
 RETRY_SECONDS = 2.0
 RUN_AGAIN_SECONDS = 60.0
+AUTOMATIC_AGAIN_SECONDS = 3600.0
+UNSCHEDULED_MS = DAY_MS
+"""A policy without a schedule gets a backup so often, because only the archive before a backup can be pruned."""
 
 
 @dataclass(slots=True)
@@ -35,6 +41,7 @@ class _Lane:
     task: asyncio.Task[None] | None = None
     not_before: float = 0.0
     next_run: float = 0.0
+    next_automatic_run: float = 0.0
 
 
 class Archiver:
@@ -74,7 +81,11 @@ class Archiver:
     async def _turn(self, lane: _Lane, name: str, policy: Policy, track: Track) -> None:
         trouble, blocked, full = "", False, False
         try:
-            await (self._ship(lane, name, policy, track) if track.archive else self._start_run(lane, name))
+            if track.archive:
+                await self._ship(lane, name, policy, track)
+                await self._start_automatic_run(lane, name, track)
+            else:
+                await self._start_run(lane, name)
         except DwError as error:
             trouble, lane.not_before = error.message, self._parts.deadline(RETRY_SECONDS)
             full = is_full(error)
@@ -97,6 +108,20 @@ class Archiver:
         last_backup = track.last.cut if track.last else Stamp(0)
         while await lane.shipper.ship(last_backup, track.wanted) and self._known[1].get(name) == (policy, track):
             pass
+
+    async def _start_automatic_run(self, lane: _Lane, name: str, track: Track) -> None:
+        """Starts a backup if the archive is long and no schedule ends it, or if it would not outlive a split."""
+        parts, outdated = self._parts, is_outdated(self._parts, track.source)
+        long = track.last is not None and stamp_ms(track.last.cut) + UNSCHEDULED_MS < parts.clock.unix_ms()
+        due = outdated or (long and track.source.shard_map_epoch == ANY_MAP)
+        if not due or parts.clock.monotonic() < lane.next_automatic_run or live_runs(parts, name):
+            return
+        if outdated or await schedules(parts).find(schedule_name(name)) is None:
+            arguments = {"policy": name, "automatic": "true"}
+            await parts.jobs().start(
+                RUN_KIND, arguments, agreed="", force=False, asked_by="archiver", deadline=parts.deadline()
+            )
+        lane.next_automatic_run = parts.deadline(AUTOMATIC_AGAIN_SECONDS)
 
     async def _start_run(self, lane: _Lane, name: str) -> None:
         """Starts the backup with which a new archive begins."""

@@ -8,25 +8,28 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from dwd.base.errors import Conflict
-from dwd.base.ids import GroupId, Stamp
+from dwd.base.ids import Stamp
 from dwd.base.json_form import from_json, to_json
+from dwd.base.units import MIB
 from dwd.dr.backup.copier import Copier
 from dwd.dr.backup.holds import Hold
 from dwd.dr.backup.outlook import Outlook
 from dwd.dr.backup.pace import Pace
-from dwd.dr.backup.tracks import Source, shards_of
+from dwd.dr.backup.tracks import Source, shards_of, streams_of
 from dwd.dr.core.saved import VersionName
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.archive import Trail, read_segment
 from dwd.dr.repository.chain import read_link
 from dwd.dr.repository.core.values import Manifest, ShardPosition
+from dwd.dr.repository.repacking import repacked
 from dwd.dr.repository.writer import Writer
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.shard.history.commands import HISTORY_LOST, ScanVersions
 
 CHECKPOINT_SECONDS = 10.0
 ROWS_A_PAGE, ROWS_A_GENTLE_PAGE = 256, 32
+CHANGES_BYTES = 1 * MIB
 NEVER = Stamp(0)
 
 
@@ -50,7 +53,7 @@ class Cursor:
     control: str = ""
     shards_done: int = 0
     reached: Stamp = NEVER
-    """The changes of the next shard are applied up to here."""
+    """The changes of the next stream are applied up to here."""
     rows: int = 0
     added_bytes: int = 0
 
@@ -61,6 +64,7 @@ class Gathering:
     def __init__(self, parts: DrParts, job: RunningJob, writer: Writer, pace: Pace, cursor: Cursor) -> None:
         self._parts, self._job, self._writer, self._pace, self._cursor = parts, job, writer, pace, cursor
         self.hold = Hold(parts, cursor.hold, shards_of(parts, cursor.source.scope), job.fence)
+        self.streams = streams_of(cursor.source, self.hold.shards)
         self._outlook = Outlook(parts, cursor.source.scope)
         self._copier = Copier(parts, self._outlook, writer.blobs, pace)
         self._draft = writer.draft(cursor.tree)
@@ -76,11 +80,17 @@ class Gathering:
             await self._fix_cut()
         control = await self._writer.repository.load(self._cursor.control)
         buckets = {one.name for one in from_json(SavedControl, control).buckets}
-        for shard in self.hold.shards[self._cursor.shards_done :]:
-            await self._catch_up(shard, buckets)
+        for stream in list(self.streams)[self._cursor.shards_done :]:
+            await self._catch_up(stream, buckets)
             self._cursor = replace(self._cursor, shards_done=self._cursor.shards_done + 1, reached=NEVER)
         await self._checkpoint()
         return self._cursor, control
+
+    async def repack(self) -> Cursor:
+        """Takes the finished tree out of packs that are mostly dead, and returns the cursor."""
+        self._draft = self._writer.draft(await repacked(self._writer, self._cursor.tree, self._pace.spend))
+        await self._checkpoint()
+        return self._cursor
 
     async def _scan(self, bucket: str) -> None:
         first = VersionName(bucket=bucket, key="", version=0)
@@ -108,38 +118,37 @@ class Gathering:
         control = await self._writer.store("control", to_json(self._outlook.control))
         self._cursor = replace(self._cursor, cut=cut, control=control)
 
-    async def _catch_up(self, shard: GroupId, buckets: set[str]) -> None:
-        """Takes from the archive what the archiver has trimmed, and the rest from the shard."""
-        await self._replay_archive(shard)
+    async def _catch_up(self, stream: int, buckets: set[str]) -> None:
+        """Takes from the archive what the archiver has trimmed, and the rest from the shards."""
+        await self._replay_archive(stream)
         while self._reached < self._cursor.cut:
             try:
-                await self._replay_history(shard, buckets)
+                await self._replay_history(stream, buckets)
             except Conflict as error:
-                if error.code != HISTORY_LOST or not await self._replay_archive(shard):
+                if error.code != HISTORY_LOST or not await self._replay_archive(stream):
                     raise
 
     @property
     def _reached(self) -> Stamp:
         return max(self._cursor.since, self._cursor.reached)
 
-    async def _replay_history(self, shard: GroupId, buckets: set[str]) -> None:
-        async for images, reached in self.hold.changes(shard, self._reached, self._cursor.cut):
-            # A bucket that is gone at the cut has lost its key, and all its versions.
-            last = {
-                (one.bucket, one.key, one.version): one
-                if one.bucket in buckets
-                else replace(one, content=None, blocks=())
-                for one in images
-            }
-            await self._draft.apply(await self._copier.saved(list(last.values())))
-            await self._advance(replace(self._cursor, reached=reached), len(images))
+    async def _replay_history(self, stream: int, buckets: set[str]) -> None:
+        images, reached = await self.hold.changes(self.streams[stream], self._reached, self._cursor.cut, CHANGES_BYTES)
+        # A bucket that is gone at the cut has lost its key, and all its versions.
+        last = {
+            (one.bucket, one.key, one.version): one if one.bucket in buckets else replace(one, content=None, blocks=())
+            for one in images
+        }
+        await self._draft.apply(await self._copier.saved(list(last.values())))
+        await self._advance(replace(self._cursor, reached=reached), len(images))
 
-    async def _replay_archive(self, shard: GroupId) -> bool:
+    async def _replay_archive(self, stream: int) -> bool:
         """Returns whether that has brought the run any further."""
         repository, before, cut = self._writer.repository, self._reached, self._cursor.cut
         previous = (await read_link(repository, self._cursor.previous))[0] if self._cursor.previous else None
         if isinstance(previous, Manifest):
-            async for segment in Trail(repository, previous, ShardPosition(shard=shard, position=before)).segments(cut):
+            start = ShardPosition(shard=stream, position=before)
+            async for segment in Trail(repository, previous, start).segments(cut):
                 _, changes = await read_segment(repository, segment)
                 rows = [(stamp, row) for stamp, row in changes if self._reached < stamp <= cut]
                 await self._draft.apply_rows(rows)

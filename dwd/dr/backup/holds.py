@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from itertools import accumulate
+from operator import attrgetter
 
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import GroupId, JobId, Stamp, stamp_ms
@@ -24,6 +27,8 @@ from dwd.runtime.abreast import abreast
 SHARDS_AT_ONCE = 8
 SKEW_SECONDS_MAX = 5.0
 CHANGES_A_PAGE = 128
+_CHANGE_BYTES = 1024
+_STAMP = attrgetter("stamp")
 
 
 def hold_name(policy: str, job: JobId) -> str:
@@ -98,11 +103,25 @@ class Hold:
         return len(rows) == len(self.shards) and not any(row.broken for row in rows.values())
 
     async def changes(
-        self, shard: GroupId, after: Stamp, cut: Stamp
-    ) -> AsyncIterator[tuple[tuple[VersionImage, ...], Stamp]]:
-        """Yields pages of changes, each with the stamp up to which none is lacking. Raises Conflict HISTORY_LOST."""
-        query = HistoryPage(hold=self.name, after=after, through=cut, limit=CHANGES_A_PAGE)
-        while (page := await self.parts.meta.read_group(shard, query, deadline=self.parts.deadline())).more:
-            query = replace(query, after=page.images[-1].stamp, after_number=page.last_number)
-            yield page.images, Stamp(query.after - 1)
-        yield page.images, cut
+        self, shards: Iterable[GroupId], after: Stamp, cut: Stamp, bytes_max: int
+    ) -> tuple[list[VersionImage], Stamp]:
+        """Returns about so many bytes of the shards' next changes, in order, and the stamp up to which none is lacking.
+
+        That stamp is above `after`, if the cut is. Raises Conflict HISTORY_LOST.
+        """
+        images: list[VersionImage] = []
+        for shard in shards:
+            query, more = HistoryPage(hold=self.name, after=after, through=cut, limit=CHANGES_A_PAGE), True
+            while more:
+                page = await self.parts.meta.read_group(shard, query, deadline=self.parts.deadline())
+                images = sorted([*images, *page.images], key=_STAMP)
+                if (full := bisect_left(list(accumulate(map(_weight, images))), bytes_max)) < len(images):
+                    cut = images[full].stamp
+                    del images[bisect_right(images, cut, key=_STAMP) :]
+                if more := page.more and page.images[-1].stamp <= cut:
+                    query = replace(query, after=page.images[-1].stamp, after_number=page.last_number, through=cut)
+        return images, cut
+
+
+def _weight(image: VersionImage) -> int:
+    return _CHANGE_BYTES + len(image.inline or b"") + len(image.content.headers if image.content else b"")

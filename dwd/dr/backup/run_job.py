@@ -23,14 +23,26 @@ from dwd.dr.backup.gathering import Cursor, Gathering
 from dwd.dr.backup.holds import Hold, history_lost, hold_name
 from dwd.dr.backup.pace import Pace
 from dwd.dr.backup.policies import require_policy
-from dwd.dr.backup.tracks import RUN_KIND, Loss, Track, end_archive, live_runs, loss_among, shards_of, source_of, tracks
+from dwd.dr.backup.tracks import (
+    RUN_KIND,
+    Loss,
+    Track,
+    end_archive,
+    is_current,
+    is_outdated,
+    live_runs,
+    loss_among,
+    shards_of,
+    source_of,
+    tracks,
+)
 from dwd.dr.backup.urging import urge
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Policy, Run, runs, written
 from dwd.dr.catalogue.opening import open_named
 from dwd.dr.catalogue.withdrawal import settle
 from dwd.dr.parts import DrParts
-from dwd.dr.repository.archive import reach
+from dwd.dr.repository.archive import archive_ends, reach
 from dwd.dr.repository.chain import read_link
 from dwd.dr.repository.core import values
 from dwd.dr.repository.core.rows import decode_row
@@ -50,7 +62,7 @@ BASES_MAX = 3
 
 
 class RunKind:
-    """Takes the arguments `policy`, and `full` = "true" for a base in any case."""
+    """Takes the arguments `policy`, `full` = "true" for a base in any case, and `automatic` as `Manifest` has it."""
 
     name = RUN_KIND
 
@@ -58,7 +70,8 @@ class RunKind:
         self._parts, self._tracks = parts, tracks(parts)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
-        if arguments.keys() - {"full"} != {"policy"} or arguments.get("full", "true") not in {"true", "false"}:
+        flags = {arguments.get(flag, "true") for flag in ("full", "automatic")}
+        if arguments.keys() - {"full", "automatic"} != {"policy"} or flags - {"true", "false"}:
             raise InvalidArgument("backup.arguments", f"{self.name} takes policy=NAME and perhaps full=true")
         policy = await require_policy(self._parts, arguments["policy"])
         what = f"{policy.scope.bucket}/{policy.scope.prefix}" if policy.scope.bucket else "the whole cluster"
@@ -99,7 +112,7 @@ class RunKind:
         await settle(parts, policy.repo, repository)
         writer = await open_writer(repository, parts.cluster)
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
-        if cursor is None or cursor.source != source_of(parts, policy):
+        if cursor is None or not is_current(parts, policy, cursor.source):
             cursor = await self._follow(job, policy, track, writer.repository) or await self._base(job, policy, None)
         while True:
             await job.report(cursor=to_json(cursor), flush=True)
@@ -155,7 +168,9 @@ class RunKind:
 
     async def _follow(self, job: RunningJob, policy: Policy, track: Track, repository: Repository) -> Cursor | None:
         """Returns the beginning of a run that builds on the last, if there is one to build on."""
-        if job.arguments.get("full") == "true" or track.loss or track.source != source_of(self._parts, policy):
+        if job.arguments.get("full") == "true" or track.loss:
+            return None
+        if not is_current(self._parts, policy, track.source) or is_outdated(self._parts, track.source):
             return None
         if (previous := await _last_manifest(repository, track)) is None:
             return None
@@ -191,7 +206,9 @@ class RunKind:
         pace = Pace(parts, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
         gathering = Gathering(parts, job, writer, pace, cursor)
         cursor, control = await gathering.gather()
-        if cursor.source != source_of(parts, policy):
+        if (kept := await self._tracks.find(name)) and not kept.value.blocked:  # repacking needs room first
+            cursor = await gathering.repack()
+        if not is_current(parts, policy, cursor.source):
             raise history_lost("the map of shards changed")
         if not cursor.archive:
             await self._leave_archive(job, policy, cursor)
@@ -201,9 +218,11 @@ class RunKind:
             scope=policy.scope,
             hold=cursor.archive or cursor.cut,
             cut=cursor.cut,
-            positions=dict.fromkeys(gathering.hold.shards, cursor.cut),
+            positions=dict.fromkeys(gathering.streams, cursor.cut),
             control=control,
             newest=max(await written(parts, policy.repo), default=0),
+            automatic=job.arguments.get("automatic") == "true",
+            archived=archive_ends((await gate.claims(parts, policy.repo)).shipped, name),
         )
         run = Run(
             backup=manifest.number,
@@ -241,7 +260,7 @@ class RunKind:
         kept = await self._tracks.find(name)
         if kept is None or not (track := kept.value).archive:
             return
-        if policy.continuous and track.source == cursor.source:
+        if policy.continuous and is_current(self._parts, policy, track.source):
             reached = await urge(self._parts, name, track, cursor.cut)
             if reached < cursor.cut:
                 await end_archive(self._parts, name, track.archive, reached, "the archiver was behind a new base")

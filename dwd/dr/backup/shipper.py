@@ -3,6 +3,7 @@
 Invariants:
 * a shard's hold is trimmed only up to a stamp whose changes and control are in the repository. So the hold's `since`
   says how far the archive goes, and any node can go on from there;
+* the shards of one stream are trimmed to the same stamp, so they can be split and merged at any time;
 * a segment holds all changes of a command or none.
 """
 
@@ -10,7 +11,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base.errors import Conflict
+from dwd.base.errors import Conflict, WrongShard
 from dwd.base.ids import GroupId, Stamp, stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.units import MIB
@@ -18,7 +19,17 @@ from dwd.dr.backup.copier import Copier
 from dwd.dr.backup.holds import Hold
 from dwd.dr.backup.outlook import Outlook
 from dwd.dr.backup.pace import Pace
-from dwd.dr.backup.tracks import Track, amend, end_archive, loss_among, shards_of, source_of, tracks
+from dwd.dr.backup.tracks import (
+    Track,
+    amend,
+    end_archive,
+    hold_of,
+    is_current,
+    loss_among,
+    shards_of,
+    streams_of,
+    tracks,
+)
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Policy
 from dwd.dr.catalogue.opening import open_named
@@ -35,7 +46,7 @@ HEARTBEAT_MS = 300_000
 """While nothing changes, the repository is told so this often."""
 SEGMENT_BYTES = 8 * MIB
 SEGMENT_SECONDS = 10.0
-_CHANGE_BYTES = 1024
+COPIED_AT_ONCE = 128
 
 
 class Shipper:
@@ -53,12 +64,9 @@ class Shipper:
     async def ship(self, last_backup: Stamp, wanted: int = 0) -> bool:
         """Makes one shipment if one is due, or ends the archive with a gap. Returns whether a backlog is left."""
         await self._outlook.look()
-        changed = self._track.source != source_of(self._parts, self._policy)
-        if changed:  # its shards may be gone; their children still say how far the archive goes
-            self._hold = replace(self._hold, shards=shards_of(self._parts, self._track.source.scope))
-        rows = await self._hold.rows()
+        self._hold, rows = await hold_of(self._parts, self._track)
         since = min((row.since for row in rows.values()), default=last_backup)
-        if changed:
+        if not is_current(self._parts, self._policy, self._track.source):
             reason = "the repository, the scope or the map of shards changed"
         elif not self._hold.is_whole(rows):
             reason = "more changes waited than the hold may keep"
@@ -73,6 +81,8 @@ class Shipper:
         else:
             try:
                 return await self._ship_all(rows, last_backup)
+            except WrongShard:
+                return True  # the next shipment asks the shard's children
             except Conflict as error:
                 if error.code != HISTORY_LOST:
                     raise
@@ -98,33 +108,35 @@ class Shipper:
             control = self._outlook.control
             if shipped != (last_backup, control):
                 await writer.ship_control(self._name, self._track.archive, cut, to_json(control))
-            reached = {shard: await self._ship_shard(writer, shard, row.since, cut) for shard, row in rows.items()}
+            reached: dict[GroupId, Stamp] = {}
+            for stream, shards in streams_of(self._track.source, self._hold.shards).items():
+                since = max(rows[shard].since for shard in shards)  # a trim may have reached only some of them
+                reached |= dict.fromkeys(shards, await self._ship_stream(writer, stream, shards, since, cut))
             visit.shipped[hold_folder(self._name, self._track.archive)] = min(reached.values())
         for through in set(reached.values()):
-            shards = [shard for shard, stamp in reached.items() if stamp == through]
+            shards = tuple(shard for shard, stamp in reached.items() if stamp == through)
             await self._hold.send(TrimHistory(hold=self._hold.name, through=through), shards)
         self._shipped, behind = (last_backup, control), min(reached.values()) < cut
         if not behind and before == self._outlook.revision:
             self._outlook.forget_deleted()
         return behind
 
-    async def _ship_shard(self, writer: Writer, shard: GroupId, since: Stamp, cut: Stamp) -> Stamp:
+    async def _ship_stream(
+        self, writer: Writer, stream: int, shards: tuple[GroupId, ...], since: Stamp, cut: Stamp
+    ) -> Stamp:
         """Writes one segment, and returns the stamp at which it ends."""
         copier = Copier(self._parts, self._outlook, writer.blobs, self._pace)
+        images, reached = await self._hold.changes(shards, since, cut, SEGMENT_BYTES)
         changes: list[SavedChange] = []
-        reached, weight, due = since, 0, self._parts.deadline(SEGMENT_SECONDS)
-        async for images, reached in self._hold.changes(shard, since, cut):
-            changes += await copier.saved(images)
-            weight += sum(
-                _CHANGE_BYTES + len(one.inline or b"") + len(one.content.headers if one.content else b"")
-                for one in images
-            )
-            if reached > since and (weight >= SEGMENT_BYTES or self._parts.clock.monotonic() >= due):
-                break
+        due = self._parts.deadline(SEGMENT_SECONDS)
+        while batch := [one for one in images[len(changes) : len(changes) + COPIED_AT_ONCE] if one.stamp <= reached]:
+            changes += await copier.saved(batch)
+            if self._parts.clock.monotonic() >= due and len(changes) < len(images):
+                reached = changes[-1].stamp
         segment = Segment(
-            policy=self._name, hold=self._track.archive, shard=shard, after=since, last=reached, watermark=reached
+            policy=self._name, hold=self._track.archive, shard=stream, after=since, last=reached, watermark=reached
         )
-        await writer.ship(segment, [one for one in changes if one.stamp <= reached])
+        await writer.ship(segment, changes)
         if loss := loss_among(one.after for one in changes if one.after):
             await amend(self._parts, self._name, segment.hold, lambda old: replace(old, loss=old.loss or loss))
         return reached

@@ -9,9 +9,8 @@ from weakref import WeakSet
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
 from dwd.base.units import format_duration
-from dwd.dr.backup.holds import Hold
 from dwd.dr.backup.policies import schedule_name
-from dwd.dr.backup.tracks import RUN_KIND, Track, runs_of, shards_of, source_of, tracks
+from dwd.dr.backup.tracks import RUN_KIND, Track, hold_of, is_current, runs_of, tracks
 from dwd.dr.catalogue.entries import POLICY_KIND, Policy, policies
 from dwd.dr.parts import DrParts
 from dwd.dr.schedules import Schedule, schedules
@@ -52,7 +51,7 @@ async def status_of(parts: DrParts, name: str, policy: Policy) -> Status:
     status = Status(
         name=name,
         policy=policy,
-        track=track.value if track and track.value.source == source_of(parts, policy) else Track(),
+        track=track.value if track and is_current(parts, policy, track.value.source) else Track(),
         schedule=schedule.value if schedule else None,
         job=next(iter(runs_of(jobs.jobs, name)), None),
         blocked=track.value.blocked if track else "",
@@ -66,13 +65,12 @@ async def _measured(parts: DrParts, status: Status) -> Status:
     track, now = status.track, parts.clock.unix_ms()
     if track.last is None:
         return status
-    hold = Hold(parts, track.hold, shards_of(parts, track.source.scope))
     try:
-        rows = await hold.rows()
+        hold, rows = await hold_of(parts, track)
     except DwError as error:
-        rows, status = {}, replace(status, alarms=(f"its shards cannot be asked: {error.message}",))
+        hold, rows, status = None, {}, replace(status, alarms=(f"its shards cannot be asked: {error.message}",))
     lacking = until = stamp_ms(max(track.last.cut, min((row.since for row in rows.values()), default=track.last.cut)))
-    if hold.is_whole(rows):
+    if hold and hold.is_whole(rows):
         waiting = (stamp_ms(row.oldest) for row in rows.values() if row.newest > track.last.cut)
         lacking = max(until, min(waiting, default=now))
     if track.loss:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.dr.backup.holds import Hold, hold_origin
-from dwd.dr.backup.tracks import TRACK_KIND, live_runs, tracks
+from dwd.dr.backup.tracks import TRACK_KIND, hold_of, live_runs, shards_of, tracks
 from dwd.dr.catalogue.entries import policies
 from dwd.dr.parts import DrParts
 from dwd.meta.core.control.job_queries import GetJob
@@ -32,13 +32,13 @@ class HoldSweeper:
         ]
         for shard in meta.shards():
             for row in (await meta.read_group(shard, GetHolds(), deadline=parts.deadline())).holds:
-                if command := await self._due(row):
+                if command := await self._due(shard, row):
                     await Hold(parts, row.hold, (shard,)).send(command)
         for kept in orphans:
             await self._tracks.remove(kept.name, expected=kept.revision)
         return Progress.IDLE
 
-    async def _due(self, row: HoldRow) -> ReleaseHold | SetHold | None:
+    async def _due(self, shard: GroupId, row: HoldRow) -> ReleaseHold | SetHold | None:
         """Asks for the job before the track: a job hands its hold to the track before it is over."""
         name, made_by = hold_origin(row.hold)
         job = (await self._parts.meta.read(GetJob(job=made_by), deadline=self._parts.deadline())).job
@@ -47,6 +47,10 @@ class HoldSweeper:
         policy, track = await self._policies.find(name), await self._tracks.find(name)
         if policy is None or track is None or track.value.hold != row.hold:
             return ReleaseHold(hold=row.hold)
+        if shard not in shards_of(self._parts, track.value.source.scope):
+            # A split has left it here. It may keep blocks for the sibling's changes, until those are saved.
+            _, rows = await hold_of(self._parts, track.value)
+            return ReleaseHold(hold=row.hold) if all(one.since >= row.newest for one in rows.values()) else None
         if row.broken:  # the archiver reads from it where the gap begins
             return None if policy.value.continuous and track.value.archive else ReleaseHold(hold=row.hold)
         if row.bytes_max != policy.value.hold_bytes:

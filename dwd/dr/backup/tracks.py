@@ -7,17 +7,24 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from dwd.base.ids import GroupId, JobId, Stamp
+from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp
+from dwd.dr.backup.holds import Hold
 from dwd.dr.catalogue.entries import Gap, Policy, Run, gaps
 from dwd.dr.core.saved import UNSAVED_NAMES_MAX, SavedVersion, Scope
 from dwd.dr.parts import DrParts
 from dwd.meta.core.control.job_rows import JobArgument, JobRow
+from dwd.meta.core.shard.history.commands import HoldRow
+from dwd.meta.core.shard.history.schema import INHERITED_VERSION
 from dwd.meta.records import Records, numbered
 
 _log = structlog.get_logger("dwd.dr")
 
 TRACK_KIND = "backup.track"
 RUN_KIND = "backup.run"
+ANY_MAP = -1
+"""Stands for the epoch in a source that outlives splits and merges. Its archive is one stream for all shards."""
+ALL_SHARDS = 0
+"""The number of that stream. In an archive of release 1.1, each shard has a stream under its own number."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,8 +84,39 @@ def tracks(parts: DrParts) -> Records[Track]:
 
 
 def source_of(parts: DrParts, policy: Policy) -> Source:
-    """Returns the source that the policy has now."""
-    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=parts.meta.view.topology().shard_map.epoch)
+    """Returns the source that a new base of the policy gets."""
+    inherited = parts.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
+    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=ANY_MAP if inherited else _epoch(parts))
+
+
+def is_current(parts: DrParts, policy: Policy, source: Source) -> bool:
+    """Returns whether a hold that was set for the source still serves the policy."""
+    same = (source.repo, source.scope) == (policy.repo, policy.scope)
+    return same and source.shard_map_epoch in {ANY_MAP, _epoch(parts)}
+
+
+def is_outdated(parts: DrParts, source: Source) -> bool:
+    """Returns whether the next split would end the source, though not that of a new base."""
+    return source.shard_map_epoch != ANY_MAP and parts.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
+
+
+def _epoch(parts: DrParts) -> int:
+    return parts.meta.view.topology().shard_map.epoch
+
+
+def streams_of(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[GroupId, ...]]:
+    """Returns the shards whose changes each stream of the source's archive holds."""
+    return {ALL_SHARDS: shards} if source.shard_map_epoch == ANY_MAP else {shard: (shard,) for shard in shards}
+
+
+async def hold_of(parts: DrParts, track: Track) -> tuple[Hold, dict[GroupId, HoldRow]]:
+    """Returns the track's hold in the shards that there are now, and its rows."""
+
+    async def look() -> tuple[Hold, dict[GroupId, HoldRow]]:
+        hold = Hold(parts, track.hold, shards_of(parts, track.source.scope))
+        return hold, await hold.rows()
+
+    return await parts.meta.following(look, deadline=parts.deadline())
 
 
 def shards_of(parts: DrParts, scope: Scope) -> tuple[GroupId, ...]:

@@ -6,8 +6,8 @@ import asyncio
 from dataclasses import replace
 
 from dwd.base.ids import Stamp, stamp_ms
-from dwd.dr.backup.holds import SKEW_SECONDS_MAX, Hold
-from dwd.dr.backup.tracks import Track, amend, shards_of, tracks
+from dwd.dr.backup.holds import SKEW_SECONDS_MAX
+from dwd.dr.backup.tracks import Track, amend, hold_of, tracks
 from dwd.dr.catalogue.entries import policies
 from dwd.dr.parts import DrParts
 from dwd.runtime.abreast import abreast
@@ -18,10 +18,10 @@ LOOK_SECONDS = 0.1
 
 async def urge(parts: DrParts, policy: str, track: Track, stamp: Stamp) -> Stamp:
     """Waits a while for the track's archive to reach a stamp, and returns how far it goes."""
-    hold, deadline = Hold(parts, track.hold, shards_of(parts, track.source.scope)), parts.deadline(WAIT_SECONDS)
+    deadline = parts.deadline(WAIT_SECONDS)
     await amend(parts, policy, track.archive, lambda old: replace(old, wanted=max(old.wanted, stamp)))
     while True:
-        rows = await hold.rows()
+        hold, rows = await hold_of(parts, track)
         reached = min((row.since for row in rows.values()), default=Stamp(track.archive))
         if reached >= stamp or not hold.is_whole(rows) or parts.clock.monotonic() >= deadline:
             return reached

@@ -115,7 +115,9 @@ async def visit(parts: DrParts, repo: str, visitor: str) -> AsyncIterator[Visit]
         if gate.generation != stay.generation:
             return went(gate)
         highest = dict(sorted([*gate.shipped.items(), *stay.shipped.items()]))
-        return replace(went(gate), shipped=dict(sorted(highest.items(), key=lambda one: one[1])[-ARCHIVES_MAX:]))
+        newest = set({folder.split("/")[1]: folder for folder in highest}.values())  # no manifest has their ends yet
+        ranked = sorted(highest.items(), key=lambda one: (one[0] in newest, one[1]))
+        return replace(went(gate), shipped=dict(ranked[-ARCHIVES_MAX:]))
 
     stay = Visit((await _change(parts, repo, came)).generation)
     renewing = parts.objects.tasks.spawn(_renew(parts, repo, visitor), name="backup.visit")

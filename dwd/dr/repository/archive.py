@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 
 from dwd.base.errors import Corrupt
 from dwd.base.ids import Stamp
@@ -17,7 +17,7 @@ from dwd.dr.repository.core.segments import (
     decode_segment,
     shard_folder,
 )
-from dwd.dr.repository.core.values import Manifest, ShardPosition, numbered
+from dwd.dr.repository.core.values import ArchiveEnd, Manifest, ShardPosition, numbered
 from dwd.dr.repository.repository import Repository
 from dwd.runtime.abreast import abreast
 
@@ -70,6 +70,12 @@ class Trail:
                 if file.path > last:
                     return
                 yield file.path
+
+
+def archive_ends(shipped: Mapping[str, int], policy: str) -> tuple[ArchiveEnd, ...]:
+    """Returns how far the policy's two newest archives go, given the stamps of the folders of all policies."""
+    own = sorted((folder.split("/"), stamp) for folder, stamp in shipped.items() if folder.split("/")[1] == policy)
+    return tuple(ArchiveEnd(hold=int(names[2], 16), stamp=stamp) for names, stamp in own[-2:])
 
 
 async def is_ended(repository: Repository, manifest: Manifest) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+from collections import Counter
 from collections.abc import Collection
 
 from dwd.base.errors import Conflict, InvalidArgument
@@ -14,6 +15,7 @@ from dwd.dr.repository.core.packs import (
     BLOB_NAME_BYTES_MAX,
     BLOBS_MAX,
     PACK_BYTES,
+    BlobPlace,
     pack_head,
     places_in,
 )
@@ -32,7 +34,17 @@ class BlobWriter:
         self._boxes: dict[bytes, bytes] = {}
         self._held_bytes = 0
         self._present: dict[str, bool] = {}
+        self._preferred: frozenset[str] = frozenset()
+        self._avoided: frozenset[str] = frozenset()
         self._lock = asyncio.Lock()
+
+    def prefer(self, packs: Collection[str]) -> None:
+        """Takes these from now on where several packs hold a blob."""
+        self._preferred = frozenset(packs)
+
+    def avoid(self, packs: Collection[str]) -> None:
+        """Counts these packs as absent from now on."""
+        self._avoided = frozenset(packs)
 
     async def lacking(self, blobs: Collection[bytes]) -> set[bytes]:
         """Returns those blobs that have to be put."""
@@ -63,6 +75,10 @@ class BlobWriter:
 
     async def packs_of(self, blobs: set[bytes]) -> tuple[str, ...]:
         """Returns packs that hold all these flushed blobs. Raises Conflict repository.blob_lacking."""
+        return tuple(await self.bytes_by_pack(blobs))
+
+    async def bytes_by_pack(self, blobs: set[bytes]) -> dict[str, int]:
+        """Returns those packs in order, each with the bytes that the blobs take in it. Raises as `packs_of` does."""
         found = await self._packs(blobs)
         if len(found) < len(blobs):
             await self._repository.index.refresh()
@@ -70,15 +86,19 @@ class BlobWriter:
         if lacking := blobs - found.keys():
             message = f"no pack holds the blob {min(lacking).hex()}"
             raise Conflict("repository.blob_lacking", message, hint="verify the repository, and take a full backup")
-        return tuple(sorted(set(found.values())))
+        held: Counter[str] = Counter()
+        for place in found.values():
+            held[place.pack] += place.length
+        return dict(sorted(held.items()))
 
-    async def _packs(self, blobs: set[bytes]) -> dict[bytes, str]:
-        found: dict[bytes, str] = {}
+    async def _packs(self, blobs: set[bytes]) -> dict[bytes, BlobPlace]:
+        found: dict[bytes, BlobPlace] = {}
         for place in await self._repository.index.find(blobs):
             if place.pack not in self._present:
                 self._remember(place.pack, present=await self.is_usable(place.pack))
-            if self._present[place.pack]:
-                _ = found.setdefault(place.blob, place.pack)
+            better = place.blob not in found or place.pack in self._preferred
+            if better and self._present[place.pack] and place.pack not in self._avoided:
+                found[place.blob] = place
         return found
 
     async def is_usable(self, pack: str) -> bool:

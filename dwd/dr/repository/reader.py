@@ -100,9 +100,8 @@ class Reader:
                     packs.update(needed)
                     await changes.put(row for row in rows if manifest.cut < row[0] <= stamp)
                 if trail.covered < stamp:
-                    raise trail.hole or _not_covered(
-                        f"the archive of shard {start.shard} ends at {_time(trail.covered)}"
-                    )
+                    whose = f" of shard {start.shard}" if start.shard else ""
+                    raise trail.hole or _not_covered(f"the archive{whose} ends at {_time(trail.covered)}")
             control = await control_paths(self.repository, manifest, stamp, named)
         return View(
             self.repository, manifest, stamp=stamp, tree=tree, changes=changes, packs=packs, control_paths=control

@@ -37,7 +37,7 @@ from dwd.dr.repository.core.segments import (
     encode_segment,
     hold_folder,
 )
-from dwd.dr.repository.core.values import Manifest, Page, ShardPosition, Tree, numbered
+from dwd.dr.repository.core.values import ArchiveEnd, Manifest, Page, ShardPosition, Tree, numbered
 from dwd.dr.repository.merging import merged
 from dwd.dr.repository.repository import Repository
 from dwd.dr.repository.spool import END, Spool
@@ -84,10 +84,12 @@ class Writer:
         positions: Mapping[int, int],
         control: bytes,
         newest: int = 0,
+        automatic: bool = False,
+        archived: tuple[ArchiveEnd, ...] = (),
     ) -> Manifest:
         """Makes a backup of a saved tree. It can be repeated. Raises Corrupt if a file is missing or condemned.
 
-        `positions` names every shard, with the last position of its history that the tree holds.
+        `positions` names every stream, with the last position of its history that the tree holds.
         `newest` is a number that is known to have been written. It is not used again, so that its loss still shows.
         """
         _ = hold_folder(policy, hold)
@@ -118,6 +120,8 @@ class Writer:
             content_root=sum_of_roots(page.content_root for page in state.pages),
             locked_until_unix_ms=self._locked_until(cut),
             unsaved=sum(page.unsaved for page in state.pages),
+            automatic=automatic,
+            archived=archived,
         )
         await self._retain([self.repository.config.path, tree, draft.control, *pages, *packs], cut)
         manifest = await append(self.repository, draft, newest)
@@ -214,7 +218,9 @@ class Draft:
         """Makes the writer's blobs and all that was taken durable. Returns the path of the new tree."""
         await self._writer.blobs.flush()
         if not self._tree or await self._changes.next_key(b"") != END:
-            pages = await self._rewritten((await self._repository.tree(self._tree)).pages)
+            old = await self._repository.tree(self._tree)
+            self._writer.blobs.prefer(old.packs)
+            pages = await self._rewritten(old.pages)
             self._tree = await self._writer.store("trees", await asyncio.to_thread(to_json, Tree(pages=tuple(pages))))
             self._changes = Spool(self._repository.scratch)
         return self._tree
@@ -253,8 +259,8 @@ class Draft:
 
     async def _written(self, rows: Sequence[Row], *, closed: bool) -> Page:
         page, blobs, plain = await asyncio.to_thread(_described, rows, closed=closed)
-        packs = await self._writer.blobs.packs_of(blobs)
-        return replace(page, packs=packs, path=await self._writer.store("pages", plain))
+        held, path = await self._writer.blobs.bytes_by_pack(blobs), await self._writer.store("pages", plain)
+        return replace(page, packs=tuple(held), pack_bytes=tuple(held.values()), path=path)
 
 
 def _described(rows: Sequence[Row], *, closed: bool) -> tuple[Page, set[bytes], bytes]:

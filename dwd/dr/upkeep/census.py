@@ -33,7 +33,7 @@ FINDINGS_MAX = 1_000
 BATCH = 500
 Tick = Callable[[], Awaitable[None]]
 """Is called again and again while work goes on. It may raise to end that."""
-_ALWAYS_NEEDED = ("config/", "stubs/", "holds/", "ended/")
+_ALWAYS_NEEDED = ("config/", "stubs/", "holds/", "locks/", "ended/")
 _BESIDE_ARCHIVE = (*_ALWAYS_NEEDED, CONDEMNED, "manifests/", "trees/", "pages/", "control/", "packs/", "partial/")
 _SCHEMA = "CREATE TABLE files (path TEXT PRIMARY KEY, first TEXT, last TEXT, size INT) WITHOUT ROWID"
 
@@ -121,10 +121,14 @@ class Census:
     ) -> None:
         """Notes what backups need, and their archives unless those are `ending`. A second call reads what is new.
 
-        `shipped` has the stamps that the cluster recorded for the folders of some archives.
+        `shipped` has the stamps that the cluster recorded for the folders of some archives. Manifests have the others.
         """
         archives: dict[str, list[Manifest]] = {}
+        promised = dict(shipped)
         for manifest in sorted(manifests, key=lambda one: one.cut):
+            for end in manifest.archived:
+                folder = hold_folder(manifest.policy, end.hold)
+                promised[folder] = max(promised.get(folder, 0), end.stamp)
             await self._mark([manifest], manifest.id)
             if manifest.number not in ending and not await self._is_ended(manifest):
                 archives.setdefault(hold_folder(manifest.policy, manifest.hold), []).append(manifest)
@@ -132,7 +136,7 @@ class Census:
             while len(bases) > 1 and bases[0].number in self._walked:
                 del bases[0]
             for base, until in zip(bases, [*(one.cut for one in bases[1:]), FOR_EVER], strict=True):
-                await self._walk(base, until, min(until, shipped.get(folder, 0)))
+                await self._walk(base, until, min(until, promised.get(folder, 0)))
             await self._mark_rest(bases)
 
     async def mark_unfinished(self, files: Iterable[str]) -> None:

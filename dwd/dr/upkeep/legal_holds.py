@@ -6,8 +6,10 @@ holds/NUMBER   sealed: the reason, as text
 from __future__ import annotations
 
 import secrets
+from contextlib import suppress
 
-from dwd.base.errors import Corrupt, NotFound
+from dwd.base.errors import Corrupt, NotFound, PermissionDenied
+from dwd.base.ids import JobId
 from dwd.base.remarks import kept_remark
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.opening import open_named
@@ -16,6 +18,8 @@ from dwd.dr.parts import DrParts
 from dwd.dr.repository.core.values import Manifest, number_in, numbered
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.repository import Repository
+
+LOCK_KIND = "backup.lock"
 
 
 async def legal_hold(repository: Repository, manifest: Manifest) -> str:
@@ -27,20 +31,51 @@ async def legal_hold(repository: Repository, manifest: Manifest) -> str:
         return "the reason cannot be read"
 
 
-async def set_legal_hold(parts: DrParts, repo: str, backup: str, reason: str | None) -> None:
+async def set_legal_hold(parts: DrParts, repo: str, backup: str, reason: str | None) -> JobId | None:
     """Holds a backup, or releases it where `reason` is None. A backup that is held keeps its first reason.
 
+    Returns the job that tells the target, if that has object lock.
     Raises NotFound, InvalidArgument, and Busy during a prune.
     """
     if reason is not None:
         reason = kept_remark(reason, "backup.reason", required=True)
     repository = await open_named(parts, repo, writable=True)
     async with gate.visit(parts, repo, f"hold {secrets.token_hex(8)}"):
-        if reason is None:
-            async for hold in repository.target.files("holds/"):  # its manifest may be lost
-                if backup == f"b{number_in(hold.path)}":
-                    await repository.target.delete(hold.path)
-                    return
-            raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
-        await settle(parts, repo, repository)
-        await repository.store(numbered("holds", (await Reader(repository).manifest(backup)).number), reason.encode())
+        if reason is None:  # its manifest may be lost
+            numbers = [one for one in await numbers_in(repository, "holds/") if backup == f"b{one}"]
+            if not numbers:
+                raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
+            await repository.target.delete(numbered("holds", number := numbers[0]))
+        else:
+            await settle(parts, repo, repository)
+            number = (await Reader(repository).manifest(backup)).number
+            await repository.store(numbered("holds", number), reason.encode())
+    return await _start(parts, repo, number, held=reason is not None) if await has_object_lock(repository) else None
+
+
+async def catch_up_locks(parts: DrParts, repo: str, repository: Repository) -> None:
+    """Starts the jobs for holds and releases that the target has not been told of."""
+    held, locked = await numbers_in(repository, "holds/"), await numbers_in(repository, "locks/")
+    for number in sorted(held ^ locked):
+        if number in locked or await has_object_lock(repository):
+            await _start(parts, repo, number, held=number in held)
+
+
+async def has_object_lock(repository: Repository) -> bool:
+    """Returns whether the target can hold files. A key that may not even ask counts as one that cannot."""
+    with suppress(PermissionDenied):
+        return bool(repository.config.lock_days) or await repository.target.can_retain()
+    return False
+
+
+async def numbers_in(repository: Repository, folder: str) -> set[int]:
+    """Returns the numbers of the backups that have a file in this folder."""
+    return {number_in(file.path) async for file in repository.target.files(folder)} - {0}
+
+
+async def _start(parts: DrParts, repo: str, number: int, *, held: bool) -> JobId:
+    arguments = {"repo": repo, "backup": f"b{number}", "after": "hold" if held else "release"}
+    job, _ = await parts.jobs().start(
+        LOCK_KIND, arguments, agreed="", force=False, asked_by="legal hold", deadline=parts.deadline()
+    )
+    return job

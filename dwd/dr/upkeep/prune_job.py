@@ -35,6 +35,7 @@ from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.repository import CONDEMNED, Repository
 from dwd.dr.repository.targets.port import is_full
 from dwd.dr.upkeep.census import Census, Counted, batches, in_rounds
+from dwd.dr.upkeep.legal_holds import catch_up_locks
 from dwd.dr.upkeep.prune_plan import Pruning, choose
 from dwd.dr.upkeep.standing import PRUNE
 from dwd.jobs.kinds import JobPlan, RunningJob
@@ -97,6 +98,7 @@ class PruneKind:
         said = await _sweep(job, repository, census)
         _log.info("a repository was pruned", repo=name, backups=list(pruning.remove), files=said)
         await self._record(job, started, Outcome.SUCCESSFUL, said)
+        await catch_up_locks(parts, name, repository)
         job.conclude(said)
 
     async def verify(self, job: RunningJob) -> None:

@@ -16,7 +16,7 @@ from dwd.dr.repository.chain import Chain
 from dwd.dr.repository.core.values import Manifest, numbered
 from dwd.dr.repository.repository import Repository
 from dwd.dr.upkeep.core.keeping import keeping
-from dwd.dr.upkeep.legal_holds import legal_hold
+from dwd.dr.upkeep.legal_holds import legal_hold, numbers_in
 
 NUMBERS_MAX = 1_000
 """One prune removes so many backups at most, the oldest first."""
@@ -48,6 +48,9 @@ async def choose(
     now = parts.clock.unix_ms()
     rules = {kept.name: kept.value.retention async for kept in policies(parts).each() if kept.value.repo == name}
     pinned = {one.number: OBJECT_LOCK for one in chain.manifests if one.locked_until_unix_ms > now}
+    pinned |= dict.fromkeys(
+        await numbers_in(repository, "locks/") & {one.number for one in chain.manifests}, OBJECT_LOCK
+    )
     pinned |= {one.number: LEGAL_HOLD for one in chain.manifests if await legal_hold(repository, one)}
     await _check_forgettable(repository, chain, forget, pinned)
     reasons: dict[int, tuple[str, ...]] = {}
@@ -61,7 +64,8 @@ async def choose(
         if own[-1].unsaved and (complete := [one.number for one in own if not one.unsaved]):
             pinned.setdefault(complete[-1], "last complete")
         cuts = {one.number: stamp_ms(one.cut) for one in own}
-        kept = keeping(cuts, rule, min(now, max(cuts.values())), pinned)  # a clock that is ahead must expire nothing
+        until = min(now, max(cuts.values()))  # a clock that is ahead must expire nothing
+        kept = keeping(cuts, rule, until, pinned, {one.number for one in own if one.automatic})
         reasons |= kept.reasons
         bases |= kept.bases
     remove = [*sorted(forget), *(one.number for one in left if one.number not in reasons)][:NUMBERS_MAX]

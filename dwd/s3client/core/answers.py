@@ -139,6 +139,11 @@ def retention(until_unix_ms: int) -> bytes:
     return document("Retention", element("Mode", "COMPLIANCE"), element("RetainUntilDate", iso_date(until_unix_ms)))
 
 
+def legal_hold(*, held: bool) -> bytes:
+    """Returns the document that sets or lifts a legal hold."""
+    return document("LegalHold", element("Status", "ON" if held else "OFF"))
+
+
 def unquoted(etag: str) -> str:
     return etag.strip().removeprefix("W/").strip('"')
 

@@ -53,7 +53,7 @@ class Situation:
     concerned: Collection[GroupId] = ()
     """The shards that live jobs work on. Their load is in part that work's."""
     backup: str = ""
-    """The job of a backup that is getting on. Splits that came faster than a base takes would never let it end."""
+    """The job of a backup that is getting on. A split sets it back to its last checkpoint."""
 
 
 class Steering:
@@ -194,7 +194,7 @@ def _job_in_the_way(wish: Decision, seen: Situation) -> str:
     if seen.job:
         return f"job {seen.job} is under way"
     if seen.backup and wish.action is Action.SPLIT:
-        return f"it would make the backup of job {seen.backup} begin anew"
+        return f"it would set the backup of job {seen.backup} back"
     return ""
 
 

@@ -23,7 +23,7 @@ from dwd.meta.core.once import ANSWERED, Once
 from dwd.meta.core.shard import cursors, queries
 from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
 from dwd.meta.core.shard.commands import DeleteObject, PutObject, ReplaceBlock
-from dwd.meta.core.shard.history.commands import GetHolds, ScanVersions, SetHold
+from dwd.meta.core.shard.history.commands import GetHolds, HistoryPage, ReleaseHold, ScanVersions, SetHold
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.shard.resharding import merge, trim
 from dwd.meta.core.shard.resharding.commands import ClaimedAnswer, TrimShard
@@ -376,7 +376,54 @@ def test_bucket_that_is_half_forgotten_at_a_split_leaves_no_sums_behind(run: Any
     run(story)
 
 
-def test_hold_of_a_backup_says_that_it_has_lost_changes(run: Any) -> None:
+@pytest.mark.parametrize("size", [10, *SIZES.values()], ids=["inline", *SIZES])
+def test_history_keeps_each_change_and_its_bytes_through_a_split_and_a_merge(run: Any, size: int) -> None:
+    async def story(store: Store) -> None:
+        async def changes() -> list[tuple[str, int]]:
+            holds = [row for answer in await store.ask_all(GetHolds()) for row in answer.holds]
+            pages = await store.ask_all(HistoryPage(hold="h/1", after=holds[0].since, through=Stamp(1 << 62)))
+            images = sorted((one for page in pages for one in page.images), key=lambda one: one.stamp)
+            for one in images:
+                blocks = one.blocks
+                if one.manifest:
+                    query = queries.GetBlocks(bucket=BUCKET, key=one.key, manifest=one.manifest, offset=0, length=size)
+                    blocks = (await store.meta.read(query, deadline=store.site.soon())).blocks
+                given_up = {block for (block,) in store.site.rows("SELECT block FROM gc")}
+                assert one.inline or {placed.owned.stored.block for placed in blocks} - given_up
+            return [(one.key, one.content.size) for one in images]
+
+        store.site.apply(GroupId(1), SetHold(hold="h/1", bytes_max=1 << 30))
+        await store.put(LEFT, size), await store.copy(LEFT, RIGHT), await store.put(LEFT, 1)
+        expected = [(LEFT, size), (RIGHT, size), (LEFT, 1), (RIGHT, 2), (LEFT, 3)]
+        store.split()
+        assert await changes() == expected[:3]
+        await store.put(RIGHT, 2), await store.put(LEFT, 3)
+        reshaping.trim(store.site)
+        await collect_garbage(store.site)
+        assert await changes() == expected
+        store.merge()
+        assert await changes() == expected
+        store.site.apply(next(iter(store.site.shards)), ReleaseHold(hold="h/1"))
+        await store.collect()
+        assert not store.site.shelf.held
+
+    run(story)
+
+
+def test_hold_breaks_in_a_merge_when_one_parent_lacks_it(run: Any) -> None:
+    async def story(store: Store) -> None:
+        store.split()
+        store.site.apply(next(iter(store.site.shards)), SetHold(hold="h/1", bucket=BUCKET, bytes_max=1 << 20))
+        store.merge()
+        assert [row.broken for answer in await store.ask_all(GetHolds()) for row in answer.holds] == [True]
+
+    run(story)
+
+
+def test_hold_loses_its_changes_when_the_active_version_is_older(run: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in ("split", "merge"):
+        monkeypatch.setattr(f"dwd.meta.core.shard.resharding.{module}.INHERITED_VERSION", NEWEST + 1)
+
     async def story(store: Store) -> None:
         store.site.apply(GroupId(1), SetHold(hold="h/1", bytes_max=1 << 20))
         await store.put(LEFT, 200), await store.put(LEFT, 200)

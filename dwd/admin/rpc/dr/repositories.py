@@ -112,9 +112,9 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
 
     async def HoldBackup(self, request: pb.HoldBackupRequest, context: Context) -> pb.HoldBackupReply:
         reason, by = None if request.release else request.reason, str(peer_of(context))
-        await set_legal_hold(self._context.dr, request.name, request.backup, reason)
+        job = await set_legal_hold(self._context.dr, request.name, request.backup, reason)
         _log.info("legal hold changed", repo=request.name, backup=request.backup, held=not request.release, by=by)
-        return pb.HoldBackupReply()
+        return pb.HoldBackupReply(job=job_name(job) if job else "")
 
     async def ProbeDirectory(self, request: pb.ProbeDirectoryRequest, context: Context) -> pb.ProbeDirectoryReply:
         await registry.check_directory(self._context.dr, request.location, request.file)

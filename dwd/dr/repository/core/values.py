@@ -46,6 +46,8 @@ class Page:
     content_root: str
     packs: tuple[str, ...]
     unsaved: int = 0
+    pack_bytes: tuple[int, ...] = ()
+    """So many bytes of each of its packs are needed for it. Release 1.1 does not say."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,10 +73,18 @@ class Tree:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShardPosition:
-    """Says that a backup holds the shard's history up to and including `position`."""
+    """Says that a backup holds the history of a shard, or with 0 of all, up to and including `position`."""
 
     shard: int
     position: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ArchiveEnd:
+    """Says that the policy's archive under `hold` was written at least up to `stamp`."""
+
+    hold: int
+    stamp: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,6 +108,9 @@ class Manifest:
     locked_until_unix_ms: int = 0
     unsaved: int = 0
     """So many of its versions lack their bytes."""
+    automatic: bool = False
+    """Nobody asked for it. It serves the archive, and takes no other backup's place in a retention."""
+    archived: tuple[ArchiveEnd, ...] = ()
 
     @property
     def id(self) -> str:

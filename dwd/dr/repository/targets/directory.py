@@ -84,8 +84,10 @@ class DirectoryTarget:
         return False
 
     async def retain(self, path: str, until_unix_ms: int) -> None:  # noqa: ARG002 - no time can be promised
-        hint = "use a bucket with object lock"
-        raise InvalidArgument("repository.no_lock", "a directory cannot lock its files", hint=hint, file=path)
+        raise _no_lock(path)
+
+    async def hold(self, path: str, *, held: bool) -> None:  # noqa: ARG002 - neither can be done
+        raise _no_lock(path)
 
     async def _paths(self, folder: str, after: str, done: str) -> list[str]:
         """Returns the folder's next entries behind `done`. Those of folders end with a slash."""
@@ -139,6 +141,11 @@ class DirectoryTarget:
     def _require_mounted(self) -> None:
         if self._opened and not portable.is_dir(self.root / "config"):
             raise Unavailable("repository.unmounted", f"the repository has left {self.root}", hint="mount it again")
+
+
+def _no_lock(path: str) -> InvalidArgument:
+    hint = "use a bucket with object lock"
+    return InvalidArgument("repository.no_lock", "a directory cannot lock its files", hint=hint, file=path)
 
 
 def _create(file: Path, pieces: Sequence[bytes], partial: Path) -> bool:

@@ -54,3 +54,7 @@ class Target(Protocol):
     async def retain(self, path: str, until_unix_ms: int) -> None:
         """Has the target keep a file at least until then. It fails if the target has no object lock."""
         ...
+
+    async def hold(self, path: str, *, held: bool) -> None:
+        """Sets or lifts the legal hold on a file. It fails if the target has no object lock."""
+        ...

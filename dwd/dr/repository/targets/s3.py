@@ -87,6 +87,10 @@ class S3Target:
         async with self._asking(path) as key:
             await self._bucket.retain(key, until_unix_ms)
 
+    async def hold(self, path: str, *, held: bool) -> None:
+        async with self._asking(path) as key:
+            await self._bucket.set_legal_hold(key, held=held)
+
     @asynccontextmanager
     async def _asking(self, path: str) -> AsyncIterator[str]:
         """Yields the key of a path. It bounds the time, and makes errors name the file."""

@@ -7,7 +7,7 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from zoneinfo import ZoneInfo
@@ -24,8 +24,17 @@ class Keeping:
     bases: frozenset[int]
 
 
-def keeping(cuts: Mapping[int, int], retention: Retention, now_unix_ms: int, pinned: Mapping[int, str]) -> Keeping:
-    """Decides on backups, given as numbers with their Unix ms. Those in `pinned` stay for the reason given there."""
+def keeping(
+    cuts: Mapping[int, int],
+    retention: Retention,
+    now_unix_ms: int,
+    pinned: Mapping[int, str],
+    automatic: Collection[int] = (),
+) -> Keeping:
+    """Decides on backups, given as numbers with their Unix ms. Those in `pinned` stay for the reason given there.
+
+    The rules that count backups or periods pass over the `automatic` ones.
+    """
     order = sorted(cuts, key=lambda number: (cuts[number], number), reverse=True)
     newest = [order[0], max(order)] if order else []
     window = []
@@ -33,7 +42,8 @@ def keeping(cuts: Mapping[int, int], retention: Retention, now_unix_ms: int, pin
         since = now_unix_ms - retention.point_in_time_days * DAY_MS
         window = order[: sum(cut >= since for cut in cuts.values()) + 1]
     everything = order if retention.keeps_all else []
-    rules = {"newest": newest, "last": order[: retention.last], "point in time": window, "no retention": everything}
+    asked = [number for number in order if number not in automatic]
+    rules = {"newest": newest, "last": asked[: retention.last], "point in time": window, "no retention": everything}
     zone = ZoneInfo(retention.zone)
     for rule, count, period in (
         ("daily", retention.daily, "%Y-%j"),
@@ -42,7 +52,7 @@ def keeping(cuts: Mapping[int, int], retention: Retention, now_unix_ms: int, pin
         ("yearly", retention.yearly, "%Y"),
     ):
         periods: dict[str, int] = {}
-        for number in order if count else ():
+        for number in asked if count else ():
             periods.setdefault(datetime.fromtimestamp(cuts[number] // 1000, zone).strftime(period), number)
         rules[rule] = list(periods.values())[:count]
     reasons: dict[int, tuple[str, ...]] = {number: (why,) for number, why in pinned.items() if number in cuts}

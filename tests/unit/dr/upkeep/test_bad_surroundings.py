@@ -180,3 +180,20 @@ async def test_an_archive_that_no_backup_ends_is_an_alarm(keep: Keep, monkeypatc
     await keep.back_up()
     monkeypatch.setattr(status, "UNSCHEDULED_MS_MAX", -YEAR_MS)
     assert "--schedule" in "".join((await status.status_of(keep.parts, "p", keep.policy)).alarms)
+
+
+async def test_lost_end_of_an_archive_is_noticed_when_control_has_forgotten_it(
+    keep: Keep, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gate, "ARCHIVES_MAX", 1)
+    monkeypatch.setattr("dwd.dr.backup.urging.WAIT_SECONDS", 0)
+    await keep.retain(continuous=True)
+    await keep.back_up("a")
+    await keep.ship("a")
+    segment = keep.files("archive")[0]
+    await keep.done("backup.run", policy="p", full="true")
+    await keep.ship("a")
+    assert len((await gate.claims(keep.parts, "r")).shipped) == 1
+    await keep.done("backup.verify", repo="r")
+    segment.unlink()
+    assert "the archive after b1" in await keep.failed("backup.verify")

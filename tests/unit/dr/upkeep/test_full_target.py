@@ -116,12 +116,13 @@ async def test_prune_of_a_full_target_ends_when_it_dies_after_each_change(
 
         return change
 
+    monkeypatch.setattr("dwd.dr.upkeep.census.SEGMENTS_AT_ONCE", 1)  # a death would hide the changes beside it
     for method in ("put", "delete"):
         real = getattr(DirectoryTarget, method)
         monkeypatch.setattr(DirectoryTarget, method, mortal(real, lambda _, path, *__: path.partition("/")[0]))
     monkeypatch.setattr(gate, "owe", mortal(gate.owe, lambda *given: given[-1] is None))
     await keep.done("backup.prune", repo="r")
-    assert len(seen) >= 8
+    assert len(seen) >= 9
     assert (await keep.restorable(), list(await written(keep.parts, "r"))) == (stamps[2:], [2])
     assert (await gate.claims(keep.parts, "r")).owed is None
 

@@ -44,7 +44,8 @@ ORDER BY key, name LIMIT ?5
 """
 _HISTORY = f"""
 SELECT number, stamp, bucket, key, version, {schema.IMAGE} FROM history
-WHERE hold = ? AND (stamp, number) > (?, ?) AND stamp <= ? AND bucket IS NOT NULL ORDER BY stamp, number LIMIT ?
+WHERE hold = ? AND (stamp, number) > (?, ?) AND stamp <= ? AND bucket IS NOT NULL AND {bounds.INSIDE}
+ORDER BY stamp, number LIMIT ?
 """
 _HOLDS = """
 SELECT *, (SELECT min(stamp) FROM history WHERE hold = holds.hold),
@@ -97,7 +98,8 @@ def _history(reader: Reader, query: HistoryPage) -> ImagesAnswer:
     hold = reader.row("SELECT since FROM holds WHERE hold = ? AND broken = 0", (query.hold,))
     if hold is None or after < (hold[0], INTEGER_MAX):
         raise Conflict(HISTORY_LOST, f"the hold {query.hold} no longer has all changes", hint="take a new base")
-    return _page(reader, list(reader.rows(_HISTORY, (query.hold, *after, query.through, limit + 1))), limit)
+    own = bounds.bounds_of(reader).as_columns()  # the child of a split has its sibling's earlier changes too
+    return _page(reader, list(reader.rows(_HISTORY, (query.hold, *after, query.through, *own, limit + 1))), limit)
 
 
 def _page(reader: Reader, rows: list[Row], limit: int) -> ImagesAnswer:

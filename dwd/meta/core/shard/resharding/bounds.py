@@ -19,6 +19,8 @@ OWN = (
     " AND (+{bucket}, +{key}) < (SELECT end_bucket, end_key FROM trimming)"
 )
 """Holds for own rows while the shard trims. The plus signs keep SQLite from choosing its index by this."""
+INSIDE = "(+bucket, +key) >= (?, ?) AND (+bucket, +key) < (?, ?)"
+"""Holds for the rows within the bounds whose `as_columns` it is given."""
 
 
 class Bounds(NamedTuple):
@@ -38,6 +40,11 @@ class Bounds(NamedTuple):
             return bound[len(prefix) :] if bound.startswith(prefix) else b"" if bound < prefix else LAST
 
         return among_keys(self.start), among_keys(self.end)
+
+    def as_columns(self) -> tuple[str | bytes, ...]:
+        """Returns the bucket and the key of the start, and those of the end."""
+        ends = [(bound, *bound.partition(b"\0")[::2]) for bound in (self.start, self.end)]
+        return tuple(one for bound, bucket, key in ends for one in (LAST if bound == LAST else bucket.decode(), key))
 
     def meets(self, bucket: str) -> bool:
         """Returns whether any key of the bucket lies inside."""

@@ -14,10 +14,11 @@ from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.commands import AckGc, Drain
 from dwd.meta.core.shard.history import holds
 from dwd.meta.core.shard.history.commands import ReleaseHold
-from dwd.meta.core.shard.resharding import merge_followers
+from dwd.meta.core.shard.history.schema import INHERITED_VERSION
+from dwd.meta.core.shard.resharding import merge_followers, merge_history
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At, Tx
+from dwd.meta.core.tx import At, Tx, has_version
 
 DISJOINT = (
     *("objects", "versions", "displaced", "drafts", "inline_data", "tombstones", "restores"),
@@ -43,12 +44,12 @@ COMBINED = {
         packed = packed + excluded.packed, stored = stored + excluded.stored""",
 }
 """Tables in which both may have a row of one primary key, and what is done then."""
-EMPTIED = ("closing", "trimming", "drains", "holds", "history", "vigils", "touches")
-"""Tables that the child begins without rows in. A backup then takes a new base, and a restore has to begin again."""
-BY_HAND = ("bounds", "sessions", "answered", "migrations", *merge_followers.TABLES)
+EMPTIED = ("closing", "trimming", "drains", "vigils", "touches")
+"""Tables that the child begins without rows in. A restore then has to begin again."""
+BY_HAND = ("bounds", "sessions", "answered", "migrations", *merge_followers.TABLES, *merge_history.TABLES)
 """The rest. A test holds that these four name every table of a shard."""
 
-_NAMING_INLINE = ("objects", "versions", "displaced", "drafts")
+_NAMING_INLINE = ("objects", "versions", "displaced", "drafts", "history")
 _ANSWERS = """
 INSERT OR REPLACE INTO main.answered
 SELECT ? + row_number() OVER (ORDER BY answered_ms, key), key, request, max(answered_ms), outcome
@@ -63,7 +64,7 @@ def prepare(left: Tx, right: Tx, at: At) -> None:
         if shard.trims():
             raise InvariantViolation("a shard that trims was closed")
         for (hold,) in list(shard.tx.rows("SELECT hold FROM holds ORDER BY hold")):
-            while holds.apply(shard, ReleaseHold(hold=hold), at).more:
+            while not has_version(left, INHERITED_VERSION) and holds.apply(shard, ReleaseHold(hold=hold), at).more:
                 continue
         _drain(shard, at)
     for manifest, refs in list(right.rows("SELECT manifest, refs FROM manifests ORDER BY manifest")):
@@ -86,6 +87,7 @@ def absorb(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
     """
     index = _renumber_inline(tx, at.index)
     merge_followers.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end), At(index=index, stamp=at.stamp))
+    merge_history.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end))
     for table in DISJOINT:
         tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table}")
     for table, action in COMBINED.items():

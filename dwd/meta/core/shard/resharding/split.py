@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import LiteralString
 
-from dwd.meta.core.shard.ranges import LAST
+from dwd.meta.core.shard.history.schema import INHERITED_VERSION
 from dwd.meta.core.shard.resharding.bounds import Bounds
-from dwd.meta.core.tx import Tx
+from dwd.meta.core.tx import Tx, has_version
 
 _INSIDE = "bucket = ?1 AND key >= ?2 AND key < ?3"
 _RECOUNT = f"""
@@ -36,9 +36,10 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
     tx.run("UPDATE bounds SET start = ?, end = ?", bounds)
     tx.run(
         "INSERT INTO trimming VALUES (1, ?, ?, ?, ?, 0, 0, NULL, NULL, NULL, NULL)",
-        (*_as_columns(bounds.start), *_as_columns(bounds.end)),
+        bounds.as_columns(),
     )
-    tx.run("UPDATE holds SET broken = 1")  # a backup follows shards by their ids, so it has to take a new base
+    if not has_version(tx, INHERITED_VERSION):
+        tx.run("UPDATE holds SET broken = 1")
     for table, goes in _BY_BUCKET.items():
         tx.run_many(f"DELETE FROM {table} WHERE bucket = ? AND {goes}", _outside(tx, table, bounds))
     tx.run_many(
@@ -49,11 +50,6 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
     unversioned = tx.row("SELECT 1 FROM versions WHERE bucket = ?", (bucket,)) is None
     tx.run(_RECOUNT, (bucket, *bounds.keys_of(bucket), unversioned))
     tx.run("DELETE FROM buckets WHERE NOT (epoch OR objects OR bytes OR uploads OR packed OR stored)")
-
-
-def _as_columns(bound: bytes) -> tuple[str | bytes, bytes]:
-    bucket, _, key = bound.partition(b"\0")
-    return LAST if bound == LAST else bucket.decode(), key
 
 
 def _outside(tx: Tx, table: LiteralString, bounds: Bounds) -> list[tuple[str]]:
