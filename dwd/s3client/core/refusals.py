@@ -124,8 +124,11 @@ def _error(status: int, code: str, message: str, headers: Mapping[str, str], bod
         told = f"the server answered {status} with {_short(headers.get('content-type', 'bytes'))} that is not S3's"
     else:
         told = f"the server answered {status}"
-    kind, ours, hint = found or (DwError, "remote.refused", "")
-    error = kind(ours, told, hint=hint)
+    if found is None:
+        error = DwError("remote.refused", told)
+    else:
+        kind, ours, hint = found
+        error = kind(ours, told, hint=hint)
     if status == _INSUFFICIENT_STORAGE or code in _FULL:
         error.fields["full"] = True
     return error
