@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, JobId
 from dwd.dr.backup.copier import Copier
 from dwd.dr.restore.placer import Placer
@@ -17,10 +18,13 @@ from dwd.jobs.runner import JobRunner
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.resharding_commands import BeginResharding
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
+from dwd.sharding.merge import MergeKind
 from dwd.sharding.resharder import Resharder
+from dwd.sharding.resharding import Steps
 from tests.twins.meta_nodes import CLOCK, SHARD, soon
 from tests.twins.restoring import Site
 from tests.twins.waiting import PATIENCE_SECONDS
+from tests.unit.dr.restore.test_again import failed_restore
 
 BODIES = {key: key.encode() * 40_000 for key in "abyz"}
 CUT = b"photos\0m"
@@ -85,6 +89,19 @@ async def test_backup_holds_everything_when_its_shards_change_during_the_scan(
     assert len(site.meta.shards()) != shards
     await fresh.restore()
     assert {key: await fresh.get(key) for key in BODIES} == BODIES
+
+
+async def test_notes_of_an_unfinished_restore_outlive_a_split_and_hold_merges_back(site: Site) -> None:
+    await site.back_up()
+    await failed_restore(site)
+    await site.delete("a")
+    await site.delete("z")
+    await reshard(site, SHARD)
+    with pytest.raises(Conflict, match="restore is unfinished"):
+        await MergeKind(Steps(site.meta, CLOCK)).plan(
+            {"shard": str(site.meta.view.group_of("photos", "a"))}, force=False
+        )
+    assert (await site.restore()).spared == 2
 
 
 async def test_plan_is_made_anew_when_a_shard_closes_under_it(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

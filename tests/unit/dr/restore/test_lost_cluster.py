@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -31,8 +32,10 @@ from dwd.dr.restore import progress
 from dwd.dr.restore.founding import ORIGIN, Founder, Order
 from dwd.dr.restore.history import record_of
 from dwd.dr.schedules import schedules
+from dwd.dr.take_over import TakeOverKind
 from dwd.dr.upkeep.standing import schedule_upkeep
-from dwd.meta.core.control.commands import CreateAccessKey, CreateUser
+from dwd.jobs.leased import LeasedJob
+from dwd.meta.core.control.commands import ControlCommand, CreateAccessKey, CreateUser
 from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
@@ -146,6 +149,32 @@ async def test_holds_and_frameworks_come_back_without_a_bucket_and_add_to_those_
     (row,) = new.meta.view.records("classes/*")
     assert {hold.name for hold in decode_classification(row.body).holds} == {"old case", "new case"}
     assert frameworks_of(new.meta.view.topology(), "photos") == {Framework.HIPAA}
+
+
+async def test_take_over_goes_on_when_its_runner_dies_after_every_proposal(
+    lost: Site, new: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await lost.back_up()
+    await restored(new)
+    control, run, deaths = LeasedJob.control, TakeOverKind.run, []
+
+    async def dying(job: LeasedJob, command: ControlCommand) -> None:
+        deaths.append(await control(job, command))
+        raise InterruptedError
+
+    async def twice(kind: TakeOverKind, job: LeasedJob) -> None:
+        for _ in range(2):  # the second time is that of a runner which died before the step was noted as done
+            while True:
+                with suppress(InterruptedError):
+                    await run(kind, job)
+                    break
+
+    monkeypatch.setattr(LeasedJob, "control", dying)
+    monkeypatch.setattr(TakeOverKind, "run", twice)
+    ended = await new.node.run("backup.take_over", repo=ORIGIN)
+    assert ("vault prune" in ended.result, len(deaths)) == (True, 6), ended.error
+    assert [(kept.name, kept.value.read_only) async for kept in repos(new.parts).each()] == [("vault", False)]
+    assert await channels(new).all() == (HOOK,)
 
 
 async def test_connect_resumes_channels_and_leaves_the_repository_alone(lost: Site, new: Site) -> None:
