@@ -18,7 +18,6 @@ ENABLED = {
         kind=SWITCH,
         default=False,
         per=Level.BUCKET,
-        portable=False,
         affects=f"The doors refuse what {framework.label} forbids, and the cluster tests that they do. "
         "Only `dwctl compliance enable` and `dwctl compliance disable` change it.",
     )
