@@ -9,7 +9,7 @@ import structlog
 
 from dwd.accounts import clashes
 from dwd.accounts.messages import AccountsDigest, AskAccounts, OfferAccounts, OfferedAccount
-from dwd.base.classification import RECORDS_VERSION
+from dwd.base.classification import ALL_BUCKETS, RECORDS_VERSION
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, Stamp
@@ -138,9 +138,9 @@ class AccountReceiver:
         return AccountsDigest(digest=(await self._meta.read(SumAccounts(), deadline=self._soon())).digest)
 
     async def _merge_page(self, page: Sequence[OfferedAccount]) -> None:
-        """Protections come first, so that no bucket appears without them."""
-        for first in (True, False):
-            if some := [one for one in page if one.account.name.startswith(PROTECTIONS) is first]:
+        """Protections come first, the cluster's before all, so that nobody acts here on what followed them alone."""
+        for rank in range(3):
+            if some := [one for one in page if _rank(one.account.name) == rank]:
                 await abreast(some, self._merge, at_once=min(len(some), MERGES_AT_ONCE))
 
     async def _merge(self, one: OfferedAccount) -> None:
@@ -164,3 +164,7 @@ class AccountReceiver:
 
     def _soon(self) -> float:
         return self._clock.monotonic() + SERVE_SECONDS
+
+
+def _rank(name: str) -> int:
+    return (name != PROTECTIONS + ALL_BUCKETS) + (not name.startswith(PROTECTIONS))

@@ -15,6 +15,7 @@ from dwctl.dev.layout import DevFolder
 from dwctl.dev.tls import offer_tls
 from dwd.admin.rpc.compliance.door import CanaryDoor
 from dwd.admin.rpc.dr.runbook_lint import known_verbs
+from dwd.audit.core.space import Limit
 from dwd.base.compliance import Framework, NotRefused, Scope, State
 from dwd.base.errors import Unavailable
 from dwd.base.ids import JobId, stamp_of
@@ -57,7 +58,7 @@ async def serving(clinic: Clinic, root: Path, *, tls: bool = True, plain_too: bo
     clinic.canary.admin_door = CanaryDoor(clinic.seam, ())
     clinic.canary.s3_door = S3Door(address=f"127.0.0.1:{port}", region=options.region, pin=pin if tls else None)
     try:
-        with witnessing(clinic.seam, clinic.trail, clinic.meta.view, clinic.clock):
+        with witnessing(clinic.seam, clinic.trail, clinic.meta.view, clinic.clock, lambda: Limit.NONE):
             yield
     finally:
         await server.stop(0.1)

@@ -13,7 +13,7 @@ from dwd.base.classification import ALL_BUCKETS, Classification, DataClass, Hold
 from dwd.classification.core import changes
 from dwd.classification.core.changes import Selector
 from dwd.meta.core.control.protections import regions as shared
-from dwd.meta.core.control.shared.commands import LearnCharter, SumAccounts
+from dwd.meta.core.control.shared.commands import LearnCharter, ListAccounts, SumAccounts
 from tests.twins.protected_regions import Control, exchange, regions_of
 
 PHI, HIPAA = DataClass.PHI, "compliance.hipaa@bucket/bkt"
@@ -82,6 +82,16 @@ def test_label_stays_when_its_class_was_put_on_hold_meanwhile(pair: list[Control
     pair[1].edit("bkt", UNLABELLED)
     found = agreed(pair)
     assert found.hold_on(found.of("key", {}))
+
+
+def test_label_stays_when_a_hold_for_all_buckets_has_met_it_in_a_third_region(tmp_path: Path) -> None:
+    with regions_of(tmp_path, 19, 19, 19) as made:
+        eu, us, ap = made
+        place(eu, "case", ALL_BUCKETS)
+        us.edit("bkt", LABELLED)
+        ap.merge(*eu.accounts(), *us.accounts())
+        us.edit("bkt", UNLABELLED)
+        assert (holds(agreed(made)), ap.ends()) == (["case"], [])
 
 
 def test_hold_reaches_a_bucket_that_was_made_again_meanwhile(pair: list[Control]) -> None:
@@ -171,6 +181,17 @@ def test_nothing_ends_while_only_one_of_the_two_accounts_has_arrived(tmp_path: P
         place(eu, "new")
         us.merge(*(one for one in eu.accounts() if one.name == "bkt"))
         assert (holds(us.classes("bkt")), us.ends()) == (["new", "old"], [])
+
+
+def test_no_page_has_a_bucket_without_what_protects_it(pair: list[Control], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dwd.meta.core.control.shared.accounts.PAGE_ACCOUNTS", 1)
+    place(pair[0], "case", ALL_BUCKETS)
+    pages = [pair[0].ask(ListAccounts(after=0, revoked=False))]
+    while pages[-1].more:
+        pages.append(pair[0].ask(ListAccounts(after=pages[-1].until, revoked=False)))
+    everywhere, own = "protections/*", "protections/bkt"
+    names = [[one.name for one in page.accounts] for page in pages]
+    assert names == [["u"], [everywhere, own], [everywhere, own, "bkt"], [everywhere]]
 
 
 def test_bytes_that_replicas_write_stay_as_they_are(pair: list[Control]) -> None:

@@ -126,6 +126,11 @@ def show(control: Control, name: str, at: At, *, record: bool = True) -> None:
     if stored.write(control, name, after, at):
         # The note of the object lock could replace one that has a default retention, and has not arrived yet.
         share_documents(control, name, [VERSIONING], at)
+    # The region that placed a hold for all buckets may not know these labels. They stay for as long as it does.
+    held = {one.data_class for one in after.holds if one.everywhere and one not in before.holds}
+    if labels := entries(Classification(labels=tuple(one for one in after.labels if one.data_class in held))):
+        again = {key: encode_classification(entry).decode() for key, entry in labels.items()}
+        accounts.edit(control, account_of(tx, name), again, at)
     stored.record_ends(control, name, ended(before, after) if record else (), at, by=ANOTHER_REGION)
 
 

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 
+from dwd.base.classification import ALL_BUCKETS
 from dwd.base.ids import Stamp
 from dwd.base.units import KIB
 from dwd.crdt.clock import next_dot
@@ -93,13 +94,13 @@ def mark_unsettled(control: Control, account: Account) -> None:
 
 
 def page(reader: Reader, query: ListAccounts) -> AccountsAnswer:
-    """Answers ListAccounts. A bucket never travels without the protections of its name."""
+    """Answers ListAccounts. A bucket travels with the protections of its name, and those with the cluster's."""
     statement = f"{_SELECT} WHERE revoked = ? AND changed > ? ORDER BY changed"
     changed = reader.rows(statement, (int(query.revoked), query.after)) if are_shared(reader) else ()
-    rows, more = _some(changed, partial(_protections_of, reader))
-    found = tuple(map(_account, dict.fromkeys(rows)))
+    rows, until, more = _some(changed, partial(_protections_of, reader))
+    found = tuple(map(_account, rows))
     boxes = tuple(_box(reader, account) for account in found)
-    return AccountsAnswer(accounts=found, boxes=boxes, until=rows[-1][4] if rows else query.after, more=more)
+    return AccountsAnswer(accounts=found, boxes=boxes, until=Stamp(until or query.after), more=more)
 
 
 def summary(reader: Reader) -> AccountsSummary:
@@ -107,26 +108,29 @@ def summary(reader: Reader) -> AccountsSummary:
     if not are_shared(reader):
         return AccountsSummary(digest=b"", head=Stamp(0), unsettled=())
     ((digest, head),) = reader.rows("SELECT digest, head FROM account_sums")
-    rows, _ = _some(reader.rows(f"{_SELECT} WHERE unsettled = 1 ORDER BY changed DESC"))
+    rows, _, _ = _some(reader.rows(f"{_SELECT} WHERE unsettled = 1 ORDER BY changed DESC"))
     return AccountsSummary(digest=digest, head=head, unsettled=tuple(map(_account, rows)))
 
 
 def _protections_of(reader: Reader, row: Row) -> list[Row]:
-    which = (AccountKind.USER, PROTECTIONS + row[1])
-    return list(reader.rows(f"{_SELECT} WHERE kind = ? AND name = ?", which)) if row[0] == AccountKind.BUCKET else []
+    is_bucket = row[0] == AccountKind.BUCKET
+    names = [ALL_BUCKETS] * (is_bucket or row[1].startswith(PROTECTIONS)) + [row[1]] * is_bucket
+    statement = f"{_SELECT} WHERE kind = ? AND name = ?"
+    return [found for name in names for found in reader.rows(statement, (AccountKind.USER, PROTECTIONS + name))]
 
 
-def _some(rows: Iterable[Row], ahead: Callable[[Row], list[Row]] = lambda _: []) -> tuple[list[Row], bool]:
-    """Returns a page of the rows, each behind those that go `ahead` of it, and whether there are more."""
-    taken: list[Row] = []
-    size = 0
+def _some(rows: Iterable[Row], ahead: Callable[[Row], list[Row]] = lambda _: []) -> tuple[list[Row], int, bool]:
+    """Returns a page of the rows with those that go `ahead` of them, its last position, and whether there are more."""
+    taken: dict[Row, None] = {}
+    size = until = 0
     for row in rows:
         if len(taken) >= PAGE_ACCOUNTS or size > PAGE_BYTES:
-            return taken, True
+            return list(taken), until, True
         for one in (*ahead(row), row):
-            taken.append(one)
-            size += len(one[3])
-    return taken, False
+            size += 0 if one in taken else len(one[3])
+            taken[one] = None
+        until = row[4]
+    return list(taken), until, False
 
 
 def _box(reader: Reader, account: Account) -> bytes:
