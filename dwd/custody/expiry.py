@@ -36,7 +36,7 @@ class Expiry:
         needed = root.first if root else head.first  # trimming reads all records of a root once more
         for folder in segments.folders(state):
             oldest = await segments.oldest_in(self._vault, folder)
-            if oldest is None or not self._has_expired(oldest, state):
+            if oldest is None or not self._has_expired(oldest, state) or self._vault.is_kept(oldest.entry):
                 continue
             replaced, last = oldest.first > folder.last, min(oldest.last, folder.last)
             if replaced or folder.first > folder.last:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import assert_never
 
 from dwd.audit.ports import Trail, TrailReader
@@ -40,10 +40,12 @@ class Custody:
         links: Links,
         clock: Clock,
         recoveries: Callable[[], int],
+        needed_from: Callable[[], Awaitable[int | None]] | None = None,
     ) -> None:
         self.vault = vault = Vault(meta=meta, objects=objects, reader=reader, clock=clock)
         self.history = History(cluster=cluster, reader=reader, vault=vault, clock=clock)
         self.sealer = Sealer(
+            needed_from=needed_from,
             history=self.history,
             vault=vault,
             view=meta.view,

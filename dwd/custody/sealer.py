@@ -5,7 +5,7 @@ Invariant: a record is trimmed only after its segment was read back, and the rec
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing
 
 from dwd.audit.core.queries import Head
@@ -29,7 +29,10 @@ RELOCKS_A_TURN = 100
 
 
 class Sealer:
-    """Implements `Worker`, on the leader of the trail's group."""
+    """Implements `Worker`, on the leader of the trail's group.
+
+    `needed_from` returns the oldest record that has to stay in the group, if any does.
+    """
 
     name = "audit.seal"
     idle_seconds = 30.0
@@ -43,7 +46,9 @@ class Sealer:
         clock: Clock,
         reconciler: Reconciler,
         expiry: Expiry,
+        needed_from: Callable[[], Awaitable[int | None]] | None = None,
     ) -> None:
+        self._needed_from = needed_from
         self._history, self._reader, self._vault = history, history.reader, vault
         self._view, self._clock, self._reconciler, self._expiry = view, clock, reconciler, expiry
 
@@ -108,7 +113,8 @@ class Sealer:
             return None
         if stamp_ms(root.stamp) + 1000 * HOT_PERIOD.of(self._view.topology()) > self._clock.unix_ms():
             return None
-        return root
+        needed = await self._needed_from() if self._needed_from else None
+        return root if needed is None or root.last < needed else None
 
     async def _require_sealed(self, root: Root) -> None:
         tree = Tree()

@@ -34,6 +34,7 @@ from dwd.objects.values import Caller, ObjectHeaders, ObjectInfo, VersionRequest
 from dwd.transfer.own_bucket import TRANSFER
 
 BUCKET_PREFIX = "dwd-audit-"
+VAULT_KIND = "audit.vault"
 CALL_SECONDS = 30.0
 COMPRESSION_LEVEL = 3
 _NAME = "state"
@@ -78,7 +79,7 @@ class Vault:
 
     def __init__(self, *, meta: MetaClient, objects: Objects, reader: TrailReader, clock: Clock) -> None:
         self._meta, self._objects, self._reader, self._clock = meta, objects, reader, clock
-        self._records = Records("audit.vault", VaultState, meta=meta, clock=clock)
+        self._records = Records(VAULT_KIND, VaultState, meta=meta, clock=clock)
         self._tag_secret = b""
 
     def state(self) -> VaultState:
@@ -89,6 +90,10 @@ class Vault:
         """Returns the state as it is now."""
         kept = await self._records.find(_NAME)
         return kept.value if kept else VaultState()
+
+    def is_kept(self, entry: ObjectInfo) -> bool:
+        """Returns whether a hold of its own, or a class of the bucket, keeps the object beyond its retention."""
+        return entry.lock.hold or self._meta.view.classification(entry.bucket).keeps
 
     def years(self) -> int:
         """Returns the retention. A setting that was lowered behind the API's back does not lower it."""

@@ -14,6 +14,7 @@ from dwd.custody.parts import Custody
 from dwd.meta.core.trail.commands import RENEWAL_VERSION
 from dwd.node.background import Background
 from dwd.objects.service import ObjectService
+from dwd.siem.store import oldest_needed
 
 
 @asynccontextmanager
@@ -27,6 +28,12 @@ async def keeping(background: Background) -> AsyncIterator[Custody]:
             return 0
         return len(recovery_records(metadata.client.view.topology())) + restart.count()
 
+    async def needed_from() -> int | None:
+        """Couriers of 1.1 cannot read sealed segments, so their records stay while one may still run."""
+        if metadata.client.version(CONTROL_GROUP) >= RENEWAL_VERSION:
+            return None
+        return await oldest_needed(metadata.client, background.essentials.clock)
+
     custody = Custody(
         cluster=background.essentials.identity.cluster_id,
         trail=metadata.trail,
@@ -37,6 +44,7 @@ async def keeping(background: Background) -> AsyncIterator[Custody]:
         links=background.regions.parts.links,
         clock=background.essentials.clock,
         recoveries=recoveries,
+        needed_from=needed_from,
     )
     async with AsyncExitStack() as stack:
         stack.callback(BEHIND.watch(custody.anchors.behind))

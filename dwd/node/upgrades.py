@@ -16,6 +16,7 @@ from dwd.node.essentials import Essentials
 from dwd.node.kubernetes import kubernetes_switcher
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
+from dwd.node.way_back import GuardedWayBack
 from dwd.observability.history.query import MetricHistory
 from dwd.slots.switcher import SlotSwitcher
 from dwd.upgrade.book import UpgradeBook
@@ -100,7 +101,7 @@ def upgrade_kinds(upgrades: NodeUpgrades, dr: DrParts) -> tuple[JobKind, ...]:
             upgrades.parts, findings=upgrades.desk.findings, series=lambda: series_at(dr.meta.version(CONTROL_GROUP))
         ),
         RegionsKind(upgrades.regions.steward, upgrades.regions.itineraries, upgrades.regions.failover),
-        RollbackKind(upgrades.parts, upgrades.desk.migrations),
+        RollbackKind(upgrades.parts, GuardedWayBack(upgrades.desk.migrations, dr)),
         FinalizeKind(upgrades.parts, upgrades.desk.migrations),
     )
 

@@ -64,3 +64,8 @@ class SinkStore:
         """Raises NotFound."""
         await self.find(name)
         await self._records.remove(name)
+
+
+async def oldest_needed(meta: MetaClient, clock: Clock) -> int | None:
+    """Returns the sequence number of the first record that some sink still needs, or None without sinks."""
+    return min((sink.cursor.next for sink in await SinkStore(meta, clock).all()), default=None)

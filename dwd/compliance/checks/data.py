@@ -92,7 +92,7 @@ class DataChecks:
             yield _violated(f"a webhook merges the conflicts of {bucket}", "choose the strategy manual or keep-all")
 
     def _other_regions(self, bucket: str) -> Finding | None:
-        """Encryption travels with a bucket, and the links have TLS. The switches of frameworks do not travel."""
+        """Encryption travels with a bucket, and the links have TLS. Each region has its own holders and grants."""
         federation = self.view.federation()
         others = [one.name for one in federation.others() if not one.witness] if federation else []
         if not others or not self.view.shared_bucket(bucket):

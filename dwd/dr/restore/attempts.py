@@ -72,6 +72,7 @@ async def unfinished(parts: DrParts, wish: Wish, *, before: JobId | None = None)
         if record and record.value.ended_unix_ms:
             continue
         found = replace(found, jobs=(*found.jobs, attempt.job), started=found.started or attempt.created)
+        found = replace(found, ran=(*found.ran, (attempt.created, row.updated if row else attempt.created)))
         if record and record.value.settled:
             settled = max(found.settled, record.value.recovered)
             found = replace(found, settled=settled, accounts=found.accounts or asked.accounts)
@@ -85,6 +86,12 @@ async def end(parts: DrParts, job: JobId) -> None:
             while (await parts.meta.shard(group, CloseVigil(job=vigil_of(job)), deadline=parts.deadline())).more:
                 pass
         await _attempts(parts).remove(kept.name)
+
+
+async def end_all(parts: DrParts) -> None:
+    """Closes every vigil, for releases before VERSION would keep them for ever."""
+    for job in [kept.value.job async for kept in _attempts(parts).each()]:
+        await end(parts, job)
 
 
 class AttemptSweeper:

@@ -45,6 +45,8 @@ class Earlier:
     """They made all saved buckets up to this stamp. One of those that is missing was deleted since."""
     accounts: bool = False
     """They brought the accounts back too."""
+    ran: tuple[tuple[Stamp, Stamp], ...] = ()
+    """When each was asked for, and when it ended."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

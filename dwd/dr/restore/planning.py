@@ -78,7 +78,9 @@ async def plan_restore(source: Source) -> JobPlan:
         *shortened(settings.notes),
     )
     warnings: tuple[str, ...] = (
-        ("access keys and tokens that were revoked since then work again",) if wish.accounts else ()
+        ("access keys and tokens that were revoked since then work again, and so do grants, holders and exemptions",)
+        if wish.accounts
+        else ()
     )
     if source.earlier.jobs:
         again = f"this goes on from {job_name(source.earlier.jobs[0])}: what clients changed or deleted since stays so"

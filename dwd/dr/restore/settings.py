@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from dwd.access.keeping import ACL, BLOCK, OWNERSHIP, POLICY
-from dwd.base.classification import CLASSIFICATION
+from dwd.base.classification import CLASSIFICATION, decode_classification, encode_classification
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import AUTO, Policy
@@ -147,6 +147,8 @@ class Settings:
 
     def _documents(self, name: str, saved: SavedBucket, kinds: Iterable[str]) -> Iterator[ControlCommand]:
         documents, present = dict(saved.documents), self._view.documents(name)
+        if CLASSIFICATION in documents and not self._wish.accounts:
+            documents[CLASSIFICATION] = _for_one_bucket(documents[CLASSIFICATION])
         for kind in kinds:
             # A bucket inherits the classes of its name and a plain object lock. What was saved adds to those.
             inherited = kind == CLASSIFICATION or (kind == OBJECT_LOCK and present.get(kind) == ENABLED)
@@ -160,8 +162,8 @@ class Settings:
             raise SafetyRefused("restore.other_owner", message, hint="restore it under another name with --to-bucket")
 
     def is_new(self, row: BucketRow | UserRow | AccessKeyRow | NamedKeyRow | None) -> bool:
-        """Returns whether it is missing, or was made since the job began: an earlier runner may have stopped there."""
-        return row is None or row.created > self._source.started
+        """Returns whether it is missing, or was made during an attempt: an earlier runner may have stopped there."""
+        return row is None or self._source.was_running(row.created)
 
     def _kinds(self, name: str, documents: Mapping[str, bytes], *, new: bool, renamed: bool) -> Iterator[str]:
         if new:
@@ -269,3 +271,11 @@ def remote_command(parts: DrParts, saved: SavedRemote) -> SetRemote:
         sealed_keys=saved.keys and ring.seal(saved.keys, context=remote_keys.context_of(row.name)),
         changed_by=row.changed_by,
     )
+
+
+def _for_one_bucket(document: bytes) -> bytes:
+    """Holds and retentions for all buckets may have ended since. Restoring a bucket must not spread them again."""
+    saved = decode_classification(document)
+    holds = tuple(replace(one, everywhere=False) for one in saved.holds)
+    retentions = tuple(replace(one, everywhere=False) for one in saved.retentions)
+    return encode_classification(replace(saved, holds=holds, retentions=retentions))

@@ -60,8 +60,13 @@ class Source:
         self.parts, self.wish, self.view = parts, wish, view
         self.vigil, self.earlier = vigil, Earlier() if wish.fresh else earlier
         self.started = self.earlier.started or started
+        self._asked = started
         self.keys = ObjectKeys(parts.ring, _EvenDisabled(parts.meta.view))
         self._owners: dict[str, str] | None = None
+
+    def was_running(self, at: Stamp) -> bool:
+        """Returns whether this restore, or an earlier attempt at it, was under way then."""
+        return at > self._asked or any(began < at <= ended for began, ended in self.earlier.ran)
 
     async def control(self) -> SavedControl:
         """Returns control at the instant, with the buckets in the scope only."""

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -233,3 +234,25 @@ async def test_segments_of_a_former_key_are_read_unless_stored_after_its_time(ke
     kept.trail._former = [replace(one, retired_ms=0) for one in kept.trail.former_keys()]
     with pytest.raises(Corrupt, match="SignatureInvalid"):
         await exported(kept.history)
+
+
+async def test_segment_with_a_hold_of_its_own_is_neither_recorded_nor_hidden(tmp_path: Path, monkeypatch) -> None:
+    async with custody_node(tmp_path) as kept:
+        await kept.write("ann", "bob")
+        await kept.settle(91)
+        (entry,) = await entries(kept)
+        await kept.vault._objects.lock_version(
+            TRANSFER, entry.bucket, entry.key, version=entry.version, hold=True, deadline=soon()
+        )
+        monkeypatch.setattr(expiry.Expiry, "_has_expired", lambda *_: True)
+        await kept.settle(2)
+        assert not (await kept.vault.current()).expired
+        assert expiry.ACTION not in {one.action for one in kept.trail.acts}
+
+
+async def test_records_that_a_reader_needs_are_not_trimmed(tmp_path: Path) -> None:
+    async with custody_node(tmp_path) as kept:
+        kept.custody.sealer._needed_from = AsyncMock(return_value=1)
+        await kept.write("ann", "bob")
+        await kept.settle(91)
+        assert (await kept.trail.head()).first == 1

@@ -8,14 +8,20 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, PermissionDenied
+from dwd.audit.core.queries import FormerKey
+from dwd.audit.founding import KEY_KIND, Founding
+from dwd.base.classification import CLASSIFICATION, Classification, DataClass, Hold, Label, encode_classification
+from dwd.base.errors import Conflict, PermissionDenied, SafetyRefused
 from dwd.base.ids import JobId
 from dwd.base.versions import Lock, LockMode
+from dwd.custody.vault import VAULT_KIND, Branch, VaultState
 from dwd.dr.restore import attempts
 from dwd.dr.restore.placer import Placer
 from dwd.dr.restore.prover import Prover
 from dwd.jobs.runner import JobRunner
+from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.shard.placing.commands import InspectVersions
+from dwd.node.way_back import GuardedWayBack
 from dwd.objects.core.headers import DEFAULT
 from dwd.runtime.worker import Progress
 from tests.twins.meta_nodes import CLOCK, SHARD, soon
@@ -134,3 +140,40 @@ async def test_unfinished_restore_is_forgotten_in_the_end(site: Site, monkeypatc
     monkeypatch.setattr(attempts, "KEPT_DAYS", -1)
     await sweeper.work()
     assert (await is_watched(site, job), site.meta.view.has_records(attempts.KIND)) == (False, False)
+
+
+async def test_bucket_made_between_two_attempts_gets_none_of_the_saved_settings(site: Site, fresh: Site) -> None:
+    await site.objects.create_bucket(OWNER, "again", deadline=soon())
+    await site.objects.set_document(OWNER, "again", "cors", b"saved", deadline=soon())
+    await site.put("k", b"saved")
+    await site.back_up()
+    await failed_restore(fresh)
+    await later()
+    await fresh.objects.delete_bucket(OWNER, "again", deadline=soon())
+    await fresh.objects.create_bucket(OWNER, "again", deadline=soon())
+    await later()
+    await fresh.restore()
+    assert "cors" not in fresh.meta.view.documents("again")
+
+
+async def test_restored_bucket_keeps_a_hold_for_all_buckets_to_itself(site: Site) -> None:
+    holds = (Hold(name="case", data_class=DataClass.PHI, everywhere=True),)
+    document = encode_classification(Classification(labels=(Label(data_class=DataClass.PHI),), holds=holds))
+    await site.put("k", b"saved")
+    await site.meta.control(SetBucketDocument(bucket="photos", kind=CLASSIFICATION, document=document), deadline=soon())
+    await site.back_up()
+    await site.restore(bucket="photos", to_bucket="copy")
+    assert [(one.name, one.everywhere) for one in site.meta.view.classification("copy").holds] == [("case", False)]
+
+
+async def test_rollback_ends_the_attempts_and_is_refused_for_a_trail_that_1_1_cannot_read(site: Site) -> None:
+    await site.put("k", b"saved")
+    await site.back_up()
+    job, way_back = await failed_restore(site), GuardedWayBack(AsyncMock(), site.parts)
+    await way_back.go_back(None, 18)
+    assert not await is_watched(site, job)
+    await site.parts.records(VAULT_KIND, VaultState).put("state", VaultState(branches=(Branch(name="b", first=1),)))
+    former = (FormerKey(public=bytes(32), retired_ms=1),)
+    await site.parts.records(KEY_KIND, Founding).put("current", Founding(node=1, at_ms=1, former=former))
+    with pytest.raises(SafetyRefused, match=r"rotated key.*new folder"):
+        await way_back.way_back(18)

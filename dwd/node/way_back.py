@@ -1,0 +1,51 @@
+"""Keeps a rollback from leaving behind what the earlier release would misread, or never clean up."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+
+from dwd.audit.founding import KEY_KIND, Founding
+from dwd.base.errors import SafetyRefused
+from dwd.base.ids import CONTROL_GROUP
+from dwd.custody.vault import VAULT_KIND, VaultState
+from dwd.dr.parts import DrParts
+from dwd.dr.restore import attempts
+from dwd.jobs.kinds import RunningJob
+from dwd.meta.core.migrations.commands import IRREVERSIBLE
+from dwd.meta.core.trail.commands import RENEWAL_VERSION
+from dwd.objects.revoked_links import REVOKED_LINKS
+from dwd.upgrade.ports import WayBack
+
+
+@dataclass(frozen=True, slots=True)
+class GuardedWayBack:
+    """Implements `WayBack`."""
+
+    migrations: WayBack
+    dr: DrParts
+
+    async def way_back(self, version: int) -> tuple[str, ...]:
+        lines = await self.migrations.way_back(version)
+        if version >= RENEWAL_VERSION:
+            return lines
+        if barred := [why async for why in self._unreadable()]:
+            message = f"{'; '.join(barred)}, which earlier releases cannot read"
+            hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
+            raise SafetyRefused(IRREVERSIBLE, message, hint=hint)
+        revoked = self.dr.meta.view.has_records(REVOKED_LINKS)
+        return (*lines, "shared links that were revoked work again until they expire") if revoked else lines
+
+    async def go_back(self, job: RunningJob, version: int) -> None:
+        await self.way_back(version)
+        if version < attempts.VERSION <= self.dr.meta.version(CONTROL_GROUP):
+            await attempts.end_all(self.dr)
+        await self.migrations.go_back(job, version)
+
+    async def _unreadable(self) -> AsyncIterator[str]:
+        async for key in self.dr.records(KEY_KIND, Founding).each():
+            if key.value.former:
+                yield "the audit trail has a rotated key"
+        async for vault in self.dr.records(VAULT_KIND, VaultState).each():
+            if vault.value.branches:
+                yield "the sealed audit trail has a new folder since a recovery or a restart"
