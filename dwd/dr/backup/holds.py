@@ -19,6 +19,7 @@ from dwd.meta.core.shard.history.commands import (
     HistoryCommand,
     HistoryPage,
     HoldRow,
+    ImagesAnswer,
     TrimHistory,
     VersionImage,
 )
@@ -113,7 +114,7 @@ class Hold:
         for shard in shards:
             query, more = HistoryPage(hold=self.name, after=after, through=cut, limit=CHANGES_A_PAGE), True
             while more:
-                page = await self.parts.meta.read_group(shard, query, deadline=self.parts.deadline())
+                page = await self._page(shard, query)
                 images = sorted([*images, *page.images], key=_STAMP)
                 if (full := bisect_left(list(accumulate(map(_weight, images))), bytes_max)) < len(images):
                     cut = images[full].stamp
@@ -121,6 +122,17 @@ class Hold:
                 if more := page.more and page.images[-1].stamp <= cut:
                     query = replace(query, after=page.images[-1].stamp, after_number=page.last_number, through=cut)
         return images, cut
+
+    async def _page(self, shard: GroupId, query: HistoryPage) -> ImagesAnswer:
+        """A change from before a split may name another shard's block, which goes with that shard's history."""
+        try:
+            return await self.parts.meta.read_group(shard, query, deadline=self.parts.deadline())
+        except Unavailable as error:
+            if error.code == "meta.foreign_blocks":
+                rows = await self.rows()
+                if not self.is_whole(rows) or any(row.since > query.after for row in rows.values()):
+                    raise history_lost(f"the hold {self.name} no longer has all changes") from error
+            raise
 
 
 def _weight(image: VersionImage) -> int:

@@ -8,6 +8,7 @@ import typing
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
@@ -16,6 +17,7 @@ import pytest
 from dwd.base.errors import Conflict, NotFound, PermissionDenied, WrongShard
 from dwd.base.ids import BlockId, GroupId, LogIndex, RegionId, Stamp
 from dwd.base.versions import Versioning
+from dwd.dr.backup.holds import Hold
 from dwd.meta import codec, foreign_blocks, scanning
 from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
 from dwd.meta.core.migrations.commands import SetVersion
@@ -23,7 +25,7 @@ from dwd.meta.core.once import ANSWERED, Once
 from dwd.meta.core.shard import cursors, queries
 from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
 from dwd.meta.core.shard.commands import DeleteObject, PutObject, ReplaceBlock
-from dwd.meta.core.shard.history.commands import GetHolds, HistoryPage, ReleaseHold, ScanVersions, SetHold
+from dwd.meta.core.shard.history.commands import HISTORY_LOST, GetHolds, HistoryPage, ReleaseHold, ScanVersions, SetHold
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.shard.resharding import merge, trim
 from dwd.meta.core.shard.resharding.commands import ClaimedAnswer, TrimShard
@@ -406,6 +408,61 @@ def test_history_keeps_each_change_and_its_bytes_through_a_split_and_a_merge(run
         store.site.apply(next(iter(store.site.shards)), ReleaseHold(hold="h/1"))
         await store.collect()
         assert not store.site.shelf.held
+
+    run(story)
+
+
+@pytest.mark.parametrize("source", ["goes", "stays"])
+def test_merge_keeps_the_blocks_of_a_manifest_that_only_the_left_history_shares(run: Any, source: str) -> None:
+    async def story(store: Store) -> None:
+        body = await store.put(RIGHT, SIZES["a manifest"])
+        blocks = set(store.site.shelf.held)
+        store.site.apply(GroupId(1), SetHold(hold="h/1", bytes_max=1 << 30))
+        await store.copy(RIGHT, LEFT), await store.delete(LEFT)
+        if source == "goes":
+            await store.delete(RIGHT)
+        store.split()
+        store.merge()
+        await reshaping.references(store.site)  # ends the claims
+        await collect_garbage(store.site)
+        assert {block for (block,) in store.site.rows("SELECT block FROM blocks")} == blocks
+        store.site.apply(next(iter(store.site.shards)), ReleaseHold(hold="h/1"))
+        await store.collect()
+        assert await store.get(RIGHT) == body if source == "stays" else not store.site.shelf.held
+
+    run(story)
+
+
+@pytest.mark.parametrize("size", ["one block", "a manifest"])
+@pytest.mark.parametrize("owner", [LEFT, RIGHT])
+def test_merge_ends_when_only_the_owner_of_a_block_has_let_its_history_go(run: Any, owner: str, size: str) -> None:
+    async def story(store: Store) -> None:
+        store.site.apply(GroupId(1), SetHold(hold="h/1", bytes_max=1 << 30))
+        await store.put(owner, SIZES[size]), await store.delete(owner)
+        store.split()
+        reshaping.trim(store.site)
+        store.site.apply(store.meta.view.group_of(BUCKET, owner), ReleaseHold(hold="h/1"))
+        store.merge()
+        store.site.apply(next(iter(store.site.shards)), ReleaseHold(hold="h/1"))
+        await store.collect()
+        assert (store.site.shelf.held, store.site.rows("SELECT name FROM foreign_names WHERE refs")) == ({}, [])
+
+    run(story)
+
+
+def test_history_counts_as_lost_when_a_change_names_a_block_that_the_sibling_has_let_go(run: Any) -> None:
+    async def story(store: Store) -> None:
+        await store.put(RIGHT, SIZES["one block"])
+        store.site.apply(GroupId(1), SetHold(hold="h/1", bytes_max=1 << 30))
+        since = (await store.ask_all(GetHolds()))[0].holds[0].since
+        await store.copy(RIGHT, LEFT), await store.delete(LEFT), await store.delete(RIGHT)
+        store.split()
+        reshaping.trim(store.site)
+        store.site.apply(store.meta.view.group_of(BUCKET, RIGHT), ReleaseHold(hold="h/1"))
+        parts: Any = SimpleNamespace(meta=store.meta, deadline=store.site.soon)
+        hold = Hold(parts, "h/1", store.meta.shards())
+        with pytest.raises(Conflict, match=HISTORY_LOST):
+            await hold.changes(hold.shards, since, Stamp(1 << 62), 1 << 20)
 
     run(story)
 

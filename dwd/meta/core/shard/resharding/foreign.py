@@ -2,7 +2,7 @@
 
 The row of a block, and those of a bundle's members, stay with the key beside the fragments. So one shard alone repairs
 and collects it. Another shard counts its own references in a *foreign name*, and for all of those together the owner
-holds one reference, a *claim*.
+holds one reference, a *claim*. A name that only the history of a backup uses has none: the owner has that history too.
 
 Invariant: only a split makes a shard use a foreign name. So once no open shard uses it, none ever will, and the claim
 may end (`dwd.sharding.claims`).

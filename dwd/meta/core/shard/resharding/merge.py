@@ -9,7 +9,7 @@ from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex
 from dwd.meta.core import sessions
 from dwd.meta.core.migrations import ledger
-from dwd.meta.core.shard import blocks, drain
+from dwd.meta.core.shard import blocks, drain, references
 from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.commands import AckGc, Drain
 from dwd.meta.core.shard.history import holds
@@ -67,6 +67,10 @@ def prepare(left: Tx, right: Tx, at: At) -> None:
             while not has_version(left, INHERITED_VERSION) and holds.apply(shard, ReleaseHold(hold=hold), at).more:
                 continue
         _drain(shard, at)
+    if has_version(left, INHERITED_VERSION):
+        # A split claims nothing for the history. Without a claim, giving up a manifest below would collect its blocks.
+        for (name,) in list(left.rows("SELECT name FROM foreign_names WHERE refs > 0 ORDER BY name")):
+            references.claim(other, name)
     for manifest, refs in list(right.rows("SELECT manifest, refs FROM manifests ORDER BY manifest")):
         left.run("UPDATE manifests SET refs = refs + ? WHERE manifest = ?", (refs, manifest))
         if left.changed():
@@ -121,8 +125,12 @@ def _renumber_inline(tx: Tx, after: LogIndex) -> LogIndex:
 
 
 def _take_back(shard: Shard, bounds: Bounds) -> None:
-    """Foreign names that are own again count in their rows. They stay as unused ones, so that their claims end."""
+    """Foreign names that are own again count in their rows. They stay as unused ones, so that their claims end.
+
+    A name that only the history uses has no claim. It stays foreign if its owner has trimmed that history already.
+    """
     tx = shard.tx
+    has_history = tx.row("SELECT 1 FROM history WHERE bucket IS NULL") is not None
     for name, bucket, key, refs in list(tx.rows("SELECT name, bucket, key, refs FROM foreign_names WHERE refs > 0")):
         if not bounds.holds(bucket, key):
             continue
@@ -130,6 +138,8 @@ def _take_back(shard: Shard, bounds: Bounds) -> None:
             members.change_refs(shard, name, refs)
         elif row := blocks.find_named(tx, name):
             blocks.change_refs(shard, row, refs)
+        elif has_history:
+            continue
         else:
             raise InvariantViolation("a foreign name has no row in its owner", block=name.hex())
         tx.run("UPDATE foreign_names SET refs = 0 WHERE name = ?", (name,))
