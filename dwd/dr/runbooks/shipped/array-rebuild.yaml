@@ -24,7 +24,7 @@ steps:
   - id: whole
     title: Every block has its redundancy
     check: Admin/ClusterStatus
-    expect: result.redundancy.fully_redundant == true
+    expect: result.redundancy.blocks_degraded == 0 && result.health != 'unavailable'
     keep: result.redundancy
     timeout: 2d
   - id: recount

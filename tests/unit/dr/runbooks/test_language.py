@@ -7,12 +7,15 @@ import re
 import pytest
 
 from dwd.admin.rpc.dr.runbook_lint import _described, known_verbs
+from dwd.admin.rpc.judging import judge
+from dwd.base.documents import as_document
 from dwd.base.errors import InvalidArgument
 from dwd.dr.runbooks.core.language import lint, parse
 from dwd.dr.runbooks.core.parameters import bind
 from dwd.dr.runbooks.core.secrecy import SECRET_FIELDS
 from dwd.dr.runbooks.core.templates import filled, value_of
 from dwd.dr.runbooks.library import shipped
+from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, Redundancy
 
 VERBS = known_verbs()
 HEAD = "name: a\nparameters: {key: {secret: true}, n: {type: integer, required: true}, l: {type: list}}\nsteps:\n"
@@ -23,6 +26,17 @@ TEN = "[0,1,2,3,4,5,6,7,8,9]"
 @pytest.mark.parametrize("name", shipped())
 def test_shipped_runbook_is_valid(name: str) -> None:
     assert parse(shipped()[name], VERBS).name == name
+
+
+@pytest.mark.parametrize("name", ["node-replacement", "array-rebuild"])
+@pytest.mark.parametrize(("degraded", "done"), [(0, True), (1, False), (None, False)])
+def test_runbook_waits_only_for_repair_when_a_bucket_has_one_copy(
+    name: str, degraded: int | None, *, done: bool
+) -> None:
+    status = ClusterStatusReply(layout_epoch=1, redundancy=Redundancy(blocks_degraded=degraded, single_copy_buckets=1))
+    judge(status)
+    step = next(one for one in parse(shipped()[name], VERBS).steps if one.id == "whole")
+    assert value_of(step.expect, {"result": as_document(status), "steps": {}}) is done
 
 
 @pytest.mark.parametrize(
