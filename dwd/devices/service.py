@@ -17,6 +17,7 @@ from dwd.devices.device_facts import DeviceStats
 from dwd.devices.fragments import BLOCKS_ASKED_MAX, CopyKey, Fetched, HeldFragment, Purpose, PutFragment
 from dwd.devices.held import verified
 from dwd.devices.pacing import Pacing
+from dwd.devices.purges import Purges
 from dwd.devices.volumes.fragment import FragmentKey
 from dwd.observability import tracing
 from dwd.runtime.budget import ByteBudget
@@ -48,6 +49,7 @@ class LocalFragments:
             clock, BACKGROUND_BYTES_MAX, name="background work", of_one_max=BACKGROUND_BYTES_MAX // DEVICE_SHARE
         )
         self.pacing = pacing or Pacing(clock)
+        self.purges = Purges()
 
     def add(self, device: Device) -> None:
         self._devices[device.id] = device
@@ -169,6 +171,11 @@ class LocalFragments:
         async with self._until(deadline):
             found = await here.held(blocks, verify=False)
         return tuple([await self._verified(here, held, deadline) for held in found]) if verify else found
+
+    async def purge(self, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float) -> int:
+        """Implements `dwd.devices.purges.Purging`."""
+        async with self._until(deadline):
+            return self.purges.order(self._device(device), order, buckets)
 
     async def _verified(self, device: Device, held: HeldFragment, deadline: float) -> HeldFragment:
         size = min(held.length, BLOCK_BYTES)

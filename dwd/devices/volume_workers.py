@@ -52,8 +52,8 @@ class IndexWorker:
 
 
 class CompactionWorker:
-    """Worker "blocks.compaction": a few megabytes of one sparse volume at a time. `on_bad` is told of fragments that
-    proved unreadable on the way.
+    """Worker "blocks.compaction": a few megabytes of one volume at a time, which is sparse or which a purge has
+    found. `on_bad` is told of fragments that proved unreadable on the way.
     """
 
     name = "blocks.compaction"
@@ -89,9 +89,14 @@ class CompactionWorker:
                 compaction.close()
             share = await device.sparse_below()
             self._short |= share > LIVE_SHARE
-            segment = await sparse_volume(volumes, live_share_min=share)
+            search, segment = self._local.purges.due(device), None
+            if search is None or share > LIVE_SHARE:  # a purge needs room too
+                segment = await sparse_volume(volumes, live_share_min=share)
+            if segment is None and search is not None:
+                async with self._local.piece(device.id, COPY_BYTES):
+                    segment = await search.step()
             if segment is None:
-                return False
+                return search is not None
             compaction = Compaction(volumes, segment, partial(self._on_bad, device.id))
         try:
             async with self._local.piece(device.id, COPY_BYTES):

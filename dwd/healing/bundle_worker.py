@@ -19,7 +19,7 @@ from dwd.blocks.ports import BlockStore
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.bundles import schema
-from dwd.meta.core.shard.bundles.commands import BundleRow, MoveMembers, NextDueBundle, OwnedMember
+from dwd.meta.core.shard.bundles.commands import ERASURE_VERSION, BundleRow, MoveMembers, NextDueBundle, OwnedMember
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.settled import Settled
 from dwd.observability import metrics
@@ -29,6 +29,8 @@ from dwd.placement.goals import policy_of
 from dwd.runtime.worker import Progress
 
 STEP_SECONDS = 30.0
+REWRITE_SECONDS_MAX = 3 * STEP_SECONDS
+"""A new block is named within so long after its members were asked for."""
 YOUNG_MS = 30_000
 """A younger bundle is left alone: it may only look empty because its puts have yet to commit."""
 
@@ -47,12 +49,11 @@ class BundleWorker:
     idle_seconds = 15.0
 
     def __init__(self, *, meta: MetaClient, store: BlockStore, clock: Clock, young_ms: int = YOUNG_MS) -> None:
-        self._meta, self._store, self._clock, self._young_ms = meta, store, clock, young_ms
+        self._meta, self._clock, self._young_ms = meta, clock, young_ms
+        self._rewriter = BundleRewriter(meta=meta, store=store, clock=clock)
         self._after: dict[GroupId, BlockId] = {}
         self._none = Settled()
         self._trouble: DwError | None = None
-        self._unwritable: set[str] = set()
-        """The buckets for which this pass found too few devices. Their other bundles would be read in vain."""
 
     async def work(self) -> Progress:
         """Takes one bundle of each shard led here. Raises the last failure once all others have had their turn."""
@@ -67,7 +68,7 @@ class BundleWorker:
                     self._trouble = error
         if any(group in self._after for group in groups):
             return Progress.BUSY
-        self._unwritable.clear()
+        self._rewriter.unwritable.clear()
         trouble, self._trouble = self._trouble, None
         if trouble is not None:
             raise trouble
@@ -75,26 +76,37 @@ class BundleWorker:
 
     async def _next(self, group: GroupId) -> None:
         position, after = self._meta.position(group), self._after.pop(group, FROM_THE_START)
-        bundle = (await self._meta.read_group(group, NextDueBundle(after=after), deadline=self._soon())).bundle
+        deadline = self._clock.monotonic() + STEP_SECONDS
+        bundle = (await self._meta.read_group(group, NextDueBundle(after=after), deadline=deadline)).bundle
         if bundle is None:
             if after == FROM_THE_START:
                 self._none.note(group, position)
         elif int.from_bytes(bundle.name[:8]) <= stamp_of(self._clock.unix_ms() - self._young_ms):
             self._after[group] = bundle.name
             bucket = self._meta.view.bucket(bundle.owned.bucket)
-            if bucket is not None and bucket.name not in self._unwritable:
-                await self._rewrite(group, bucket, bundle)
+            if bucket is not None and bucket.name not in self._rewriter.unwritable:
+                await self._rewriter.rewrite(group, bucket, bundle)
 
-    async def _rewrite(self, group: GroupId, bucket: BucketRow, bundle: BundleRow) -> None:
+
+class BundleRewriter:
+    """Moves the living members of a bundle into a new block."""
+
+    def __init__(self, *, meta: MetaClient, store: BlockStore, clock: Clock) -> None:
+        self._meta, self._store, self._clock = meta, store, clock
+        self.unwritable: set[str] = set()
+        """The buckets for which it found too few devices. Their other bundles would be read in vain."""
+
+    async def rewrite(self, group: GroupId, bucket: BucketRow, bundle: BundleRow) -> None:
+        """Moves only the members that are to leave, if there are any. It does nothing where the shard refuses."""
         old, owner = bundle.owned.stored, Owner(bucket=bucket.name, key=bundle.owned.key)
         data = b"".join(await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=self._soon()))
         leaving: list[Sequence[OwnedMember]] = [(one,) for one in bundle.members if one.storage_class]
         for together in leaving or [bundle.members]:
             stays = bundle.claimed or self._meta.view.group_of(bucket.name, together[0].key) != group
-            await self._move(group, bucket, owner.key if stays else together[0].key, old, data, together)
+            await self._move(group, bucket, owner.key if stays else together[0].key, bundle, data, together)
 
     async def _move(
-        self, group: GroupId, bucket: BucketRow, key: str, old: StoredBlock, data: bytes, moving: Sequence[OwnedMember]
+        self, group: GroupId, bucket: BucketRow, key: str, source: BundleRow, data: bytes, moving: Sequence[OwnedMember]
     ) -> None:
         """Writes the members into a block that `key` owns. What metadata may have taken is left to the orphan sweep."""
         owner, members = Owner(bucket=bucket.name, key=key), [one.member for one in moving]
@@ -103,15 +115,17 @@ class BundleWorker:
         try:
             new = await self._store.write(kept, policy=policy, owner=owner, deadline=self._soon())
         except DwError:
-            self._unwritable.add(bucket.name)
+            self.unwritable.add(bucket.name)
             raise
-        if new.not_as_wanted and _losses_survived(new) < _losses_survived(old):
+        if new.not_as_wanted and _losses_survived(new) < _losses_survived(source.owned.stored):
             self._store.discard((new,))
-            self._unwritable.add(bucket.name)
+            self.unwritable.add(bucket.name)
             raise Busy("blocks.rewrite_weaker", "a rewritten bundle would be less safe now", hint="bring devices back")
         starts = accumulate((one.length for one in members[:-1]), initial=0)
         moved = tuple(replace(one, start=start) for one, start in zip(members, starts, strict=True))
         command = MoveMembers(bucket=bucket.name, key=owner.key, bucket_epoch=bucket.epoch, stored=new, members=moved)
+        if self._meta.version(group) >= ERASURE_VERSION:
+            command = replace(command, source=source.name)
         try:
             _MOVED.add((await self._meta.shard(group, command, deadline=self._soon())).count)
         except (OutcomeUnknown, InvariantViolation):

@@ -18,6 +18,7 @@ from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.findings import Findings
 from dwd.devices.fragments import FragmentRouter
+from dwd.devices.purges import PurgeRouter
 from dwd.devices.scrub_worker import ScrubWorker
 from dwd.devices.volume_workers import CompactionWorker, IndexWorker, SweptHere
 from dwd.dr.parts import DrParts
@@ -171,8 +172,9 @@ class Background:
             places = Places(objects=objects, remotes=remotes, clock=essentials.clock)
             dr = dr_parts(essentials, context, remotes, lambda: jobs.book)
             shards = shard_parts(essentials, network, metadata, lambda: jobs.book)
+            purges, region = PurgeRouter(topology, storage.fragments, remote), regions.parts
             parts = job_parts(
-                essentials, network, metadata, topology, store, router, places, regions.parts, dr, shards, history
+                essentials, network, metadata, topology, store, router, purges, places, region, dr, shards, history
             )
             jobs: NodeJobs = await stack.enter_async_context(NodeJobs.open(essentials, parts))
             yield cls(
@@ -208,6 +210,7 @@ class Background:
         self.network.whereabouts.listen_at(addresses.grpc)
         for worker in self._local_workers():
             self.workers.add(worker, pace=PACES.get(worker.name, PACE_DEFAULT))
+        self.storage.fragments.purges.on_order = partial(self.workers.wake, CompactionWorker.name)
         self.network.whereabouts.on_learned = partial(self.workers.wake, self.finder.name)
         view = self.metadata.client.view
 

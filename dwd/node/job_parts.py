@@ -6,6 +6,7 @@ from dwd.admin.context import RegionParts
 from dwd.blocks.store import ErasureBlockStore
 from dwd.devices.fragments import FragmentRouter
 from dwd.devices.pacing import CEILING_BYTES
+from dwd.devices.purges import Purging
 from dwd.dr.parts import DrParts
 from dwd.fleet.gather import Survey
 from dwd.fleet.rpc.certificates import GrpcCertificates
@@ -32,6 +33,7 @@ def job_parts(
     topology: ControlTopology,
     store: ErasureBlockStore,
     router: FragmentRouter,
+    purging: Purging,
     places: Places,
     regions: RegionParts,
     dr: DrParts,
@@ -44,6 +46,7 @@ def job_parts(
         meta=metadata.client,
         clock=essentials.clock,
         recount=Recount(topology=topology, fragments=router, clock=essentials.clock),
+        purging=purging,
         found=store.reports,
         survey=survey,
         devices=GrpcDeviceFleet(essentials.identity.node_id, network.channels),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 
 import structlog
 
@@ -13,6 +14,9 @@ from dwd.audit.ports import Trail, TrailReader
 from dwd.base.clock import Clock
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import ErasureBlockStore
+from dwd.classification.disposal.backups import backups_holding
+from dwd.classification.disposal.job import DisposalKind
+from dwd.devices.purges import Purging
 from dwd.dr.parts import DrParts
 from dwd.dr.runbooks.run_job import RunbookKind
 from dwd.emptying.job import emptying_kinds
@@ -28,6 +32,7 @@ from dwd.fleet.gather import Survey
 from dwd.fleet.remove import RemoveKind
 from dwd.fleet.replace import ReplaceKind
 from dwd.fleet.scrub import ScrubKind
+from dwd.healing.bundle_worker import BundleRewriter
 from dwd.healing.profile_job import ProfileKind
 from dwd.healing.recount import Recount
 from dwd.healing.verify_job import VerifyKind
@@ -36,7 +41,6 @@ from dwd.jobs.kinds import JobKind
 from dwd.jobs.runner import JobRunner
 from dwd.meta.client import MetaClient
 from dwd.node.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
-from dwd.node.classification import disposal_kind
 from dwd.node.dr.backup import backup_kinds
 from dwd.node.dr.drills import drill_kind
 from dwd.node.dr.restore import restore_kinds
@@ -67,6 +71,7 @@ class KindParts:
     meta: MetaClient
     clock: Clock
     recount: Recount
+    purging: Purging
     found: Reports
     survey: Survey
     devices: DeviceFleet
@@ -109,7 +114,7 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         *upkeep_kinds(parts.dr),
         CopyKind(parts.places),
         *emptying_kinds(parts.meta, parts.clock),
-        disposal_kind(parts.dr, parts.recount, parts.topology, parts.trail, parts.trail_reader),
+        _disposal_kind(parts),
         SplitKind(Steps(parts.meta, parts.clock)),
         MergeKind(Steps(parts.meta, parts.clock)),
         MoveKind(meta=parts.meta, survey=parts.shards, clock=parts.clock),
@@ -124,6 +129,20 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         DropAuthorityKind(parts.nodes),
         *upgrade_kinds(parts.upgrades, parts.dr),
         RotateKind(node=essentials.identity.node_id, meta=parts.meta, ring=essentials.keyring, clock=parts.clock),
+    )
+
+
+def _disposal_kind(parts: KindParts) -> DisposalKind:
+    return DisposalKind(
+        cluster=parts.dr.cluster,
+        objects=parts.dr.objects,
+        rewriter=BundleRewriter(meta=parts.meta, store=parts.store, clock=parts.clock),
+        recount=parts.recount,
+        purging=parts.purging,
+        topology=parts.topology,
+        signer=parts.trail_reader,
+        trail=parts.trail,
+        backups=partial(backups_holding, parts.dr),
     )
 
 

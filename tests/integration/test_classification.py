@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -55,11 +56,14 @@ def test_proposed_class_is_accepted_and_disposed_of_with_a_certificate(
     (proposal,) = until("a proposal", lambda: cluster.dwctl("compliance", "proposal", "list").good().json["proposals"])
     cluster.dwctl("compliance", "proposal", "accept", proposal["name"], "--no-enforce").good()
 
+    volumes = partial(cluster.root.rglob, "volume-*")
+    assert any(b"PID|1||Doe" in one.read_bytes() for one in volumes())
     cluster.dwctl("compliance", "dispose", "lab", "--class", "phi", "--reason", "done", "--yes").good()
     (found,) = cluster.dwctl("compliance", "certificate", "list").good().json["disposals"]
     assert (int(found["versions"]), found["complete"]) == (1, True)
     assert [one["Key"] for one in s3.list_objects_v2(Bucket="lab")["Contents"]] == ["other"]
     assert cluster.fragments_held() == 0
+    assert not [one for one in volumes() if b"PID|1||Doe" in one.read_bytes()]
 
     file, key = tmp_path / "disposal.json", cluster.dwctl("audit", "key", json_out=False).good().out.strip()
     cluster.dwctl("compliance", "certificate", "show", found["job"], "--out", str(file)).good()

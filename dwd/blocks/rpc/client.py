@@ -132,6 +132,12 @@ class RemoteFragments:
             node, device, request, wire.decode_held_response, deadline, Purpose.REPAIR, answer_bytes=room
         )
 
+    async def purge(
+        self, node: NodeId, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float
+    ) -> int:
+        request = wire.purge_request(device, order, buckets, self._left_ms(deadline))
+        return await self._send(node, device, request, wire.decode_purge_response, deadline, Purpose.REPAIR)
+
     async def close(self) -> None:
         await self._links.close()
         await self._dialer.close()

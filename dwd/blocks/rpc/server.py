@@ -135,6 +135,9 @@ class FragmentServer:
                 blocks, verify = wire.decode_held(request)
                 held = await self.local.held(request.device, blocks, verify=verify, deadline=deadline)
                 return wire.held_response(held)
+            case wire.Op.PURGE:
+                order, buckets = wire.decode_purge(request)
+                return wire.purge_response(await self.local.purge(request.device, order, buckets, deadline=deadline))
 
     def deadline(self, left_ms: int) -> float:
         return self.clock.monotonic() + left_ms / 1000

@@ -14,12 +14,14 @@ Request (big-endian): [op u8][device u64][milliseconds left u32] then
     LEFTOVERS  keys of 17 bytes
     COPIES     { block (16), index u8, copy u64 }
     HELD       [verify u8] blocks of 16 bytes
+    PURGE      [order u64] names of buckets, with a line feed between two
 
 Response: [status u8] then: 1 an error as dwd.base.wire has it; 0 and for
 
     PUT        [microseconds u32] that the device took; an earlier daemon leaves them out
     GET        [head length u32] head, content
     HELD       entries { block (16), index u8, length u32, sound u8: 0 no, 1 yes, 2 not looked at, copy u64 }
+    PURGE      [volumes left u32]
 
 A traced GET is answered with status 2: [microseconds u32], then as above. An earlier daemon answers it with status 0.
 """
@@ -48,6 +50,7 @@ _REQUEST = struct.Struct(">BQI")
 _PUT = struct.Struct(">BQ16sBI")
 _GET = struct.Struct(">16sBIIB")
 _LENGTH = struct.Struct(">I")
+_ORDER = struct.Struct(">Q")
 _HELD = struct.Struct(">16sBIBQ")
 _COPY = struct.Struct(">16sBQ")
 _OK, _ERROR, _TIMED = b"\0", b"\1", b"\2"
@@ -62,6 +65,7 @@ class Op(IntEnum):
     HELD = 4
     COPIES = 5
     LEFTOVERS = 6
+    PURGE = 7
 
 
 class Request(NamedTuple):
@@ -110,6 +114,10 @@ def copies_request(device: DeviceId, copies: Sequence[CopyKey], left_ms: int) ->
 
 def held_request(device: DeviceId, blocks: Sequence[BlockId], left_ms: int, *, verify: bool) -> list[Buffer]:
     return [_REQUEST.pack(Op.HELD, device, left_ms), b"\1" if verify else b"\0", *blocks]
+
+
+def purge_request(device: DeviceId, order: int, buckets: frozenset[str], left_ms: int) -> list[Buffer]:
+    return [_REQUEST.pack(Op.PURGE, device, left_ms), _ORDER.pack(order), "\n".join(sorted(buckets)).encode()]
 
 
 def decode_request(raw: Buffer) -> Request:
@@ -172,6 +180,19 @@ def decode_held(request: Request) -> tuple[list[BlockId], bool]:
     raw = bytes(request.body[1:])
     blocks = [BlockId(raw[at : at + BLOCK_ID_BYTES]) for at in range(0, len(raw), BLOCK_ID_BYTES)]
     return blocks, bool(request.body[0])
+
+
+def decode_purge(request: Request) -> tuple[int, frozenset[str]]:
+    (order,) = _ORDER.unpack_from(request.body)
+    return order, frozenset(bytes(request.body[_ORDER.size :]).decode(errors="replace").split("\n"))
+
+
+def purge_response(left: int) -> list[Buffer]:
+    return [_OK + _LENGTH.pack(left)]
+
+
+def decode_purge_response(body: memoryview) -> int:
+    return int(_LENGTH.unpack(body)[0])
 
 
 def done_response() -> list[Buffer]:

@@ -45,7 +45,7 @@ class Statement:
     inventory: str
     """A chain of SHA-256 over key, version and ETag of every version, in the order of their listing."""
     complete: bool
-    """Every block was looked for, and this region can read none of the data any more."""
+    """A search of this region's disks would find none of the content. Backups and other regions do not count."""
     proven: tuple[str, ...]
     remains: tuple[str, ...]
 

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import compress
 
+from dwd.base.blocks import lies_in_depot
 from dwd.base.classification import CLASSIFICATION, Classification
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import BlockId, Stamp, job_name
@@ -19,7 +20,7 @@ from dwd.classification.disposal.wish import Disposal
 from dwd.emptying.listing import Listing, Page
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, GetBlocks, GetObject
-from dwd.meta.core.shard.rows import ObjectRow, UploadRow
+from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock, UploadRow
 from dwd.meta.records import Records, numbered
 from dwd.objects.context import converted
 from dwd.runtime.abreast import abreast
@@ -29,6 +30,8 @@ BLOCKS_MAX = 100_000
 BLOCKS_A_RECORD = 500
 VERSIONS_MAX = 100_000
 """So many versions are noted. Beyond that, older versions without the tag stay, behind a delete marker."""
+OWNERS_MAX = 100
+"""So many other buckets are followed, from which the versions were copied."""
 LOOKS_AT_ONCE = 8
 
 
@@ -52,7 +55,7 @@ class Inventory:
     blocks: int = 0
     records: int = 0
     sampled: bool = False
-    """There were more blocks than BLOCKS_MAX."""
+    """There were more blocks than BLOCKS_MAX, or more lenders than OWNERS_MAX."""
     going_key: str = ""
     """The last key of which a version goes. Versions are listed newest first, so its further ones are older."""
     noted: int = 0
@@ -60,6 +63,13 @@ class Inventory:
     """Versions beyond VERSIONS_MAX."""
     stricter: int = 0
     """Older versions that stay for their own class."""
+    lenders: tuple[str, ...] = ()
+    """Other buckets in which some of the blocks were first stored."""
+    remote: int = 0
+    """Blocks that lie in a remote tier."""
+    oldest: Stamp | None = None
+    """When the oldest version was written."""
+    bundles_rewritten: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,6 +79,28 @@ class Noted:
     """Versions that go for their class."""
     older: tuple[bytes, ...] = ()
     """Versions that are covered only because a later one of their key goes."""
+    members: tuple[bytes, ...] = ()
+    """Members of bundles. They keep their names when they are moved to another block."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Found:
+    """Where the versions of a page lie."""
+
+    blocks: set[BlockId] = field(default_factory=set)
+    members: set[BlockId] = field(default_factory=set)
+    remote: set[BlockId] = field(default_factory=set)
+    owners: set[str] = field(default_factory=set)
+
+    def add(self, placed: Sequence[PlacedBlock]) -> None:
+        for one in placed:
+            stored = one.owned.stored
+            self.blocks.add(stored.block)
+            self.owners.add(one.owned.bucket)
+            if one.member is not None:
+                self.members.add(one.member.block)
+            if lies_in_depot(stored.profile):
+                self.remote.add(stored.block)
 
 
 class Stock:
@@ -128,10 +160,13 @@ class Stock:
         if self._disposal.goes_by_tags(self._classification()):
             inventory, covered = await self._with_older(inventory, page, covered)
         going = [row for row in covered if not row.lock.protects(inventory.as_of_ms)]
-        blocks, sampled = await self._blocks_of(going, BLOCKS_MAX - inventory.blocks)
+        found = await self._blocks_of(going, room := BLOCKS_MAX - inventory.blocks)
+        blocks, members = sorted(found.blocks)[:room], sorted(found.members)
+        lenders = sorted({*inventory.lenders, *found.owners} - {self._listing.wish.bucket})
         records, digest = inventory.records, inventory.digest
-        for at in range(0, len(blocks), BLOCKS_A_RECORD):
-            noted = Noted(blocks=tuple(blocks[at : at + BLOCKS_A_RECORD]))
+        for at in range(0, max(len(blocks), len(members)), BLOCKS_A_RECORD):
+            some = slice(at, at + BLOCKS_A_RECORD)
+            noted = Noted(blocks=tuple(blocks[some]), members=tuple(members[some]))
             await self._noted.put(f"{self._name}/{numbered(records)}", noted, fence=self._job.fence)
             records += 1
         for row in going:
@@ -148,13 +183,17 @@ class Stock:
             digest=digest,
             blocks=inventory.blocks + len(blocks),
             records=records,
-            sampled=inventory.sampled or sampled,
+            sampled=inventory.sampled or len(found.blocks) > room or len(lenders) > OWNERS_MAX,
+            lenders=tuple(lenders[:OWNERS_MAX]),
+            remote=inventory.remote + len(found.remote),
+            oldest=min(filter(None, (inventory.oldest, *(row.modified for row in going))), default=None),
         )
 
-    async def blocks(self) -> AsyncIterator[tuple[BlockId, ...]]:
+    async def blocks(self) -> AsyncIterator[tuple[tuple[BlockId, ...], tuple[BlockId, ...]]]:
+        """Yields some blocks and some members at a time."""
         async for kept in self._noted.each(f"{self._name}/"):
-            if kept.value.blocks:
-                yield tuple(map(BlockId, kept.value.blocks))
+            if kept.value.blocks or kept.value.members:
+                yield tuple(map(BlockId, kept.value.blocks)), tuple(map(BlockId, kept.value.members))
 
     async def clear(self) -> None:
         await self._noted.trim(0, prefix=f"{self._name}/")
@@ -195,19 +234,19 @@ class Stock:
             stricter=inventory.stricter + stricter,
         ), covered
 
-    async def _blocks_of(self, rows: Sequence[ObjectRow], room: int) -> tuple[list[BlockId], bool]:
-        """Returns their blocks, and whether there was no room for some."""
+    async def _blocks_of(self, rows: Sequence[ObjectRow], room: int) -> _Found:
+        """Stops looking once it has more blocks than `room`."""
         meta, soon = self._listing.meta, self._listing.soon
-        found: set[BlockId] = set()
+        found = _Found()
 
         async def look(row: ObjectRow) -> None:
-            if len(found) > room:
+            if len(found.blocks) > room:
                 return
             query = GetObject(bucket=row.bucket, key=row.key, version=row.version, limit=QUERY_PAGE_MAX)
             first = await meta.read(query, deadline=soon())
             placed, more = first.blocks, first.more
-            found.update(one.owned.stored.block for one in placed)
-            while more and len(found) <= room:
+            found.add(placed)
+            while more and len(found.blocks) <= room:
                 rest = GetBlocks(
                     bucket=row.bucket,
                     key=row.key,
@@ -221,10 +260,10 @@ class Stock:
                 except NotFound:  # a client has deleted it meanwhile
                     return
                 placed, more = answer.blocks, answer.more
-                found.update(one.owned.stored.block for one in placed)
+                found.add(placed)
 
         await abreast((row for row in rows if row.inline_bytes < 0), look, at_once=LOOKS_AT_ONCE)
-        return sorted(found)[:room], len(found) > room
+        return found
 
 
 def _name_of(row: ObjectRow) -> bytes:

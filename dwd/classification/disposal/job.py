@@ -8,7 +8,7 @@ one of its key.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from dwd.audit.ports import Trail
@@ -20,14 +20,17 @@ from dwd.base.ids import ClusterId, Stamp, job_name, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import counted, format_instant
 from dwd.base.versions import CURRENT, Versioning
-from dwd.classification.disposal import proof
+from dwd.classification.disposal import erasure, proof
 from dwd.classification.disposal.certificates import Certificates, Signer, Statement, certify
 from dwd.classification.disposal.inventory import Inventory, Stock
 from dwd.classification.disposal.wish import KIND, Disposal, read_disposal
+from dwd.devices.purges import Purging
+from dwd.dr.core.saved import Scope
 from dwd.emptying.core.progress import Phase, Progress
 from dwd.emptying.job import require_possible
 from dwd.emptying.listing import Listing, Page
 from dwd.emptying.walk import Walk, time_of_shards
+from dwd.healing.bundle_worker import BundleRewriter
 from dwd.healing.recount import Recount
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.events.commands import RecordEvent
@@ -41,22 +44,23 @@ from dwd.objects.keeping import classification_of
 from dwd.placement.topology import Topology
 from dwd.runtime.abreast import abreast
 
-STEPS = ("take stock", "delete", "collect blocks", "certify")
-LOOK_SECONDS = 1.0
+STEPS = ("take stock", "delete", "rewrite and collect blocks", "compact and certify")
 MARKERS_AT_ONCE = 16
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DisposalKind:
-    """Implements `JobKind`. `repositories` tells the names of those that backups go to."""
+    """Implements `JobKind`. `backups` says which backups may hold what was written to a place since a time."""
 
     cluster: ClusterId
     objects: Context
+    rewriter: BundleRewriter
     recount: Recount
+    purging: Purging
     topology: Topology
     signer: Signer
     trail: Trail
-    repositories: Callable[[], Awaitable[Sequence[str]]]
+    backups: Callable[[Scope, Stamp], Awaitable[Sequence[str]]]
     name: str = KIND
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
@@ -77,7 +81,8 @@ class DisposalKind:
                     else ()
                 ),
                 "what a lock or a retention keeps stays, and so does what is written after the job has begun",
-                "wait until its blocks are collected, ask every device for them, and sign a certificate",
+                "rewrite the bucket's bundles that hold deleted bytes, and wait until the blocks are collected",
+                "have every device read all its volumes and compact those with such bytes, then sign a certificate",
             ),
             warnings=("the bucket's other regions delete it too",) if listing.meta.view.federation() else (),
             unit="versions",
@@ -162,26 +167,40 @@ class DisposalKind:
             await abreast(keys, partial(_put_marker, job, listing, bucket, inventory.until), at_once=MARKERS_AT_ONCE)
             await job.report()
 
-    async def _collect(self, job: RunningJob, _stock: Stock) -> None:
+    async def _collect(self, job: RunningJob, stock: Stock) -> None:
         """Large objects give up their blocks bit by bit. Only after that does the collector's queue tell all."""
-        _, listing = self._read(job.arguments)
-        meta, bucket = listing.meta, listing.wish.bucket
-        for group in meta.holders(bucket):
+        (_, listing), inventory = self._read(job.arguments), await _taken(stock)
+        meta, owners = listing.meta, (listing.wish.bucket, *inventory.lenders)
+        for group in erasure.shards_of(listing, owners):
             while (await meta.read_group(group, GetCounts(), deadline=listing.soon())).drains_waiting:
                 await job.report(blocker=f"shard {group} is still taking large objects apart")
-                await job.wait(LOOK_SECONDS)
+                await job.wait(erasure.LOOK_SECONDS)
+        if erasure.can_rewrite(listing, owners):
+            await erasure.rewrite_bundles(job, listing, self.rewriter, owners)
+            await stock.keep(replace(inventory, bundles_rewritten=True))
         waiting = GcPage(before=Stamp(await time_of_shards(job, listing) + 1), limit=1)
-        for group in meta.holders(bucket):
+        for group in erasure.shards_of(listing, owners):
             while (await meta.read_group(group, waiting, deadline=listing.soon())).rows:
                 await job.report(blocker=f"blocks of shard {group} await the collector, which needs all their devices")
-                await job.wait(LOOK_SECONDS)
+                await job.wait(erasure.LOOK_SECONDS)
+
+    async def _purge(self, job: RunningJob, stock: Stock, inventory: Inventory) -> proof.Traces:
+        """A purge misses what is deleted after it began. So the living traces are counted before, and only once."""
+        _, listing = self._read(job.arguments)
+        if job.cursor:
+            traces = from_json(proof.Traces, job.cursor)
+        else:
+            traces = await proof.find_traces(listing, self.recount, self.topology, stock, inventory)
+            await job.report(cursor=to_json(traces), flush=True)
+        devices, owners = set(self.topology.devices()), (listing.wish.bucket, *inventory.lenders)
+        unable = await erasure.purge_devices(job, listing, self.purging, self.topology, devices - traces.silent, owners)
+        return replace(traces, unpurged=unable)
 
     async def _certify(self, job: RunningJob, stock: Stock) -> None:
         (disposal, listing), inventory = self._read(job.arguments), await _taken(stock)
-        traces = await proof.find_traces(listing, self.recount, self.topology, stock.blocks())
-        remains = proof.remaining(
-            inventory, traces, repositories=await self.repositories(), regions=self._regions(disposal.place.bucket)
-        )
+        traces, place = await self._purge(job, stock, inventory), disposal.place
+        backups = await self.backups(Scope(bucket=place.bucket, prefix=place.prefix), inventory.oldest or Stamp(0))
+        remains = proof.remaining(inventory, traces, backups=backups, regions=self._regions(place.bucket))
         row, now = (await listing.meta.read(GetJob(job=job.id), deadline=listing.soon())).job, listing.clock.unix_ms()
         statement = Statement(
             cluster=self.cluster,
@@ -196,7 +215,7 @@ class DisposalKind:
             versions=inventory.versions,
             size=inventory.size,
             inventory=inventory.digest.hex(),
-            complete=traces.none and not (inventory.sampled or inventory.unnoted),
+            complete=proof.is_complete(inventory, traces),
             proven=tuple(proof.proven(inventory, traces)),
             remains=tuple(remains),
         )

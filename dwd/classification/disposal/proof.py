@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from dwd.base.ids import BlockId, DeviceId, hex_id
 from dwd.base.units import counted, first_few
-from dwd.classification.disposal.inventory import Inventory
+from dwd.classification.disposal.erasure import shards_of
+from dwd.classification.disposal.inventory import Inventory, Stock
 from dwd.emptying.listing import Listing
 from dwd.healing.recount import Recount
 from dwd.meta.core.shard.history.commands import GetHolds
@@ -22,31 +23,43 @@ class Traces:
     devices: int = 0
     shared: int = 0
     """Blocks that something else refers to."""
+    copied: int = 0
+    """Members of bundles that something else refers to."""
     fragments: int = 0
     """Of the other blocks."""
     silent: set[DeviceId] = field(default_factory=set)
     archived: bool = False
     """A backup holds the history of the bucket's changes."""
 
-    @property
-    def none(self) -> bool:
-        return not (self.shared or self.fragments or self.silent or self.archived)
+    bundles_rewritten: bool = False
+    unpurged: set[DeviceId] = field(default_factory=set)
+    """Devices that answered, and could not search and compact their volumes."""
+
+
+def is_complete(inventory: Inventory, traces: Traces) -> bool:
+    """Returns whether a search of this region's disks would find none of the content."""
+    on_devices = traces.shared or traces.copied or traces.fragments or traces.silent or traces.unpurged
+    elsewhere = traces.archived or inventory.inline or inventory.remote
+    return traces.bundles_rewritten and not (on_devices or elsewhere or inventory.sampled or inventory.unnoted)
 
 
 async def find_traces(
-    listing: Listing, recount: Recount, topology: Topology, blocks: AsyncIterator[tuple[BlockId, ...]]
+    listing: Listing, recount: Recount, topology: Topology, stock: Stock, inventory: Inventory
 ) -> Traces:
     """Asks every device, not only those of the layout: repair may have left a copy anywhere."""
     meta, bucket, devices = listing.meta, listing.wish.bucket, tuple(topology.devices())
-    traces = Traces(devices=len(devices))
+    traces = Traces(devices=len(devices), bundles_rewritten=inventory.bundles_rewritten)
     for group in meta.holders(bucket):
         holds = (await meta.read_group(group, GetHolds(), deadline=listing.soon())).holds
         traces.archived |= any(hold.bucket in {"", bucket} for hold in holds)
-    async for some in blocks:
+    async for some, members in stock.blocks():
         shared: set[BlockId] = set()
-        for group in meta.holders(bucket):
+        for group in shards_of(listing, (bucket, *inventory.lenders)):
             answer = await meta.read_group(group, FindBlocks(blocks=some), deadline=listing.soon())
             shared.update(one.stored.block for one in answer.blocks)
+            if members:
+                answer = await meta.read_group(group, FindBlocks(blocks=members), deadline=listing.soon())
+                traces.copied += len(answer.blocks)
         traces.shared += len(shared)
         asked = dict.fromkeys(devices, tuple(block for block in some if block not in shared))
         for device, held in (await recount.ask(asked, verify=False, deadline=listing.soon())).items():
@@ -64,39 +77,60 @@ def proven(inventory: Inventory, traces: Traces) -> Iterator[str]:
         answered = counted(traces.devices - len(traces.silent), "device")
         found = counted(traces.fragments, "fragment") if traces.fragments else "no fragment"
         yield f"Asked for {counted(gone, 'block')} by name, {answered} had {found}."
-
-
-def remaining(
-    inventory: Inventory, traces: Traces, *, repositories: Sequence[str], regions: Sequence[str]
-) -> Iterator[str]:
-    yield from _versions_left(inventory)
-    if traces.shared:
+    if traces.bundles_rewritten:
+        yield "Every bundle of small objects that held deleted bytes of the bucket was rewritten without them."
+    if purged := traces.devices - len(traces.silent | traces.unpurged):
         yield (
-            f"The devices still hold {counted(traces.shared, 'block')} with bytes of these versions, because a copy, "
-            "a bundle of small objects or the history of a backup refers to them."
+            f"On {counted(purged, 'device')}, every volume was searched for deleted fragments of the bucket, and those "
+            "that held any were compacted and removed."
         )
-    if traces.fragments:
-        yield f"The devices hold {counted(traces.fragments, 'stray fragment')} until the orphan sweep comes by."
-    if traces.silent:
-        yield f"These devices did not answer, and may hold fragments: {first_few(map(hex_id, sorted(traces.silent)))}."
+
+
+def remaining(inventory: Inventory, traces: Traces, *, backups: Sequence[str], regions: Sequence[str]) -> Iterator[str]:
+    yield from _versions_left(inventory)
+    yield from _bytes_left(inventory, traces)
     if inventory.sampled:
         yield f"The devices were asked for the first {inventory.blocks:,} blocks only."
     if traces.archived:
         yield "A backup follows this bucket's changes, and its history may hold the data until it is archived."
-    if repositories:
-        yield f"Backups in these repositories were not touched, and may hold the data: {first_few(repositories)}."
+    yield from backups
     if regions:
-        yield f"These regions may have copies, and were not asked whether they deleted them: {first_few(regions)}."
+        yield (
+            f"These regions may have copies until they have applied the deletion: {first_few(regions)}. They were not "
+            "asked, and their volumes keep the bytes until they are compacted, for which there is no date."
+        )
     if inventory.inline:
         yield (
             f"The bytes of {counted(inventory.inline, 'small version')} stood in the metadata. Its log and its free "
-            "pages hold them until they are reused."
+            "pages may hold them until they are reused, for which there is no date."
         )
+    yield "Keys, tags and headers are not erased from the metadata's log and free pages, nor from audit records."
     yield (
         "The space is freed, not overwritten, so this is no sanitising of media. "
         f"Of {counted(inventory.versions, 'version')}, {inventory.encrypted:,} had been stored encrypted."
     )
     yield "Copies that clients, mirrors or copy jobs have made are not known here."
+
+
+def _bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:
+    if traces.shared:
+        yield (
+            f"The devices still hold {counted(traces.shared, 'block')} with bytes of these versions, because a copy, "
+            "a bundle of small objects or the history of a backup refers to them."
+        )
+    if traces.copied:
+        yield f"A copy or the history of a backup still refers to {counted(traces.copied, 'small version')} in bundles."
+    if not traces.bundles_rewritten:
+        yield "Bundles of small objects were not rewritten, because the upgrade to dwd 1.2 was not finalized."
+    if traces.unpurged:
+        names = first_few(map(hex_id, sorted(traces.unpurged)))
+        yield f"These devices could not compact their volumes, which may hold the deleted bytes: {names}."
+    if inventory.remote:
+        yield f"A remote tier stored {counted(inventory.remote, 'block')}. Its disks cannot be searched from here."
+    if traces.fragments:
+        yield f"The devices hold {counted(traces.fragments, 'stray fragment')} until the orphan sweep comes by."
+    if traces.silent:
+        yield f"These devices did not answer, and may hold fragments: {first_few(map(hex_id, sorted(traces.silent)))}."
 
 
 def _versions_left(inventory: Inventory) -> Iterator[str]:

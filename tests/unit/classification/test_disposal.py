@@ -4,26 +4,33 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
+from dwd.base.blocks import Owner
+from dwd.base.errors import StorageFailed
 from dwd.base.ids import BlockId, DeviceId, Stamp
 from dwd.base.json_form import from_json
 from dwd.base.signed_reports import signature_of
 from dwd.base.versions import Versioning
 from dwd.classification.disposal.certificates import Certificates, Statement
 from dwd.classification.disposal.job import STEPS, DisposalKind
+from dwd.healing.bundle_worker import BundleRewriter
 from dwd.meta.catalogue import ClientCatalogue
-from dwd.meta.core.shard.queries import FROM_THE_START
+from dwd.meta.core.shard.bundles.commands import NextDueBundle
+from dwd.meta.core.shard.queries import FROM_THE_START, GetObject
 from dwd.objects.values import CopySource
+from dwd.placement.topology import DeviceHealth
 from tests.twins.memory_trail import MemoryTrail
 from tests.twins.meta_group import CLUSTER
 from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.object_node import ObjectNode
 from tests.unit.classification.acting import ADMIN, OWNER, Job, hold, keys, label, put, refused, retain
+from tests.unit.objects.test_bundles import body, read, together
 
 LARGE = bytes(40_000)
 DISK = DeviceId(7)
@@ -31,18 +38,26 @@ DISK = DeviceId(7)
 
 @dataclass
 class Disk:
-    """Stands for the topology and the recount: one device, which has every block until the collector has come."""
+    """Stands for the topology, the recount and the purges: one device, which has every block until it is collected."""
 
     node: ObjectNode
     collected: set[BlockId] = field(default_factory=set)
     obeys: bool = True
     answers: bool = True
+    compacts: bool = True
+    purged: list[frozenset[str]] = field(default_factory=list)
 
-    def devices(self) -> dict[DeviceId, None]:
-        return {DISK: None}
+    def devices(self) -> dict[DeviceId, Any]:
+        return {DISK: SimpleNamespace(health=DeviceHealth.UP)}
 
     async def ask(self, asked: Mapping[DeviceId, Sequence[BlockId]], **_: object) -> dict[DeviceId, Any]:
         return {DISK: {block: 0 for block in asked[DISK] if block not in self.collected} if self.answers else None}
+
+    async def purge(self, _device: DeviceId, _order: int, buckets: frozenset[str], **_: object) -> int:
+        if not self.compacts:
+            raise StorageFailed("blocks.device_read_only", "read-only")
+        self.purged.append(buckets)
+        return max(0, 2 - len(self.purged))
 
     async def collect(self, _seconds: float) -> None:
         catalogue, (group,) = ClientCatalogue(self.node.meta), self.node.meta.shards()
@@ -53,20 +68,22 @@ class Disk:
 
 
 class Disposing:
-    def __init__(self, node: ObjectNode, repositories: Sequence[str] = ()) -> None:
-        async def known() -> Sequence[str]:
-            return repositories
+    def __init__(self, node: ObjectNode, backups: Sequence[str] = ()) -> None:
+        async def known(*_: object) -> Sequence[str]:
+            return backups
 
         self.node, self.disk, self.trail = node, Disk(node), MemoryTrail()
         disk = cast("Any", self.disk)
         self.kind = DisposalKind(
             cluster=CLUSTER,
             objects=node.context,
+            rewriter=BundleRewriter(meta=node.meta, store=node.shelf, clock=CLOCK),
             recount=disk,
+            purging=disk,
             topology=disk,
             signer=self.trail,
             trail=self.trail,
-            repositories=known,
+            backups=known,
         )
 
     async def plan(self, **more: str) -> None:
@@ -97,25 +114,26 @@ def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_certificate_is_signed_when_all_of_the_class_is_gone(node: ObjectNode) -> None:
     await label(node, "internal")
     await label(node, "phi", "phi/")
-    for key, data in (("a", LARGE), ("b", b"small"), ("c", LARGE), ("phi/a", LARGE)):
+    for key, data in (("a", LARGE), ("c", LARGE), ("phi/a", LARGE)):
         await put(node, key, data)
-    disposing = Disposing(node, ["vault"])
+    disposing = Disposing(node, ["Repository vault"])
     said = await disposing.run(**{"class": "internal"})
     assert await keys(node) == ["phi/a"]
-    assert (said.versions, said.size, said.complete) == (3, 80_005, True)
+    assert (said.versions, said.size, said.complete) == (2, 80_000, True)
     assert "Asked for 2 blocks by name, 1 device had no fragment." in said.proven
-    assert "were not touched, and may hold the data: vault" in " ".join(said.remains)
+    assert "Repository vault" in said.remains
     assert not node.meta.view.has_records("class.blocks")
     assert disposing.trail.acts[0].action == "compliance:DataDisposed"
 
     key, file = Ed25519PublicKey.from_public_bytes(await disposing.trail.public_key()), disposing.certificate.file
     key.verify(*signature_of(file))
     with pytest.raises(InvalidSignature):
-        key.verify(*signature_of(file.replace(b'"versions": 3', b'"versions": 4')))
+        key.verify(*signature_of(file.replace(b'"versions": 2', b'"versions": 4')))
 
 
 @pytest.mark.parametrize(
-    ("fault", "told"), [("obeys", "1 stray fragment"), ("answers", "did not answer"), ("", "a copy")]
+    ("fault", "told"),
+    [("obeys", "1 stray fragment"), ("answers", "did not answer"), ("compacts", "not compact"), ("", "a copy")],
 )
 async def test_certificate_is_not_complete_when_bytes_may_be_left(node: ObjectNode, fault: str, told: str) -> None:
     await put(node, "old/a", LARGE)
@@ -127,6 +145,47 @@ async def test_certificate_is_not_complete_when_bytes_may_be_left(node: ObjectNo
     said = await disposing.run(prefix="old/")
     assert not said.complete
     assert told in " ".join(said.remains)
+
+
+async def test_certificate_is_not_complete_when_bytes_stood_in_the_metadata(node: ObjectNode) -> None:
+    await put(node, "a", b"small")
+    said = await Disposing(node).run()
+    assert not said.complete
+    assert "1 small version stood in the metadata" in " ".join(said.remains)
+
+
+async def stored_with(node: ObjectNode, key: str) -> bytes:
+    """Returns the whole block in which the object lies."""
+    owned = (await node.meta.read(GetObject(bucket="bkt", key=key), deadline=soon())).blocks[0].owned
+    owner, stored = Owner(bucket="bkt", key=owned.key), owned.stored
+    return b"".join(await node.shelf.read(stored, owner=owner, offset=0, length=stored.length, deadline=soon()))
+
+
+@pytest.mark.parametrize("meanwhile", ["", "a rewrite", "a slow rewrite", "a copy"])
+async def test_bundle_is_rewritten_without_the_disposed_member(node: ObjectNode, meanwhile: str) -> None:
+    await together(node, "old/a", "old/b", "c", "d", "e", "f", "g")
+    await node.service.delete(OWNER, "bkt", "g", deadline=soon())
+    if meanwhile == "a copy":
+        await node.service.copy(OWNER, CopySource(bucket="bkt", key="old/a"), "bkt", "copy", deadline=soon())
+    disposing, (group,), bucket = Disposing(node), node.meta.shards(), node.meta.view.bucket("bkt")
+    due = await node.meta.read_group(group, NextDueBundle(after=FROM_THE_START, bucket="bkt"), deadline=soon())
+    assert bucket is not None
+    assert due.bundle is not None
+    assert body("old/b") in await stored_with(node, "c")
+    await disposing.plan(prefix="old/")
+    await disposing.steps(0)
+    if meanwhile == "a rewrite":
+        await disposing.kind.rewriter.rewrite(group, bucket, due.bundle)
+    await disposing.steps(1, 2, 2)
+    if meanwhile == "a slow rewrite":
+        await disposing.kind.rewriter.rewrite(group, bucket, due.bundle)
+    await disposing.steps(3)
+    await disposing.kind.run(disposing.job)  # another runner goes on from the cursor
+    (certificate,) = [one async for one in Certificates(node.meta, CLOCK).each()]
+    assert from_json(Statement, certificate.file).complete == (meanwhile != "a copy")
+    assert body("old/b") not in await stored_with(node, "c")
+    assert [await read(node, key) for key in "cdef"] == [body(key) for key in "cdef"]
+    assert disposing.disk.purged == 3 * [{"bkt"}]
 
 
 async def test_what_is_kept_stays_and_is_counted(node: ObjectNode) -> None:
@@ -174,10 +233,10 @@ async def test_older_versions_go_with_a_tagged_one_and_later_ones_stay(node: Obj
     for kind in ("", "", "", "contract", "", "contract"):
         await put(node, "a", LARGE, kind=kind)
     for key, kind in (("b", ""), ("b", "contract"), ("b", ""), ("c", "")):
-        await put(node, key, kind=kind)
+        await put(node, key, LARGE, kind=kind)
     said = await Disposing(node).run(**{"class": "internal"})
     assert (await keys(node), said.versions, said.complete) == (["b", "c"], 8, True)
-    assert "Asked for 6 blocks by name, 1 device had no fragment." in said.proven
+    assert "Asked for 8 blocks by name, 1 device had no fragment." in said.proven
 
 
 @pytest.mark.parametrize("deleted", [False, True])
@@ -201,8 +260,8 @@ async def test_certificate_is_not_complete_beyond_the_noted_versions(
     monkeypatch.setattr("dwd.classification.disposal.inventory.VERSIONS_MAX", 2)
     await with_versions(node)
     for key in "ab":
-        await put(node, key)
-        await put(node, key, kind="contract")
+        await put(node, key, LARGE)
+        await put(node, key, LARGE, kind="contract")
     said = await Disposing(node).run(**{"class": "internal"})
     assert (await keys(node), said.versions, said.complete) == (["b!", "b"], 3, False)
 

@@ -28,9 +28,11 @@ class MoveMembers(_message.Message):
     BUCKET_EPOCH_FIELD_NUMBER: _builtins.int
     STORED_FIELD_NUMBER: _builtins.int
     MEMBERS_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
+    source: _builtins.bytes
     @_builtins.property
     def stored(self) -> _shard_pb2.StoredBlock: ...
     @_builtins.property
@@ -43,10 +45,11 @@ class MoveMembers(_message.Message):
         bucket_epoch: _builtins.int = ...,
         stored: _shard_pb2.StoredBlock | None = ...,
         members: _abc.Iterable[_shard_pb2.BundleMember] | None = ...,
+        source: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stored", b"stored"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "key", b"key", "members", b"members", "stored", b"stored"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "key", b"key", "members", b"members", "source", b"source", "stored", b"stored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -154,15 +157,18 @@ class NextDueBundle(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     AFTER_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
     after: _builtins.bytes
+    bucket: _builtins.str
     def __init__(
         self,
         *,
         after: _builtins.bytes = ...,
+        bucket: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

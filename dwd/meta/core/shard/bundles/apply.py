@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base.blocks import BundleMember, StoredBlock
+from dwd.base.blocks import UNNAMED, BundleMember, StoredBlock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.ids import BlockId
 from dwd.meta.core.receipt import Receipt
@@ -71,6 +71,7 @@ def _still_there(shard: Shard, command: MoveMembers) -> list[tuple[members.Membe
     if not len({one.block for one in command.members}) == len(command.members) <= MEMBERS_MAX:
         raise InvalidArgument("meta.limit", f"at most {MEMBERS_MAX} members move at a time, each once")
     found = [(row, moved) for moved in command.members if (row := members.find(shard.tx, moved.block))]
+    found = [(row, moved) for row, moved in found if command.source in {UNNAMED, row.bundle}]
     if not found:
         raise NotFound("meta.no_such_block", "none of the members is there any more")
     for row, moved in found:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from dwd.base.blocks import BundleMember, StoredBlock
+from dwd.base.blocks import UNNAMED, BundleMember, StoredBlock
 from dwd.base.ids import BlockId
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard.rows import OwnedBlock
 
 MEMBERS_MAX = 64
+ERASURE_VERSION = 19
+"""From this version on a shard knows `MoveMembers.source` and `NextDueBundle.bucket`, and FindBlocks finds members."""
 BUNDLE_CLOSED = "meta.bundle_closed"
 """Refuses a member whose bundle was given up, or whose shard knows no bundles yet. It needs a block of its own."""
 
@@ -27,6 +29,10 @@ class MoveMembers:
     bucket_epoch: int
     stored: StoredBlock
     members: tuple[BundleMember, ...]
+    source: BlockId = UNNAMED
+    """The bundle that they were read from. Members that have left it count as gone, or a slow rewrite could bring back
+    the bytes that a disposal has just removed. It is set from ERASURE_VERSION on.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,3 +72,5 @@ class NextDueBundle(Query[BundleAnswer]):
     """Asks for the oldest bundle behind `after` that is less than half alive, or that a member is to leave."""
 
     after: BlockId
+    bucket: str = ""
+    """Asks instead for one of this bucket that has any dead byte. That raises Busy while a split is being trimmed."""

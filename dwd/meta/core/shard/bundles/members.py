@@ -37,9 +37,14 @@ def new_name(bundle: BlockId, at: At) -> BlockId:
     return BlockId(_MARK + at.index.to_bytes(7) + bundle[8:])
 
 
+def is_name(name: BlockId) -> bool:
+    """Returns whether it is the name of a member, and not the id of a block."""
+    return name.startswith(_MARK)
+
+
 def find(reader: Reader, name: BlockId) -> MemberRow | None:
     """Returns the member of that name. The name of a block costs no statement."""
-    row = reader.row("SELECT * FROM members WHERE name = ?", (name,)) if name.startswith(_MARK) else None
+    row = reader.row("SELECT * FROM members WHERE name = ?", (name,)) if is_name(name) else None
     return None if row is None else _decoded(row)
 
 

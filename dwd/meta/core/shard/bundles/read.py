@@ -14,6 +14,10 @@ _DUE = (
     f"SELECT bundle FROM bundles INDEXED BY bundles_sparse WHERE {schema.SPARSE}",
     "SELECT bundle FROM members INDEXED BY members_leaving WHERE class IS NOT NULL",
 )
+_WITH_DEAD_BYTES = (
+    "SELECT bundle FROM bundles WHERE bundle > ? AND live < length"
+    " AND (SELECT bucket FROM members WHERE members.bundle = bundles.bundle LIMIT 1) = ? ORDER BY 1 LIMIT 1"
+)
 
 
 def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
@@ -22,6 +26,10 @@ def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
         return BundleAnswer(bundle=None)
     if isinstance(query, FindBundle):
         return BundleAnswer(bundle=_bundle(reader, query.block))
+    if query.bucket:
+        bounds.require_trimmed(reader)
+        row = reader.row(_WITH_DEAD_BYTES, (query.after, query.bucket))
+        return BundleAnswer(bundle=_bundle(reader, row[0]) if row else None)
     if bounds.trimming_to(reader) is not None:  # it is not known yet which members other shards use
         return BundleAnswer(bundle=None)
     due = [row[0] for one in _DUE if (row := reader.row(f"{one} AND bundle > ? ORDER BY 1 LIMIT 1", (query.after,)))]
