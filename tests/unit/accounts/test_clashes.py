@@ -63,6 +63,7 @@ async def contents(world: World) -> set[tuple[object, ...]]:
     return found
 
 
+@pytest.mark.slow
 async def test_they_become_one_when_one_owner_made_both(world: World) -> None:
     await make_both(world)
     for site, versioning in zip(world.sites, (Versioning.SUSPENDED, Versioning.ENABLED), strict=False):
@@ -76,6 +77,7 @@ async def test_they_become_one_when_one_owner_made_both(world: World) -> None:
 
 
 @pytest.mark.parametrize(("keeper", "owner", "cors"), [(0, "u", b"eu"), (1, "ann", None)])
+@pytest.mark.slow
 async def test_an_operator_chooses_whose_owner_and_settings_stay(
     world: World, keeper: int, owner: str, cors: bytes | None
 ) -> None:
@@ -96,6 +98,7 @@ async def test_an_operator_chooses_whose_owner_and_settings_stay(
         await merge(world.sites[keeper])
 
 
+@pytest.mark.slow
 async def test_the_older_stays_when_two_operators_merge_against_each_other(world: World) -> None:
     await make_both(world, ANN)
     await clash_is_known(world)
@@ -106,6 +109,7 @@ async def test_the_older_stays_when_two_operators_merge_against_each_other(world
     assert await contents(world) == {("u", b"eu", b"us", b"us")}
 
 
+@pytest.mark.slow
 async def test_classes_of_either_bucket_stay(world: World) -> None:
     await make_both(world)
     for site, name in zip(world.sites, (b"phi", b"pci"), strict=False):
@@ -117,6 +121,7 @@ async def test_classes_of_either_bucket_stay(world: World) -> None:
 
 
 @pytest.mark.parametrize("kind", [CLASSIFICATION, "object-lock"])
+@pytest.mark.slow
 async def test_no_protection_is_merged_away(world: World, kind: str) -> None:
     """No release can read that classification, so the name's protections do not have it."""
     await make_both(world)

@@ -127,6 +127,7 @@ async def test_deleted_bucket_returns_for_a_record_that_its_deleter_had_not_seen
         await eu.objects.delete_bucket(USER, BUCKET, deadline=soon())
 
 
+@pytest.mark.slow
 async def test_closed_record_stays_closed_when_the_winner_comes_after_its_tombstone_was_collected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

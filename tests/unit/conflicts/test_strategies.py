@@ -57,6 +57,7 @@ async def add_remote(site: Site, endpoint: str) -> None:
     await site.meta.control(command, deadline=soon())
 
 
+@pytest.mark.slow
 async def test_highest_priority_wins_among_three_and_the_others_are_kept(tmp_path: Path) -> None:
     async with federation(tmp_path, "eu", "us", "ap") as world:
         eu, us, ap = world.sites

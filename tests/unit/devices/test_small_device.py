@@ -147,6 +147,7 @@ async def test_a_device_that_became_full_takes_as_much_again_once_it_is_emptied(
             await small.check()
 
 
+@pytest.mark.slow
 async def test_a_full_device_takes_repairs_and_the_room_for_compaction_is_left_to_it(tmp_path: Path) -> None:
     async with SmallDevice(tmp_path, 255 * 10**6) as small:
         await small.fill(CONTENT)

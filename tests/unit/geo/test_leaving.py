@@ -38,6 +38,7 @@ async def drop(site: Site, *, force: bool = False) -> None:
     await kind.verify(job)
 
 
+@pytest.mark.slow
 async def test_copies_go_without_a_trace_and_come_again_with_the_region(world: World) -> None:
     eu, us, ap = world.sites
     for key in ("plain", "deleted before", "deleted after"):
@@ -90,6 +91,7 @@ async def test_nothing_is_dropped_while_a_holder_lacks_what_it_acknowledged(worl
     assert len(ap.rows("SELECT 1 FROM objects")) == 2
 
 
+@pytest.mark.slow
 async def test_a_write_that_lost_after_the_region_had_left_becomes_a_conflict_first(world: World) -> None:
     eu, us, ap = world.sites
     world.wires.cut("ap", "eu", "us")
@@ -108,6 +110,7 @@ async def test_a_write_that_lost_after_the_region_had_left_becomes_a_conflict_fi
     assert (ap.rows(ROWS), eu.rows("SELECT size FROM displaced")) == ([], [(len(b"loser"),)])
 
 
+@pytest.mark.slow
 async def test_a_bucket_moves_back_to_the_region_that_wrote_it(world: World) -> None:
     eu, us, _ = world.sites
     await eu.put("k", b"1")
@@ -124,6 +127,7 @@ async def dropped(site: Site) -> bool:
     return not site.rows(ROWS)
 
 
+@pytest.mark.slow
 async def test_a_copy_of_which_no_holder_knows_goes_only_by_force(world: World) -> None:
     eu, us, ap = world.sites
     await move(world, "eu", "ap")

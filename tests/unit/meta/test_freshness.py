@@ -147,6 +147,7 @@ async def test_copy_is_confirmed_anew_when_only_the_wall_clock_saw_time_pass(tmp
         await watched.freshness.ensure()
 
 
+@pytest.mark.slow
 async def test_leader_without_a_quorum_believes_itself_no_longer(tmp_path: Path) -> None:
     async with follower(tmp_path) as watched:
         watched.freshness._host = watched.leader.host

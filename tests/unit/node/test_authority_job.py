@@ -129,6 +129,7 @@ def check_rotated(cluster: JobCluster, row: JobRow) -> None:
 
 
 @pytest.mark.sampled
+@pytest.mark.slow
 def test_an_authority_takes_over_once_when_the_runner_dies_or_sleeps_at_any_moment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

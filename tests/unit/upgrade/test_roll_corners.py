@@ -217,11 +217,12 @@ async def test_last_node_of_a_rollback_gives_up_when_its_hook_only_stops_it(monk
     assert len(calls) == TRIES_MAX
 
 
-def test_a_runbook_is_no_way_for_an_operator_to_finalise() -> None:
+async def test_a_runbook_is_no_way_for_an_operator_to_finalise() -> None:
     context: Any = MagicMock()
     actor = Actor(name="operator/eve", role=Role.OPERATOR, person="operator/eve")
     with pytest.raises(PermissionDenied, match=FINALIZE):
-        LocalAdmin(context, ()).starting(actor, ROLL, {"target": NEW, "auto_finalize": "0"})
+        async with LocalAdmin(context, ()).starting(actor, ROLL, {"target": NEW, "auto_finalize": "0"}):
+            pass
 
 
 @virtually

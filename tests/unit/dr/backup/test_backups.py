@@ -204,6 +204,7 @@ async def test_later_runs_copy_only_what_is_new_and_holds_go_with_their_policy(s
     assert not scene.parts.meta.view.has_records("backup.track")
 
 
+@pytest.mark.slow
 async def test_every_moment_comes_back_when_clients_write_through_backups(scene: Scene) -> None:
     await scene.set(continuous=True)
     scene.archive()

@@ -182,6 +182,7 @@ async def test_a_template_that_hangs_is_replaced(tmp_path: Path) -> None:
         await pool.close()
 
 
+@pytest.mark.slow
 async def test_an_idle_pool_ends_its_processes_and_removes_what_a_crash_left(tmp_path: Path) -> None:
     (tmp_path / "crashed" / "1").mkdir(parents=True)
     pool = WorkerPool(tmp_path, SystemClock(), low_priority=False, idle_seconds=0.0)
