@@ -7,6 +7,7 @@ import pytest
 
 from dwd.admin.job_access import require_start
 from dwd.admin.rpc.dr.local_admin import LocalAdmin
+from dwd.admin.rpc.dr.runbook_lint import known_verbs
 from dwd.base.errors import PermissionDenied
 from dwd.doors.seam import Seam
 from dwd.dr.core.admin_port import Actor
@@ -28,6 +29,7 @@ async def test_only_an_admin_rolls_back_what_was_finalised() -> None:
 
 
 async def test_refusals_of_a_runbook_are_recorded() -> None:
+    known_verbs()  # loads the messages of all services, as a daemon does
     seam, seen = Seam(), []
     seam.observers.append(seen.append)
     admin = LocalAdmin(context_in(Phase.FINALIZED), (), seam)

@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 
 from dwd.admin.rpc.dr.local_admin import LocalAdmin
+from dwd.admin.rpc.dr.runbook_lint import known_verbs
 from dwd.base.errors import PermissionDenied, SafetyRefused
 from dwd.base.ids import JobId
 from dwd.base.releases import SERIES, Release
@@ -218,6 +219,7 @@ async def test_last_node_of_a_rollback_gives_up_when_its_hook_only_stops_it(monk
 
 
 async def test_a_runbook_is_no_way_for_an_operator_to_finalise() -> None:
+    known_verbs()  # loads the messages of all services, as a daemon does
     context: Any = MagicMock()
     actor = Actor(name="operator/eve", role=Role.OPERATOR, person="operator/eve")
     with pytest.raises(PermissionDenied, match=FINALIZE):
