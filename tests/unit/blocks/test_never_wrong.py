@@ -143,6 +143,7 @@ async def never_wrong(path: Path, seeds: range) -> None:
     assert refused
 
 
+@pytest.mark.slow
 async def test_what_is_read_is_right_or_refused_whatever_was_done_to_fragments(tmp_path: Path) -> None:
     await never_wrong(tmp_path, range(120))
 

@@ -48,6 +48,7 @@ def breaches(module: str, source: str) -> Iterator[str]:
         yield f"{module}: a TLS context of its own"
 
 
+@pytest.mark.slow
 def test_no_module_uses_a_primitive_outside_the_policy() -> None:
     paths = [path for top in ("dwd", "dwctl") for path in (ROOT / top).rglob("*.py") if "pb" not in path.parts[-4:]]
     modules = {".".join(path.relative_to(ROOT).with_suffix("").parts): path.read_text() for path in paths}

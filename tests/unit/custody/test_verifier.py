@@ -77,6 +77,7 @@ async def test_format_is_the_one_that_was_released(sample: Sample) -> None:
     assert await prove(hot_history(sample.trail), 3) == (GOLDEN / "proof-1.jsonl").read_bytes()
 
 
+@pytest.mark.slow
 def test_every_altered_byte_is_found(sample: Sample) -> None:
     data, faults = sample.data, set()
     for at, byte in enumerate(data):

@@ -79,6 +79,7 @@ def test_reports_point_at_the_lock_and_escape_what_advisories_say(dwctl: Dwctl) 
     assert ("&lt;script&gt;" in page, "<script>" in page, "counts again" in page) == (True, False, True)
 
 
+@pytest.mark.slow
 def test_built_database_finds_a_native_library_and_the_sbom_says_what_carries_it(dwctl: Dwctl) -> None:
     with zipfile.ZipFile("all.zip", "w") as dump:
         dump.writestr("X-1.json", json.dumps(osv("X-1", "dwd")))

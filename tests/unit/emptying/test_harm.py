@@ -103,6 +103,7 @@ def check(cluster: JobCluster, row: JobRow) -> None:
     assert row.result.replace("about ", "") == "deleted 5 objects in bucket bkt; 1 were written meanwhile, and stay"
 
 
+@pytest.mark.slow
 @pytest.mark.sampled
 def test_only_what_was_there_goes_when_the_runner_dies_or_sleeps_at_any_moment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dwd.emptying.listing.PAGE", 3)

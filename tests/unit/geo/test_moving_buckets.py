@@ -27,6 +27,7 @@ async def move(world: World, *names: str) -> None:
         await world.eventually(site.shares_all)
 
 
+@pytest.mark.slow
 async def test_objects_follow_two_moves_of_which_their_regions_hear_at_once(tmp_path: Path) -> None:
     async with federation(tmp_path, "eu", "us", "ap", "sa") as world:
         eu, _, ap, sa = world.sites

@@ -111,6 +111,7 @@ async def test_nothing_is_read_through_that_another_holder_may_have_deleted(
         assert [await ap.get(key) for key in ("kept", "new")] == [b"x", b"x"]
 
 
+@pytest.mark.slow
 async def test_a_deleted_bucket_comes_back_without_the_objects_that_were_deleted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

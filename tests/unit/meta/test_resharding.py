@@ -134,6 +134,7 @@ def run(tmp_path: Path) -> Callable[[Callable[[Store], Awaitable[None]]], None]:
     return told
 
 
+@pytest.mark.slow
 def test_every_key_is_listed_and_counted_once_at_every_step_of_a_trim(run: Any) -> None:
     keys = ["a", "d/a", "d/l", "d/m", "d/z", "x"]
 

@@ -8,6 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from dwd.base.ids import NodeId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import Policy
@@ -80,6 +82,7 @@ class Movers:
         return any(stats.fragments for stats in await self._cluster.wire.services[view.node].stats())
 
 
+@pytest.mark.slow
 async def test_a_download_goes_on_when_all_it_reads_moves_twice(tmp_path: Path, node: ObjectNode) -> None:
     async with MemoryCluster(tmp_path / "devices", nodes=12) as cluster:
         movers = Movers(cluster, node)

@@ -54,6 +54,7 @@ def ours() -> list[Instrument]:
     return [one for one in declared() if one.name in names_in_sources()]
 
 
+@pytest.mark.slow
 def test_each_metric_is_declared_once_and_as_soon_as_its_module_is_imported() -> None:
     assert [name for name, times in names_in_sources().items() if times > 1] == []
     assert {one.name for one in ours()} == set(names_in_sources())

@@ -213,6 +213,7 @@ async def test_the_leader_is_given_up_before_its_silence_counts_when_its_streams
         await until(lambda: leader.disk.values.get("b") == "1", "the old leader to come back and follow")
 
 
+@pytest.mark.slow
 async def test_a_snapshot_travels_when_a_follower_comes_back_late(tmp_path: Path) -> None:
     async with wired(tmp_path) as nodes:
         await put(nodes, "first")

@@ -65,6 +65,7 @@ def lose(world: World, kind: type) -> None:
     world.wires.meddle = meddle
 
 
+@pytest.mark.slow
 async def test_one_racer_wins_and_what_needs_no_vote_is_refused(world: World) -> None:
     await make_strong(world)
     info = (await configure(world.sites[0])).strong
@@ -93,6 +94,7 @@ async def test_one_racer_wins_and_what_needs_no_vote_is_refused(world: World) ->
         assert b"<Key>" not in (await eu.call("GET", "/bkt?versions")).body
 
 
+@pytest.mark.slow
 async def test_a_majority_serves_while_a_holder_is_lost_and_a_minority_refuses(world: World) -> None:
     first = world.sites[0]
     await make_strong(world)

@@ -18,6 +18,7 @@ class Server:
 """
 
 
+@pytest.mark.slow
 def test_pages_of_this_repository_are_sound() -> None:
     assert list(pages.found(ROOT)) == []
 

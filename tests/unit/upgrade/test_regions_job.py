@@ -184,6 +184,7 @@ def ordered(world: World, region: str) -> list[int]:
     return [percent for percent, before in zip(told, [None, *told], strict=False) if percent not in {before, None}]
 
 
+@pytest.mark.slow
 async def test_regions_are_upgraded_without_clients_and_get_them_back_when_approved(two: list[Place]) -> None:
     eu, us = two
     await eu.start(approve="25")

@@ -141,11 +141,13 @@ def nested(depth: int, inside: Any) -> Any:
     return value
 
 
+@pytest.mark.slow
 def test_document_is_given_up_when_alternatives_double_with_each_level() -> None:
     assert broken(expression("a", "b"), nested(5, 1)) == ("", "")
     assert broken(expression("a", "b"), nested(60, "bad"))[0] == "validation.schema_steps"
 
 
+@pytest.mark.slow
 def test_longest_piece_is_short_whatever_the_schema_asks() -> None:
     """Every piece counts its steps, so their number says enough: a step is a microsecond or so."""
     asked = {"items": {"not": {"enum": [[0] * 9 + [number] for number in range(2_000)]}}}

@@ -154,6 +154,7 @@ async def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         yield made
 
 
+@pytest.mark.slow
 async def test_later_runs_copy_only_what_is_new_and_holds_go_with_their_policy(scene: Scene) -> None:
     assert "no backup yet" in (await scene.set(schedule="daily", keep_daily=7)).alarms[0]
     await scene.run()

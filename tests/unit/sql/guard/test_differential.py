@@ -54,6 +54,7 @@ def compare(shop: duckdb.DuckDBPyConnection, statements: Iterable[Statement], *r
             assert guarded(shop, replace(statement, text=text)) == expected, text
 
 
+@pytest.mark.slow
 def test_handwritten_queries_mean_the_same(shop: duckdb.DuckDBPyConnection) -> None:
     compare(shop, ordinary.handwritten())
 
