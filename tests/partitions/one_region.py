@@ -19,7 +19,7 @@ from tests.partitions.results import Result
 
 GAP_SECONDS_MAX = 3.0
 LOSSY_GAP_SECONDS_MAX = 6.0
-"""Under random loss, TCP's backoff makes a gap beyond the aim a matter of chance. The table still shows it."""
+"""Under random loss the aim is not met in every run. The table still shows the gap."""
 HEAL_SECONDS = 10.0
 PAUSE_SECONDS = 0.1
 """Between two requests of a client. Five daemons share the machine with the clients."""
