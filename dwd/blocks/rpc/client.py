@@ -4,14 +4,17 @@ What clients wait for and background work (repair, verifying, deleting) have str
 stands in the other's queue, and a message never carries both. A large payload on the stream of the small ones would
 hold up everything behind it; a call of its own, large or small, costs each side about a millisecond more than a message
 on a stream (docs/design/performance.md). A broken stream fails what waits on it (`Unavailable`: every request here may
-be sent again) and the next request opens a new one.
+be sent again) and the next request opens a new one. If the stream ended because the route to its node changed, its
+requests are sent again here: a change of all routes at once must not look like the loss of all devices.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 import grpc
@@ -76,7 +79,7 @@ class RemoteFragments:
     """`NodeFragments` over bulk lanes or gRPC. Owned by one event loop."""
 
     def __init__(self, channels: Channels, clock: Clock, dialer: BulkDialer | None = None) -> None:
-        self._clock, self._dialer = clock, dialer or BulkDialer(channels)
+        self._channels, self._clock, self._dialer = channels, clock, dialer or BulkDialer(channels)
         self._inflight: dict[tuple[NodeId, Way], ByteBudget] = {}
         self._links: Links[Stream] = Links(channels, Lane.BULK, Tasks("blocks.remote", _failed), self._open)
 
@@ -159,18 +162,21 @@ class RemoteFragments:
         way = FOR_CLIENTS if purpose is Purpose.CLIENT else IN_BACKGROUND
         rank = 1 if purpose is Purpose.REPAIR else 0
 
+        def send() -> asyncio.Future[memoryview]:
+            return self._links.to(node, way.small if bulk < SMALL_BLOCK_BYTES else way.large).ask(
+                request, size=size_of(request), deadline=deadline, tag=None, answer_bytes=answer_bytes, purpose=rank
+            )
+
         def ask(lease: Lease | None) -> asyncio.Future[T]:
             try:
-                asked = self._links.to(node, way.small if lease is None else way.large).ask(
-                    request, size=size_of(request), deadline=deadline, tag=None, answer_bytes=answer_bytes, purpose=rank
-                )
+                asked = send()
             except BaseException as error:
                 if traced is not None:
                     traced.span.end(error)
                 if lease is not None:
                     lease.give()
                 raise
-            return _Answer(asked, decode, lease, traced)
+            return _Answer(asked, send, decode, lease, traced)
 
         if bulk < SMALL_BLOCK_BYTES:
             return ask(None)
@@ -190,11 +196,12 @@ class RemoteFragments:
             )
         return budget
 
-    def _open(self, node: NodeId, _channel: grpc.aio.Channel) -> Stream:
+    def _open(self, node: NodeId, channel: grpc.aio.Channel) -> Stream:
         def connect() -> Opened[Buffer]:
             return self._dialer.open(node, lane=LANE, otherwise=EXCHANGE, retire=stream.retire)
 
-        stream: Stream = Asker(connect, Bundles(), self._clock, unanswered=_unanswered, limits=STREAM_LIMITS)
+        unanswered = partial(_unanswered, partial(self._channels.moved, node, Lane.BULK, channel))
+        stream: Stream = Asker(connect, Bundles(), self._clock, unanswered=unanswered, limits=STREAM_LIMITS)
         return stream
 
     def _left_ms(self, deadline: float) -> int:
@@ -236,19 +243,25 @@ class _Answer(asyncio.Future[T]):
     def __init__(
         self,
         asked: asyncio.Future[memoryview],
+        send: Callable[[], asyncio.Future[memoryview]],
         decode: Callable[[memoryview], T],
         lease: Lease | None,
         traced: _Traced | None,
     ) -> None:
         super().__init__(loop=asked.get_loop())
         self._asked, self._decode, self._lease, self._traced = asked, decode, lease, traced
-        asked.add_done_callback(self._settle)
+        asked.add_done_callback(partial(self._settle, send))
 
     def cancel(self, msg: object = None) -> bool:
         self._asked.cancel()  # what was not sent then never is
         return super().cancel(msg)
 
-    def _settle(self, asked: asyncio.Future[memoryview]) -> None:
+    def _settle(self, send: Callable[[], asyncio.Future[memoryview]], asked: asyncio.Future[memoryview]) -> None:
+        if not self.cancelled() and isinstance(lost := asked.exception(), DwError) and lost.fields.get("rerouted"):
+            with suppress(DwError):
+                self._asked = send()
+                self._asked.add_done_callback(partial(self._settle, send))
+                return
         if self._lease is not None:
             self._lease.give()
         if self.cancelled():
@@ -264,10 +277,10 @@ class _Answer(asyncio.Future[T]):
             self._traced.end(self.exception() or asked.result())
 
 
-def _unanswered(_: Asked[Pieces, None, Any], why: DwError) -> DwError:
+def _unanswered(moved: Callable[[], bool], _: Asked[Pieces, None, Any], why: DwError) -> DwError:
     if isinstance(why, DeadlineExceeded):
         return DeadlineExceeded("blocks.deadline", "the node did not answer in time")
-    return Unavailable("blocks.node_lost", f"the stream to the node ended: {why.message}")
+    return Unavailable("blocks.node_lost", f"the stream to the node ended: {why.message}", rerouted=moved())
 
 
 def _nothing(_: memoryview) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+import select
+import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -39,6 +41,7 @@ from dwd.security.authority import Authority, create_authority
 from dwd.security.credentials import Credential, request_certificate
 from tests.twins.carriers import MemoryWire
 from tests.twins.memory_blocks import CLUSTER, MemoryCluster
+from tests.twins.waiting import until
 
 OWNER = Owner(bucket="b", key="k")
 BIG = os.urandom(2_000_001)
@@ -363,3 +366,23 @@ async def test_trace_has_the_time_of_the_other_nodes_device_or_its_error(tmp_pat
         ("device.read", "n2", None),
         ("blocks.fragment", "n1", "blocks.no_such_fragment"),
     ]
+
+
+@pytest.mark.parametrize("size", [100, 600_001])
+async def test_write_succeeds_when_all_routes_change_under_it(tmp_path: Path, size: int) -> None:
+    async with wired(tmp_path) as (cluster, remote, _, _renew):
+        store, channels = store_over(cluster, remote), remote._channels
+        store.latencies.write_slow_seconds = lambda _: 60.0
+        known = channels._directory.known
+        sound = dict(known)
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            known.update(dict.fromkeys(known, f"127.0.0.1:{silent.getsockname()[1]}"))
+            writing = asyncio.ensure_future(
+                store.write(BIG[:size], policy=Policy(profile="rs-2-1"), owner=OWNER, deadline=cluster.soon)
+            )
+            await until(lambda: select.select([silent], [], [], 0)[0], "a fragment is on its way")
+            known.update(sound)
+            for node in known:
+                channels.forget(node, leave_seconds=0)
+            assert not (await writing).needs_repair
+        await store.close()
