@@ -8,6 +8,7 @@ Invariants: the certificate at the other end names exactly the node that was ask
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -20,12 +21,14 @@ import structlog
 from dwd.base.errors import Busy, NotFound, Unavailable
 from dwd.base.ids import NodeId
 from dwd.rpc.options import channel_options
+from dwd.rpc.retransmission import retransmit_sooner
 from dwd.runtime.tasks import Tasks
 from dwd.security.credentials import Credential
 from dwd.security.peers import NODE_DOMAIN, node_server_name
 
 CHANNELS_MAX = 10_000
 CLOSE_GRACE_SECONDS = 1.0
+TUNING_PAUSE_SECONDS = 1.0
 TUNNEL = "unix-abstract:"
 """How the address of a node begins while it is not reached directly (`dwd.rpc.routes`)."""
 
@@ -69,8 +72,10 @@ class Channels:
         self._credentials = channel_credentials(credential)
         self._directory = directory
         self._kept: dict[tuple[str, Lane], _Kept] = {}
-        self._closing = Tasks("rpc.channels", _close_failed)
+        self._tasks = Tasks("rpc.channels", _task_failed)
         self._closed = False
+        self._to_tune: set[str] = set()
+        self._tuning: asyncio.Task[None] | None = None
 
     def to(self, node_id: NodeId, lane: Lane = Lane.URGENT) -> grpc.aio.Channel:
         """The channel to a node. Raises NotFound for a node the directory does not know."""
@@ -83,6 +88,12 @@ class Channels:
     def suspect(self, node_id: NodeId, *, suddenly: bool = False) -> None:
         """Says that a node does not answer, so that another route is looked for. Saying it often costs nothing."""
         self._on_silence(node_id, suddenly)
+
+    def expect_loss(self, *addresses: str) -> None:
+        """Has TCP retransmit sooner on the connections to these listeners (`dwd.rpc.retransmission`)."""
+        self._to_tune.update(addresses)
+        if self._to_tune and not self._closed and (self._tuning is None or self._tuning.done()):
+            self._tuning = self._tasks.spawn(self._tune(), name="tune")
 
     def address(self, node_id: NodeId) -> str:
         """Where `to` would call the node. Raises NotFound."""
@@ -138,7 +149,7 @@ class Channels:
         kept, self._kept = self._kept, {}
         for one in kept.values():
             await one.channel.close()
-        await self._closing.close()
+        await self._tasks.close()
 
     def _channel(self, server_name: str, address: str, lane: Lane, *, key: str = "") -> grpc.aio.Channel:
         place = (key or server_name, lane)
@@ -155,8 +166,14 @@ class Channels:
         self._kept[place] = _Kept(address=address, channel=channel)
         return channel
 
+    async def _tune(self) -> None:
+        while self._to_tune:
+            addresses, self._to_tune = self._to_tune, set()
+            await asyncio.to_thread(retransmit_sooner, addresses)
+            await asyncio.sleep(TUNING_PAUSE_SECONDS)
+
     def _close_later(self, kept: _Kept, seconds: float = CLOSE_GRACE_SECONDS) -> None:
-        _ = self._closing.spawn(kept.channel.close(seconds), name=f"close {kept.address}")
+        _ = self._tasks.spawn(kept.channel.close(seconds), name=f"close {kept.address}")
 
 
 def channel_credentials(credential: Credential) -> grpc.ChannelCredentials:
@@ -167,5 +184,5 @@ def channel_credentials(credential: Credential) -> grpc.ChannelCredentials:
     )
 
 
-def _close_failed(task: str, error: BaseException) -> None:
-    _log.warning("rpc.channel_close_failed", task=task, exc_info=error)
+def _task_failed(task: str, error: BaseException) -> None:
+    _log.warning("a task of the channels failed", task=task, exc_info=error)

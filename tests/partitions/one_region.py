@@ -18,8 +18,6 @@ from tests.partitions.hosts import Host, sent_by
 from tests.partitions.results import Result
 
 GAP_SECONDS_MAX = 3.0
-LOSSY_GAP_SECONDS_MAX = 6.0
-"""Under random loss the aim is not met in every run. The table still shows the gap."""
 HEAL_SECONDS = 10.0
 PAUSE_SECONDS = 0.1
 """Between two requests of a client. Five daemons share the machine with the clients."""
@@ -32,7 +30,6 @@ class Plan:
     drops: dict[Host, list[str]] = field(default_factory=dict)
     apart: tuple[Host, ...] = ()
     found: str = ""
-    gap_seconds_max: float = GAP_SECONDS_MAX
 
     def between(self, one: Host, others: list[Host], which: str = "") -> Plan:
         self.drops.setdefault(one, []).append(f"{sent_by(*others)} {which}")
@@ -60,15 +57,13 @@ FAULTS = {
     "ring": ring,
     "line": line,
     "mtu 1400": lambda h: Plan(found="wrong-mtu").between(h[0], h[1:], "meta length > 1400"),
-    "15 % loss": lambda h: Plan(gap_seconds_max=LOSSY_GAP_SECONDS_MAX).between(
-        h[0], h[1:], "numgen random mod 100 < 15"
-    ),
+    "15 % loss": lambda h: Plan().between(h[0], h[1:], "numgen random mod 100 < 15"),
 }
 """Each is given the hosts, with the leader of the shard first."""
 
 
 def play(root: Path, only: list[str], seconds: float) -> Iterator[Result]:
-    if not (faults := [name for name in FAULTS if not only or name in only]):
+    if not (faults := [name for name in only or FAULTS if name in FAULTS]):
         return
     with ExitStack() as stack, asyncio.Runner() as runner:
         hosts = _cluster(root, stack)
@@ -104,7 +99,7 @@ def _cluster(root: Path, stack: ExitStack) -> list[Host]:
 async def _hold(name: str, hosts: list[Host], history: History, keys: Keys, began: float, seconds: float) -> Result:
     plan = FAULTS[name](await asyncio.to_thread(_leader_first, hosts))
     doors = [S3(hosts[0].s3_settings(), {host.name: f"http://{host.s3}"}) for host in hosts]
-    stop, first = asyncio.Event(), 10 * list(FAULTS).index(name)
+    stop, first = asyncio.Event(), len(history.operations)  # no two clients have one number
 
     async def work(client: Client) -> None:
         while not stop.is_set():
@@ -128,15 +123,17 @@ async def _hold(name: str, hosts: list[Host], history: History, keys: Keys, bega
     served = [host.name for host in hosts if host not in plan.apart]
     gap, where = max((_gap(history, node, start, end), node) for node in served)
     during = [one for one in history.operations if one.node in served and start <= one.end <= end]
-    failed = sum(one.outcome in {Outcome.REFUSED, Outcome.UNKNOWN} for one in during)
-    if gap > plan.gap_seconds_max:
-        wrong.append(f"{where} completed nothing for more than {plan.gap_seconds_max:.0f} s")
+    failed = [one for one in during if one.outcome in {Outcome.REFUSED, Outcome.UNKNOWN}]
+    if gap > GAP_SECONDS_MAX:
+        wrong.append(f"{where} completed nothing for more than {GAP_SECONDS_MAX:.0f} s")
     wrong += [
         f"{node} wrote nothing"
         for node in served
         if not any(one.node == node and is_acknowledged(one) for one in during)
     ]
-    return Result(fault=name, gap_seconds=gap, seen=f"{failed} of {len(during)} requests failed", wrong=tuple(wrong))
+    seen = [f"{len(failed)} of {len(during)} requests failed"]
+    seen += [f"    {one.verb.value} at {one.node}, second {one.end - start:.1f}: {one.said!r}" for one in failed[:3]]
+    return Result(fault=name, gap_seconds=gap, seen="\n".join(seen), wrong=tuple(wrong))
 
 
 def _leader_first(hosts: list[Host]) -> list[Host]:

@@ -3,6 +3,7 @@
 A node that falls silent is tested on a new connection, with a message of many packets both ways: pings pass links that
 lose everything else. If that stalls, other routes are tried beside it. One of them is taken only if it works while the
 present one still does not, so a node that is merely slow, or has just started, keeps its route.
+So does one whose link only loses some packets: a change ends every call, and new connections suffer most from loss.
 
 Invariant: no route leads through a node whose own route leads through its target.
 """
@@ -14,16 +15,17 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 
+import grpc
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
+from dwd.base.errors import DeadlineExceeded, DwError, NotFound, Unavailable
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.units import KIB
 from dwd.pb.rpc.v1 import routes_pb2 as pb
 from dwd.pb.rpc.v1 import routes_pb2_grpc as wire
 from dwd.rpc.calls import call
-from dwd.rpc.channels import Channels, Directory
+from dwd.rpc.channels import Channels, Directory, Lane
 from dwd.rpc.routes.tunnel import Tunnel, log_failure, over_tcp, through
 from dwd.runtime.tasks import Tasks
 from dwd.security.credentials import Credential
@@ -34,12 +36,14 @@ TEST_SECONDS = 2.0
 HEAD_START_SECONDS = 0.25
 """The present route gets so long before others are tried, and at least so long again after one of them has worked."""
 INTERMEDIARIES_AT_ONCE = 3
+LOSSY_TESTS = 3
+"""A route whose open connection works is left only if so many more new connections fail."""
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 16.0
 """Between two tests of a node that stays silent. The pause doubles while no route is found."""
 RETURN_SECONDS, RETURN_TESTS = 2.0, 3
 """The direct route is tested so often while another is in use, and taken again after so many successes in a row."""
 POOR_PEERS, POOR_SECONDS = 3, 10.0
-"""A node that has taken detours to so many peers in that time, or to most of fewer, has poor links itself."""
+"""A node has poor links itself if detours were faster to so many peers in that time, or to most of fewer."""
 
 _log = structlog.get_logger("dwd.rpc")
 
@@ -67,7 +71,8 @@ class _Peer:
     failures: int = 0
     """Tests in a row that found no route."""
     tested_at: float = float("-inf")
-    detoured_at: float = float("-inf")
+    poor_at: float = float("-inf")
+    """When a detour was last faster than the present route."""
     is_suspected: bool = False
     is_urgent: bool = False
     tells: bool = False
@@ -106,10 +111,10 @@ class Routes:
     def has_poor_links(self) -> bool:
         """Returns whether the fault is probably at this node's end."""
         since, others = self._clock.monotonic() - POOR_SECONDS, sum(one != self._own for one in self._members())
-        return sum(peer.detoured_at >= since for peer in self._peers.values()) >= min(POOR_PEERS, others // 2 + 1)
+        return sum(peer.poor_at >= since for peer in self._peers.values()) >= min(POOR_PEERS, others // 2 + 1)
 
     def watch(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Has `changed` called whenever a route has changed. Returns what ends that."""
+        """Has `changed` called whenever a route has changed or was found poor. Returns what ends that."""
         self._watchers.append(changed)
         return lambda: self._watchers.remove(changed)
 
@@ -149,6 +154,8 @@ class Routes:
             left = peer.tested_at + (HEAD_START_SECONDS if peer.is_urgent else pause) - self._clock.monotonic()
             if peer.is_suspected and left <= 0:
                 tells, peer.is_urgent, peer.tells = peer.tells, False, False
+                with suppress(NotFound):  # this node is not yet in its own directory
+                    self.channels.expect_loss(self._direct.address(node), self._direct.address(self._own))
                 await self._test(node, peer, suspected=tells)
                 peer.is_suspected = peer.is_urgent
                 continue
@@ -173,7 +180,7 @@ class Routes:
 
     async def _test(self, node: NodeId, peer: _Peer, *, suspected: bool) -> None:
         async with peer.testing:
-            found = await self._find(node, peer.route, peer.failures, suspected=suspected)
+            found = await self._find(node, peer, suspected=suspected)
             if found is not None and node in self._hops_of(found):
                 found = None
             is_news = found is not None and (peer.failures or found != peer.route)
@@ -184,7 +191,8 @@ class Routes:
                     lost.is_urgent = True
                     lost.woken.set()
 
-    async def _find(self, node: NodeId, present: Route, failures: int, *, suspected: bool) -> Route | None:
+    async def _find(self, node: NodeId, peer: _Peer, *, suspected: bool) -> Route | None:
+        present = peer.route
         async with Tasks("rpc.routes.test", log_failure) as tasks:
 
             def trying(route: Route) -> asyncio.Task[bool]:
@@ -194,7 +202,8 @@ class Routes:
             tests, paths = {first: (present, self._clock.monotonic())}, {self._path(present)}
             if await _first_success([first], HEAD_START_SECONDS):
                 return present
-            routes, winner = (present, *self._others(node, present, failures)), None
+            still_open = tasks.spawn(self._answers_on_open_connection(node), name="test")
+            routes, winner = (present, *self._others(node, present, peer.failures)), None
             while winner is None:
                 for route in routes:  # one is tried again once its intermediary is reached in another way
                     if (path := self._path(route)) not in paths:
@@ -208,7 +217,14 @@ class Routes:
             if route == present or await _first_success([first, trying(present)], grace):
                 return present
             worked = {route for task, (route, _) in tests.items() if task.done() and task.result()}
-            return next(route for route in routes if route in worked)
+            best = next(route for route in routes if route in worked)
+            if best != DIRECT:
+                peer.poor_at = self._clock.monotonic()
+                self._tell_watchers()
+            is_lossy = still_open.done() and still_open.result()
+            if is_lossy and await _first_success([first, *map(trying, [present] * LOSSY_TESTS)], TEST_SECONDS):
+                return present
+            return best
 
     def _others(self, node: NodeId, present: Route, failures: int) -> list[Route]:
         """Returns the routes to try, the best first. Intermediaries take turns, since any may lack the link too."""
@@ -233,14 +249,18 @@ class Routes:
                 if (tunnel := self._tunnel(node, route)) is not None:
                     stack.push_async_callback(tunnel.close)
                 address = self._direct.address(node) if tunnel is None else tunnel.address
-                stub = wire.RoutingStub(await stack.enter_async_context(self.channels.once(address, node)))
-                _ = await call(
-                    stub.Echo, pb.Padding(padding=PADDING, suspected=suspected), seconds=TEST_SECONDS, mutation=False
-                )
+                await _echo(await stack.enter_async_context(self.channels.once(address, node)), suspected=suspected)
         except (Unavailable, DeadlineExceeded, OSError):
             return False
         except DwError:  # a refusal has come through too, such as that of an earlier release
             return True
+        return True
+
+    async def _answers_on_open_connection(self, node: NodeId) -> bool:
+        try:
+            await _echo(self.channels.to(node, Lane.BULK), suspected=False)
+        except DwError:
+            return False
         return True
 
     def _tunnel(self, node: NodeId, route: Route) -> Tunnel | None:
@@ -259,16 +279,22 @@ class Routes:
         except OSError as error:
             _log.warning("no tunnel could be opened", peer=hex_id(node), error=str(error))
             return
-        if route != DIRECT:
-            peer.detoured_at = self._clock.monotonic()
         via = "" if route.via is None else hex_id(route.via)
         _log.warning("the route to a node changed", peer=hex_id(node), via=via, small_packets=route.small_packets)
         for moved in (node, *(other for other, one in self._peers.items() if node in self._hops_of(one.route))):
             self.channels.forget(moved, leave_seconds=leave_seconds)
-        for changed in self._watchers:
-            changed()
+        self._tell_watchers()
         if peer.tunnel is not None:
             _ = self._tasks.spawn(self._return(node, peer, peer.tunnel), name="return")
+
+    def _tell_watchers(self) -> None:
+        for changed in self._watchers:
+            changed()
+
+
+async def _echo(channel: grpc.aio.Channel, *, suspected: bool) -> None:
+    request = pb.Padding(padding=PADDING, suspected=suspected)
+    _ = await call(wire.RoutingStub(channel).Echo, request, seconds=TEST_SECONDS, mutation=False)
 
 
 async def _first_success(tests: Iterable[asyncio.Task[bool]], seconds: float) -> asyncio.Task[bool] | None:

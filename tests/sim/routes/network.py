@@ -79,6 +79,9 @@ class SimRoutes(Routes):
         if (connection := self._connections.pop(node, None)) is not None:
             self.network.loop.call_later(leave_seconds, connection.close)
 
+    def expect_loss(self, *_: Way) -> None:
+        """The model loses no packets at random."""
+
     def path(self, way: Way) -> list[Way]:
         """Returns the ways that a new connection takes, the nearest first."""
         return [way] if way.route.via is None else [*self.path(self.address(way.route.via)), way]
@@ -108,6 +111,9 @@ class SimRoutes(Routes):
             raise DeadlineExceeded("sim.deadline", "no echo") from None
         if request.suspected:
             self.network.routes[path[-1].node].suspect(self.endpoint.node, suddenly=True, tells=False)
+
+    async def _answers_on_open_connection(self, node: NodeId) -> bool:
+        return self.passes(self.path(self.address(node)), large=True)
 
     def _tunnel(self, node: NodeId, route: Route) -> Any:
         return None if route == DIRECT else Way(node, route)

@@ -10,7 +10,7 @@ from itertools import pairwise, permutations
 import pytest
 
 from dwd.base.ids import NodeId
-from dwd.rpc.routes.table import Route
+from dwd.rpc.routes.table import DIRECT, Route
 from tests.sim.network import Endpoint
 from tests.sim.routes.network import Link, RoutedNetwork, SimRoutes
 from tests.sim.routes.world import RouteWorld, route_plan
@@ -65,5 +65,22 @@ def test_connection_moves_when_the_route_to_its_intermediary_does() -> None:
         assert routes.to(C).carries()
         await leave(routes, ((A, D), (D, B), (B, C)), missed=(B,), seconds=1)
         assert routes.to(C).carries()
+
+    run_mortally(play())
+
+
+@pytest.mark.parametrize(("connects", "detours"), [(True, 0), (False, 3)])
+def test_route_is_kept_when_its_open_connection_works_and_a_new_one_is_only_late(connects, detours) -> None:
+    async def play() -> None:
+        routes = table_of_a()
+
+        async def answers(_node: NodeId, route: Route, **_: bool) -> bool:
+            await asyncio.sleep(1.2 if route == DIRECT else 0.02)  # a lost SYN costs a second
+            return connects or route != DIRECT
+
+        routes._answers = answers
+        await leave(routes, permutations(NODES, 2), missed=(B, C, D), seconds=3)
+        assert len(routes.detours()) == detours
+        assert routes.has_poor_links()
 
     run_mortally(play())

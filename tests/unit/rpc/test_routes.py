@@ -14,6 +14,7 @@ from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import NodeId
 from dwd.raft.rpc.hearing import Hearing
 from dwd.rpc.calls import call
+from dwd.rpc.retransmission import TCP_THIN_LINEAR_TIMEOUTS
 from dwd.rpc.routes import table
 from dwd.rpc.routes.service import RoutingService
 from dwd.rpc.routes.table import DIRECT, Route, Routes
@@ -144,6 +145,16 @@ async def test_a_node_keeps_its_route_when_it_is_sound_dead_or_slow(net: Net, mo
     monkeypatch.setattr(Routes, "_answers", slowly)
     assert await net.routes[A].test(C) == DIRECT
     assert not net.routes[A].detours()
+
+
+async def test_only_connections_to_a_suspected_node_retransmit_sooner(net: Net) -> None:
+    def connected(node: NodeId) -> socket.socket:
+        return net.stack.enter_context(socket.create_connection(net.world.members.addresses[node].split(":")))
+
+    to_c, to_b = connected(C), connected(B)
+    net.routes[A].channels.suspect(B)
+    await until(lambda: to_b.getsockopt(socket.IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS))
+    assert not to_c.getsockopt(socket.IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS)
 
 
 async def test_an_intermediary_connects_only_to_members_and_only_for_members(net: Net) -> None:

@@ -142,6 +142,7 @@ class Gateway:
         traffic = meter.take(KEY_CHARACTERS_MAX)
         full = meter.has_more() or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX
         silent, self._silent = frozenset(self._silent), set()
+        self._channels.expect_loss(*filter(None, map(self._channels.leads_to, silent)))
         return Findings(
             metrics=self._tally.take(),
             reports=store.reports.take(FINDINGS_MAX),
