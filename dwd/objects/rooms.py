@@ -18,10 +18,10 @@ WRITING_BYTES_MAX = 32 * MIB
 """Blocks that one node writes at a time, of all requests: each costs about four times its size while its fragments are
 encoded and sent, and two or three large ones saturate the devices.
 """
-WRITING_BYTES_MIN = 8 * MIB
-"""What that falls to while the processors cannot keep up."""
 READING_BYTES_MAX = 32 * MIB
 """Bytes that one node fetches at a time, of all downloads: what a slow client has not taken is not counted."""
+OVERLOADED_BYTES = 8 * MIB
+"""What each of the two falls to while the processors cannot keep up."""
 HELD_BYTES_MAX = 96 * MIB
 """Bytes in memory for downloads, on one node: being fetched, or waiting for their clients."""
 NARROW_BYTES = 128 * KIB
@@ -38,8 +38,8 @@ class Rooms:
     """
 
     def __init__(self, clock: Clock) -> None:
-        self.writing = ByteBudget(clock, WRITING_BYTES_MAX, name="blocks being written", limit_min=WRITING_BYTES_MIN)
-        self.reading = ByteBudget(clock, READING_BYTES_MAX, name="blocks being read")
+        self.writing = ByteBudget(clock, WRITING_BYTES_MAX, name="blocks being written", limit_min=OVERLOADED_BYTES)
+        self.reading = ByteBudget(clock, READING_BYTES_MAX, name="blocks being read", limit_min=OVERLOADED_BYTES)
         self.held = DownloadRoom(clock)
 
 
