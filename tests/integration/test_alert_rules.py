@@ -58,6 +58,11 @@ class Hurried(Faulty):
 
     daemon_options = ("--hurry-alerts",)
 
+    def act(self, verb: str, *names: str) -> None:
+        if verb == "start":  # dwctl would start an ordinary daemon, whose alerts take minutes to resolve
+            self.begin(*names)
+        super().act(verb, *names)
+
     def client(self, name: str) -> Any:
         return client_at(self.document["s3"], f"http://{self.node(name)['s3']}")
 
