@@ -72,6 +72,7 @@ class Daemon:
         _ = tasks.spawn(lag.run(), name="loop lag")
         network = await stack.enter_async_context(Network.open(essentials))
         await network.require_alone()
+        await network.require_compatible_peers(essentials)
         await stack.enter_async_context(migrated(essentials))
         storage = await stack.enter_async_context(Storage.open(essentials))
         metadata = await stack.enter_async_context(Metadata.open(essentials, network, storage.log))

@@ -16,9 +16,11 @@ from dwd.base.ids import NodeId, hex_id
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
 from dwd.node.certificate import NodeCertificate
+from dwd.node.data_marker import read_marker
 from dwd.node.directory import Membership
 from dwd.node.essentials import Essentials
 from dwd.node.paths import load_peers, save_peers
+from dwd.node.peer_releases import require_compatible_peers
 from dwd.observability.metrics import Audience, gauge
 from dwd.rpc.admission import Limits
 from dwd.rpc.bulk.dialer import BulkDialer
@@ -124,6 +126,12 @@ class Network:
         own = self.whereabouts.node
         known = (self.whereabouts.before, self.membership.committed().get(own, ""))
         await require_alone(self.telling, own, (place for place in known if place))
+
+    async def require_compatible_peers(self, essentials: Essentials) -> None:
+        """Raises VersionRefused when a running node is more than one series older than this one."""
+        peers = self.membership.committed().keys() - {self.whereabouts.node}
+        marker = read_marker(essentials.files, essentials.paths.owner)
+        await require_compatible_peers(self.channels, peers, marker.version)
 
     def introduce(self, essentials: Essentials, addresses: Mapping[NodeId, str]) -> None:
         """Take over where nodes are from one that brings a replica here: control may come from a node that joined

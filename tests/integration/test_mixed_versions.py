@@ -18,9 +18,9 @@ from botocore.exceptions import ClientError
 
 from dwd.base.exits import Exit
 from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES
-from perf.upgrade.wheels import export_commit
+from perf.upgrade.wheels import FIRST, export_commit
 from tests.integration.clients import SIZES, Load, bucket, client_at, content, verify
-from tests.integration.harness import Cluster, empty, until
+from tests.integration.harness import Cluster, dwd, empty, until
 from tests.integration.install import Node
 from tests.integration.upgrading import require_tag
 
@@ -34,8 +34,11 @@ UNFINALIZED = [PREVIOUS_SERIES.version] * 3
 @pytest.fixture(scope="session")
 def earlier(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The source of the tagged release."""
-    root = tmp_path_factory.mktemp("earlier")
-    export_commit(require_tag(), root)
+    return source_of(require_tag(), tmp_path_factory.mktemp("earlier"))
+
+
+def source_of(commit: str, root: Path) -> Path:
+    export_commit(commit, root)
     for package in ("dwd", "dwctl"):  # where Python may not cache, each start would compile them again
         compileall.compile_dir(root / package, quiet=1)
     return root
@@ -261,3 +264,18 @@ def test_nodes_of_both_kinds_join_go_back_and_rebuild_each_others_devices(
                 mixed.serves("all-newer")
                 mixed.check()
                 cluster.wait_whole(pages=True)
+
+
+@pytest.mark.campaign
+def test_daemon_refuses_to_start_when_a_running_node_is_two_series_older(make_cluster, tmp_path_factory) -> None:
+    first = source_of(require_tag(FIRST), tmp_path_factory.mktemp("first"))
+    cluster = make_cluster(2, source=first)
+    cluster.act("stop", "n2")
+    refused = dwd("run", "--config", str(cluster.config("n2")))
+    assert refused.code != 0
+    assert f"node n1 runs dwd {FIRST}" in refused.err
+    cluster.act("start", "n2")  # the old release still opens its data
+    cluster.act("stop", "n2", "n1")
+    cluster.source = None
+    cluster.start_all(cluster.names)
+    cluster.wait_healthy()
