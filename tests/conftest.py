@@ -47,10 +47,10 @@ def pytest_collection() -> Generator[None, object, object]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
-    """Tests of daemons fork their commands, and outside of the campaign their daemons too."""
+    """Tests of daemons fork their commands and their daemons."""
     if not item.get_closest_marker("integration"):
         return (yield)
-    with forking(daemons=not item.get_closest_marker("campaign")):
+    with forking(first_node=not item.get_closest_marker("campaign")):
         return (yield)
 
 
@@ -96,8 +96,7 @@ def six(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
         running.append(made)
         afterwards.callback(running.remove, made)
         afterwards.callback(made.down)
-        thorough = request.config.getoption("thorough")
-        with forking(daemons=not thorough, but="/n1/dwd.toml"):  # a voter of every group has a hash seed of its own
+        with forking(first_node=False):  # a voter of every group has a hash seed of its own
             made.up()
         made.dwctl("settings", "set", *ANY_MACHINE_SQL, "--yes").good()
         yield made

@@ -4,7 +4,7 @@ Imports are most of the time that either needs to start, and the tests start the
 is a real process with its own pid, streams and environment. Every other command is left to `subprocess`.
 
 Hazard: forks of one server share its hash seed, so they cannot show that replicas depend on the order of a set.
-The first node of the shared cluster, and all daemons of the campaign, therefore start as users start them.
+The first node of the shared cluster, and of each cluster in the campaign, therefore starts as users start it.
 """
 
 from __future__ import annotations
@@ -29,7 +29,6 @@ from dwctl.dev import processes
 
 PROGRAMS = {"dwctl.main": "dwctl", "dwd.node.cli": "dwd", "dwd.testing.daemon": "dwd"}
 """The server of each module."""
-SHORT_COMMANDS = ("init", "join", "check-config")
 READ_AT_START = ("PYTHON", "LANG", "LC_", "TZ", "OPENSSL_", "LD_")
 """A fork cannot obey variables that begin so: the interpreter and its libraries read them when they start."""
 ENV_FORKED = "TESTS_FORKED"
@@ -42,13 +41,9 @@ _servers: list[subprocess.Popen[bytes]] = []
 
 
 @contextmanager
-def forking(*, daemons: bool, but: str = "") -> Iterator[None]:
-    """Forks dwctl and the short commands of dwd inside the block, and with `daemons` also `dwd run`.
-
-    A command line that holds `but` is not forked.
-    """
-    chosen = {"owner": os.getpid(), "sockets": _sockets().name, "daemons": daemons, "env": _read_at_start(os.environ)}
-    chosen["but"] = but
+def forking(*, first_node: bool) -> Iterator[None]:
+    """Forks dwctl and dwd inside the block. The daemon of a node called n1 is forked only with `first_node`."""
+    chosen = {"owner": os.getpid(), "sockets": _sockets().name, "first": first_node, "env": _read_at_start(os.environ)}
     before = os.environ.get(ENV_FORKED, ""), processes.subprocess
     os.environ[ENV_FORKED], processes.subprocess = json.dumps(chosen), sys.modules[__name__]
     try:
@@ -145,9 +140,7 @@ def _server_for(command: Sequence[str], env: Mapping[str, str]) -> str | None:
     chosen = json.loads(env[ENV_FORKED])
     if chosen["env"] != _read_at_start(env) or command[2] not in PROGRAMS:
         return None
-    if chosen["but"] and any(chosen["but"] in os.fspath(word) for word in command):
-        return None
-    if not chosen["daemons"] and PROGRAMS[command[2]] == "dwd" and command[3] not in SHORT_COMMANDS:
+    if not chosen["first"] and "run" in command and any(os.fspath(word).endswith("/n1/dwd.toml") for word in command):
         return None
     with _starting:
         if chosen["owner"] == os.getpid() and not _servers:

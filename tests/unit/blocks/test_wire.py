@@ -377,12 +377,14 @@ async def test_write_succeeds_when_all_routes_change_under_it(tmp_path: Path, si
         sound = dict(known)
         with socket.create_server(("127.0.0.1", 0)) as silent:
             known.update(dict.fromkeys(known, f"127.0.0.1:{silent.getsockname()[1]}"))
-            writing = asyncio.ensure_future(
-                store.write(BIG[:size], policy=Policy(profile="rs-2-1"), owner=OWNER, deadline=cluster.soon)
-            )
-            await until(lambda: select.select([silent], [], [], 0)[0], "a fragment is on its way")
-            known.update(sound)
-            for node in known:
-                channels.forget(node, leave_seconds=0)
-            assert not (await writing).needs_repair
+
+            async def reroute() -> None:
+                await until(lambda: select.select([silent], [], [], 0)[0], "a fragment is on its way")
+                known.update(sound)
+                for node in known:
+                    channels.forget(node, leave_seconds=0)
+
+            writing = store.write(BIG[:size], policy=Policy(profile="rs-2-1"), owner=OWNER, deadline=cluster.soon)
+            block, _ = await asyncio.gather(writing, reroute())
+        assert not block.needs_repair
         await store.close()
