@@ -24,14 +24,9 @@ PYTEST := $(PY) -m pytest
 CAMPAIGN := $(PYTEST) --thorough -o faulthandler_timeout=1800
 # For two cores: tests wait much for elections, time-outs and the disk, and a core would idle meanwhile.
 TEST_WORKERS ?= 4
-# Many containers set this. Each worker of each run would then compile the tests anew, and each daemon what was edited.
+# Many containers set this. Each run would then compile the tests again, and each daemon what was edited.
 unexport PYTHONDONTWRITEBYTECODE
-LEFT_OUT = campaign
-WITHOUT_DAEMONS = $(PYTEST) -n $(TEST_WORKERS) --dist worksteal -m "not integration and not ($(LEFT_OUT))"
-# Only these files are collected: collecting all takes each worker many seconds. tests/scheduling.py deals them out.
-DAEMON_TESTS = $(sort $(wildcard tests/integration/test_*.py) $(shell grep -rl --include='test_*.py' mark.integration tests))
-BY_CLUSTER = $(PYTEST) -n 2 --dist loadgroup --no-loadscope-reorder
-WITH_DAEMONS = @$(BY_CLUSTER) -m "integration and not ($(LEFT_OUT))" $(DAEMON_TESTS)
+IN_PARALLEL = $(PYTEST) --workers $(TEST_WORKERS)
 
 .PHONY: help setup run demo demo-regions demo-recovery demo-attack demo-upgrade tour tour-seeing tour-trust tour-sql test slow proto generated fmt fmt-check lint type analyse audit contracts tidy unit integration s3 s3-conformance campaign matrix upgrade-campaign console sql-guard sim sim-regions mutants mutants-regions sim-bundles mutants-bundles sim-relays mutants-relays sim-routes mutants-routes sim-shards mutants-shards partitions power-loss history fuzz fuzz-rest perf perf-gate perf-cost scale docs dashboards image helm man dist deb check lock clean
 
@@ -82,14 +77,11 @@ tour-trust: $(READY) ## a bucket under HIPAA, from the first refusal to the audi
 tour-sql: $(READY) ## queries from dwctl, psql and a dashboard, and an injection; writes docs/tour-sql.md (needs psql)
 	$(PY) -m perf.tour.sql
 
-# Tests of daemons run by themselves. Beside the others they take longer, and their idle daemons use the cores meanwhile.
-test: LEFT_OUT = slow or campaign
 test: $(READY) ## every test but the slow ones and the campaign
-	$(WITHOUT_DAEMONS)
-	$(WITH_DAEMONS)
+	$(IN_PARALLEL) -m "not slow and not campaign"
 
 slow: $(READY) ## the tests of several seconds each; `make check` runs them too
-	@$(BY_CLUSTER) -m "slow and not campaign" $(sort $(shell grep -rl --include='test_*.py' mark.slow tests))
+	$(IN_PARALLEL) -m "slow and not campaign"
 
 proto: $(READY) ## generate dwd/pb from proto/
 	$(PY) tools/protos.py
@@ -141,10 +133,10 @@ audit: $(SECURITY_READY) ## known vulnerabilities in .venv and in the locks; rep
 		|| { code=$$?; [[ $$code != 5 ]] || echo "with a database: make audit DB=FILE KEY=HEX (docs/how-to/scan-without-the-internet.md)"; exit $$code; }
 
 unit: $(READY) ## unit tests only
-	$(WITHOUT_DAEMONS) tests/unit
+	$(IN_PARALLEL) -m "not integration and not campaign" tests/unit
 
 integration: $(READY) ## tests that start real daemons
-	$(WITH_DAEMONS)
+	$(IN_PARALLEL) -m "integration and not campaign"
 
 # S3 clients, in an environment of their own: some are large, and they pin each other's versions.
 $(S3_READY): requirements-s3.lock tests/clients/javascript/package-lock.json | $(READY)
@@ -158,7 +150,7 @@ $(S3_READY): requirements-s3.lock tests/clients/javascript/package-lock.json | $
 
 CLIENT ?=
 s3: $(S3_READY) ## real S3 clients with their defaults against a cluster (or CLIENT="restic rclone"), after our own S3 tests
-	$(if $(CLIENT),,$(PYTEST) -n 2 --dist loadfile --no-loadscope-reorder tests/s3 tests/integration/test_import_from_others.py)
+	$(if $(CLIENT),,$(IN_PARALLEL) tests/s3 tests/integration/test_import_from_others.py)
 	$(PY) -m tests.clients.run --python $(S3_VENV)/bin/python $(CLIENT)
 
 S3_TESTS ?=

@@ -1,65 +1,189 @@
-"""Orders the tests, and deals the tests of real daemons to the workers.
+"""Orders the tests, and with `--workers N` runs them in processes that are forked after one collection.
 
-One worker gets all tests of the shared cluster, which come first. The others are dealt file by file.
+Collecting all tests takes most of a minute, and pytest-xdist would repeat that in every worker.
+
+A worker takes one batch at a time: all tests of the shared cluster, or else one file. Tests of daemons come first, on
+two workers. The other workers start after them: idle daemons use the cores for as long as their tests are held up.
+
+Hazard: importing a test must not start a thread or open a gRPC channel, since neither survives a fork.
 """
 
 from __future__ import annotations
 
+import multiprocessing
 import os
-from pathlib import PurePath
-from typing import Any
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import chain, groupby, pairwise
+from multiprocessing.connection import Connection, wait
+from warnings import WarningMessage
 
 import pytest
-from xdist.scheduler import LoadScopeScheduling
 
 from dwctl.dev.layout import ENV_PORTS, PORTS
 
-OWN_CLUSTERS = (
-    *("test_mixed_versions", "test_power_loss", "test_leaving_nodes", "test_quorum_loss", "test_by_hand"),
-    *("test_regions", "test_disaster", "test_disk_full", "test_broken_logs", "test_startup"),
-    *("test_descriptors", "test_owasp", "test_rest"),
-)
-"""The files of tests/integration that any worker may run, because they do without the shared cluster."""
+DAEMON_WORKERS = 2
 LAST_ON_SHARED = "test_disks"
 """It leaves a lost device in the shared cluster and in its older layouts."""
-SHARED = "shared cluster"
 
 
-def pytest_configure() -> None:
-    """Gives each worker its own ports: those of a node that is down look free to a cluster made beside it."""
-    if worker := os.environ.get("PYTEST_XDIST_WORKER"):
-        share = len(PORTS) // int(os.environ["PYTEST_XDIST_WORKER_COUNT"])
-        first = PORTS[share * int(worker.removeprefix("gw"))]
-        os.environ[ENV_PORTS] = f"{first}-{first + share - 1}"
-
-
-def scope_of(nodeid: str) -> str:
-    """Returns the name of the tests that run on one worker with this one."""
-    file = nodeid.partition("::")[0]
-    shared = file.startswith(("tests/integration/", "tests/s3/test_cluster_"))
-    return SHARED if shared and PurePath(file).stem not in OWN_CLUSTERS else file
-
-
-class ByCluster(LoadScopeScheduling):
-    def _split_scope(self, nodeid: str) -> str:
-        return scope_of(nodeid)
-
-
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> ByCluster | None:
-    """Stands in for `--dist loadgroup`, whose marks xdist 3.8 silently ignores under pytest 9.2."""
-    return ByCluster(config, log) if config.getoption("dist") == "loadgroup" else None
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--workers", type=int, default=1, metavar="N", help="run the tests in N processes")
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Keeps the tests of a file together and in their order."""
-    sharing = {item.path for item in items if "six" in item.fixturenames}
+    sharing = _sharing(items)
     with_daemons = {item.path for item in items if item.get_closest_marker("integration")}
     items.sort(
-        key=lambda item: (
-            item.path not in sharing,
-            item.path not in with_daemons,
-            item.path.stem == LAST_ON_SHARED,
-            scope_of(item.nodeid) != SHARED,
-        )
+        key=lambda item: (item.path not in sharing, item.path not in with_daemons, item.path.stem == LAST_ON_SHARED)
     )
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtestloop(session: pytest.Session) -> bool | None:
+    """Returns in each worker too, so that it ends its own session and removes its files."""
+    count, config = session.config.getoption("workers"), session.config
+    if count < 2 or session.testsfailed or config.getoption("collectonly"):
+        return None
+    pool = Pool(session)
+    of_daemons = {item.nodeid for item in session.items if item.get_closest_marker("integration")}
+    try:
+        for number in range(count):
+            while number >= DAEMON_WORKERS and pool.workers and not of_daemons <= pool.finished:
+                pool.receive()
+            if (to_parent := pool.fork()) is not None:
+                session.testsfailed = 0
+                _become_worker(config, to_parent, number, count)
+                for item, following in pairwise(chain(pool.claimed(), [None])):
+                    config.hook.pytest_runtest_protocol(item=item, nextitem=following)
+                return True
+        while pool.workers:
+            pool.receive()
+    finally:
+        pool.close()
+    if pool.crashes or session.shouldfail:
+        session.shouldfail = "; ".join(pool.crashes) or session.shouldfail
+        raise session.Failed(session.shouldfail)
+    return True
+
+
+@dataclass
+class Worker:
+    pid: int
+    test: str = ""
+    """The test that it has begun and not finished."""
+    has_failed: bool = False
+
+
+class Pool:
+    """The workers, as the process that reports sees them."""
+
+    def __init__(self, session: pytest.Session) -> None:
+        sharing = _sharing(session.items)
+        self._batches = [list(each) for _, each in groupby(session.items, lambda one: one.path in sharing or one.path)]
+        self._session, self._next = session, multiprocessing.get_context("fork").Value("i", 0)
+        self.workers: dict[Connection, Worker] = {}
+        self.finished: set[str] = set()
+        self.crashes: list[str] = []
+
+    def fork(self) -> Connection | None:
+        """Returns None in the parent, and in the new worker its connection to the parent."""
+        reading, writing = multiprocessing.Pipe(duplex=False)
+        sys.stdout.flush()
+        if pid := os.fork():
+            self.workers[reading] = Worker(pid)
+            return None
+        self.workers.clear()
+        return writing
+
+    def claimed(self) -> Iterator[pytest.Item]:
+        """Yields the tests of the batches that no other worker has taken."""
+        while True:
+            with self._next.get_lock():
+                number, self._next.value = self._next.value, self._next.value + 1
+            if number >= len(self._batches):
+                return
+            yield from self._batches[number]
+
+    def receive(self) -> None:
+        """Calls the hooks that workers have called."""
+        config = self._session.config
+        for connection in wait(self.workers):
+            worker = self.workers[connection]
+            try:
+                hook, arguments = connection.recv()
+            except EOFError:
+                self._reap(connection)
+                continue
+            match hook:
+                case "start":
+                    worker.test = arguments["nodeid"]
+                case "report":
+                    report = config.hook.pytest_report_from_serializable(config=config, data=arguments)
+                    worker.has_failed |= report.failed
+                    config.hook.pytest_runtest_logreport(report=report)
+                case "finish":
+                    self.finished.add(worker.test)
+                    worker.test = ""
+                    config.hook.pytest_runtest_logfinish(**arguments)
+                case "warning":
+                    config.hook.pytest_warning_recorded.call_historic(kwargs=arguments)
+        if self._session.shouldfail:
+            self._next.value = len(self._batches)
+
+    def close(self) -> None:
+        """Waits until interrupted workers have stopped their daemons."""
+        for connection in list(self.workers):
+            self._reap(connection)
+
+    def _reap(self, connection: Connection) -> None:
+        worker = self.workers.pop(connection)
+        connection.close()
+        code = os.waitstatus_to_exitcode(os.waitpid(worker.pid, 0)[1])
+        if worker.test or code != int(worker.has_failed):
+            self.crashes.append(f"a worker ended with exit code {code} in {worker.test or 'no test'}")
+
+
+@dataclass(eq=False)
+class Forwarder:
+    """Sends what happens in a worker to its parent."""
+
+    config: pytest.Config
+    parent: Connection
+    has_begun: bool = False
+
+    def pytest_runtest_logstart(self, nodeid: str) -> None:
+        self.has_begun = True
+        self.parent.send(("start", {"nodeid": nodeid}))
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self.parent.send(("report", self.config.hook.pytest_report_to_serializable(config=self.config, report=report)))
+
+    def pytest_runtest_logfinish(self, nodeid: str, location: tuple) -> None:
+        self.parent.send(("finish", {"nodeid": nodeid, "location": location}))
+
+    def pytest_warning_recorded(self, warning_message: WarningMessage, when: str, nodeid: str) -> None:
+        if self.has_begun:  # a new plugin is first told the warnings that the parent already has
+            one = warning_message
+            plain = WarningMessage(str(one.message), one.category, one.filename, one.lineno)
+            self.parent.send(("warning", {"warning_message": plain, "when": when, "nodeid": nodeid, "location": None}))
+
+
+def _become_worker(config: pytest.Config, parent: Connection, number: int, count: int) -> None:
+    """Each worker needs its own ports: those of a node that is down look free to a cluster made beside it."""
+    share = len(PORTS) // count
+    os.environ[ENV_PORTS] = f"{PORTS[share * number]}-{PORTS[share * number] + share - 1}"
+    capture = config.pluginmanager.getplugin("capturemanager")
+    capture.stop_global_capturing()
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+    capture.start_global_capturing()
+    capture.suspend_global_capture()
+    config.pluginmanager.register(Forwarder(config, parent))
+
+
+def _sharing(items: list[pytest.Item]) -> set:
+    """Returns the files that use the shared cluster."""
+    return {item.path for item in items if "six" in item.fixturenames}
