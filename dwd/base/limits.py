@@ -22,6 +22,8 @@ BLOCKS_PER_ROW_MAX = 1_000
 OBJECT_BYTES_MAX = 5 * TIB
 ORPHAN_GRACE_SECONDS = 24 * 3600
 """A fragment younger than this is nobody's orphan; blocks older than half of it cannot be named for the first time."""
+BLOCK_COPY_SECONDS_MAX = 180.0
+"""A repair, a new profile or a rewrite writes no fragment later than this after it began to read the block."""
 KEY_BYTES_MAX = 1_024
 LIST_PAGE_MAX = 1_000
 MESSAGE_BYTES_MAX = 8 * MIB

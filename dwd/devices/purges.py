@@ -8,13 +8,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from dwd.base.errors import Busy, StorageFailed, Unavailable
-from dwd.base.ids import DeviceId, NodeId, hex_id
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, Conflict, StorageFailed, Unavailable
+from dwd.base.ids import DeviceId, NodeId, hex_id, stamp_of
 from dwd.devices.device import Device
 from dwd.devices.device_facts import DeviceState
+from dwd.devices.orphan_search import BlockRows, OrphanSearch
 from dwd.devices.volumes.search import VolumeSearch
 from dwd.placement.topology import Topology
 
+CLOCK_MARGIN_MS = 60_000
+"""The id of a block has the time of its writer, whose clock may be ahead."""
 ORDERS_MAX = 64
 """A device remembers so many purges. It forgets the oldest finished one first."""
 
@@ -24,6 +28,7 @@ class Purging(Protocol):
         """Begins the purge `order` unless the device knows it. Returns how many volumes are left; 0 means done.
 
         Raises StorageFailed for a device that takes no writes, Unavailable, Busy and DeadlineExceeded.
+        Raises Conflict blocks.orphans_left when it is done, and fragments of the buckets remain that no row names.
         """
         ...
 
@@ -36,12 +41,38 @@ class NodePurging(Protocol):
     ) -> int: ...
 
 
+class Purge:
+    """Looks for orphans first. So whatever is deleted during that look is found in the volumes afterwards."""
+
+    def __init__(self, device: Device, buckets: frozenset[str], clock: Clock) -> None:
+        self.volumes, self._buckets = device.volumes, buckets
+        self.orphans = OrphanSearch(device, buckets, stamp_of(clock.unix_ms() + CLOCK_MARGIN_MS), clock)
+        self.waits = False
+        """The last step made no progress."""
+        self._search: VolumeSearch | None = None
+
+    @property
+    def left(self) -> int:
+        return 1 if self._search is None else self._search.left
+
+    async def step(self, shards: BlockRows) -> int | None:
+        """Does as `VolumeSearch.step`."""
+        if not self.orphans.done:
+            self.waits = not await self.orphans.step(shards)
+            return None
+        self._search = self._search or VolumeSearch(self.volumes, self._buckets)
+        return await self._search.step()
+
+
 class Purges:
     """The purges of this node's devices. `on_order` is called for each new one."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self.shards: BlockRows | None = None
+        """No purge goes on until this is set."""
         self.on_order: Callable[[], None] = lambda: None
-        self._orders: dict[DeviceId, dict[int, VolumeSearch]] = {}
+        self._orders: dict[DeviceId, dict[int, Purge]] = {}
 
     def order(self, device: Device, order: int, buckets: frozenset[str]) -> int:
         """Does as `Purging.purge`."""
@@ -53,15 +84,17 @@ class Purges:
                 if (done := next((one for one, search in orders.items() if not search.left), None)) is None:
                     raise Busy("blocks.too_many", f"device {hex_id(device.id)} has {ORDERS_MAX} purges to do")
                 del orders[done]
-            orders[order] = VolumeSearch(device.volumes, buckets)
+            orders[order] = Purge(device, buckets, self._clock)
             self.on_order()
+        if orders[order].orphans.found and not orders[order].left:
+            raise Conflict("blocks.orphans_left", f"device {hex_id(device.id)} has fragments that no row names")
         return orders[order].left
 
-    def due(self, device: Device) -> VolumeSearch | None:
+    def due(self, device: Device) -> Purge | None:
         """Returns the oldest purge of the device that is not done."""
         return next((search for search in self._of(device).values() if search.left), None)
 
-    def _of(self, device: Device) -> dict[int, VolumeSearch]:
+    def _of(self, device: Device) -> dict[int, Purge]:
         """A device that was opened again has forgotten its purges."""
         volumes, orders = device.volumes, self._orders.setdefault(device.id, {})
         if any(search.volumes is not volumes for search in orders.values()):

@@ -49,7 +49,7 @@ class LocalFragments:
             clock, BACKGROUND_BYTES_MAX, name="background work", of_one_max=BACKGROUND_BYTES_MAX // DEVICE_SHARE
         )
         self.pacing = pacing or Pacing(clock)
-        self.purges = Purges()
+        self.purges = Purges(clock)
 
     def add(self, device: Device) -> None:
         self._devices[device.id] = device

@@ -10,11 +10,12 @@ from functools import partial
 import structlog
 
 from dwd.base.blocks import Owner
-from dwd.base.errors import Corrupt, NoSpace, NotFound
+from dwd.base.errors import NoSpace
 from dwd.base.ids import DeviceId, Stamp, hex_id
 from dwd.devices.device import Device
 from dwd.devices.device_facts import DeviceState
 from dwd.devices.fragments import CopyKey
+from dwd.devices.orphan_search import owned_page
 from dwd.devices.service import LocalFragments
 from dwd.devices.volumes.compaction import COPY_BYTES, Compaction, sparse_volume
 from dwd.devices.volumes.fragment import FragmentKey
@@ -62,7 +63,7 @@ class CompactionWorker:
         self._local, self._on_bad = local, on_bad
         self._under_way: dict[DeviceId, tuple[Volumes, Compaction]] = {}
         self._short = False
-        """A device nears its reserve, or had no room for what was to be moved."""
+        """A device nears its reserve, had no room for what was to be moved, or has a purge that waits."""
 
     @property
     def idle_seconds(self) -> float:
@@ -89,14 +90,17 @@ class CompactionWorker:
                 compaction.close()
             share = await device.sparse_below()
             self._short |= share > LIVE_SHARE
-            search, segment = self._local.purges.due(device), None
-            if search is None or share > LIVE_SHARE:  # a purge needs room too
+            purge, shards, segment = self._local.purges.due(device), self._local.purges.shards, None
+            if purge is None or purge.waits or share > LIVE_SHARE:  # a purge needs room too
                 segment = await sparse_volume(volumes, live_share_min=share)
-            if segment is None and search is not None:
-                async with self._local.piece(device.id, COPY_BYTES):
-                    segment = await search.step()
             if segment is None:
-                return search is not None
+                if purge is None or shards is None:
+                    return False
+                async with self._local.piece(device.id, COPY_BYTES):
+                    segment = await purge.step(shards)
+                self._short |= purge.waits
+                if segment is None:
+                    return not purge.waits
             compaction = Compaction(volumes, segment, partial(self._on_bad, device.id))
         try:
             async with self._local.piece(device.id, COPY_BYTES):
@@ -131,17 +135,7 @@ class SweptVolumes:
         return self._device.id
 
     async def aged(self, after: FragmentKey, limit: int, before: Stamp) -> list[tuple[CopyKey, Owner | None]]:
-        volumes = self._device.volumes
-        await volumes.flush()
-        page = await volumes.run(lambda: volumes.index.page(after, limit, before.to_bytes(8)))
-        found: list[tuple[CopyKey, Owner | None]] = []
-        for key, place in page:
-            try:
-                owner: Owner | None = (await self._device.get(key, 0, 0)).head.owner
-            except (NotFound, Corrupt):
-                owner = None
-            found.append((CopyKey(key, place.copy), owner))
-        return found
+        return await owned_page(self._device, after, limit, before)
 
     async def delete_copies(self, copies: Sequence[CopyKey]) -> None:
         await self._device.delete_copies(copies)

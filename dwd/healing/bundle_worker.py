@@ -1,6 +1,6 @@
 """Rewrites bundles that are less than half alive, and gives members that changed their class blocks of their own.
 
-The new block is durable before the shard hears of it, and the shard moves only the members that are left by then. The
+The new block is durable before the shard hears of it, and the shard refuses it if a member has gone by then. The
 old block goes to the collector with its last member. Readers that still have its row look again (`dwd.objects.read`).
 """
 
@@ -14,6 +14,7 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, DwError, InvariantViolation, NotFound, OutcomeUnknown
 from dwd.base.ids import BlockId, GroupId, stamp_of
+from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
 from dwd.blocks.members import cut_member
 from dwd.blocks.ports import BlockStore
 from dwd.meta.client import MetaClient
@@ -29,8 +30,6 @@ from dwd.placement.goals import policy_of
 from dwd.runtime.worker import Progress
 
 STEP_SECONDS = 30.0
-REWRITE_SECONDS_MAX = 3 * STEP_SECONDS
-"""A new block is named within so long after its members were asked for."""
 YOUNG_MS = 30_000
 """A younger bundle is left alone: it may only look empty because its puts have yet to commit."""
 
@@ -99,21 +98,29 @@ class BundleRewriter:
     async def rewrite(self, group: GroupId, bucket: BucketRow, bundle: BundleRow) -> None:
         """Moves only the members that are to leave, if there are any. It does nothing where the shard refuses."""
         old, owner = bundle.owned.stored, Owner(bucket=bucket.name, key=bundle.owned.key)
+        until = self._clock.monotonic() + BLOCK_COPY_SECONDS_MAX
         data = b"".join(await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=self._soon()))
         leaving: list[Sequence[OwnedMember]] = [(one,) for one in bundle.members if one.storage_class]
         for together in leaving or [bundle.members]:
             stays = bundle.claimed or self._meta.view.group_of(bucket.name, together[0].key) != group
-            await self._move(group, bucket, owner.key if stays else together[0].key, bundle, data, together)
+            await self._move(group, bucket, owner.key if stays else together[0].key, bundle, data, together, until)
 
     async def _move(
-        self, group: GroupId, bucket: BucketRow, key: str, source: BundleRow, data: bytes, moving: Sequence[OwnedMember]
+        self,
+        group: GroupId,
+        bucket: BucketRow,
+        key: str,
+        source: BundleRow,
+        data: bytes,
+        moving: Sequence[OwnedMember],
+        until: float,
     ) -> None:
         """Writes the members into a block that `key` owns. What metadata may have taken is left to the orphan sweep."""
         owner, members = Owner(bucket=bucket.name, key=key), [one.member for one in moving]
         kept = b"".join([cut_member(data, one) for one in members])
         policy = policy_of(bucket, self._meta.view.topology())
         try:
-            new = await self._store.write(kept, policy=policy, owner=owner, deadline=self._soon())
+            new = await self._store.write(kept, policy=policy, owner=owner, deadline=min(until, self._soon()))
         except DwError:
             self.unwritable.add(bucket.name)
             raise

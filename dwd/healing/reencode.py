@@ -19,6 +19,7 @@ from enum import Enum
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvariantViolation, NotFound, OutcomeUnknown
 from dwd.base.ids import GroupId
+from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
 from dwd.base.policy import Policy
 from dwd.blocks.store import ErasureBlockStore, memory_of
 from dwd.jobs.kinds import LeaseLost
@@ -69,6 +70,7 @@ class Reencoder:
         block raise, LeaseLost, and what `commit` raises but for a block that is not there or not the same any more.
         """
         old, owner = owned.stored, Owner(bucket=owned.bucket, key=owned.key)
+        deadline = min(deadline, self._store.background.soon(BLOCK_COPY_SECONDS_MAX))
         async with self._store.background.holding(memory_of(scheme, old.length), deadline=deadline, line=Reencoder):
             views = await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=deadline)
             stored = await self._store.store_as(b"".join(views), scheme, owner=owner, deadline=deadline)

@@ -16,6 +16,7 @@ from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import GroupId, NodeId
+from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
 from dwd.blocks.reports import Reports
 from dwd.healing.core.needs import Cause, Urgency
 from dwd.healing.heal_queue import HealQueue, Item
@@ -31,7 +32,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 CALL_SECONDS = 10.0
-BATCH_SECONDS = 180.0
+BATCH_SECONDS = BLOCK_COPY_SECONDS_MAX
 BATCHES_MAX = 24
 TARGET_BATCHES_MAX = 3
 """A target has the next batch at hand while one is read back and the rows of another are changed."""

@@ -210,6 +210,7 @@ class Background:
         self.network.whereabouts.listen_at(addresses.grpc)
         for worker in self._local_workers():
             self.workers.add(worker, pace=PACES.get(worker.name, PACE_DEFAULT))
+        self.storage.fragments.purges.shards = MetaBlockOwner(self.metadata.client, self.catalogue)
         self.storage.fragments.purges.on_order = partial(self.workers.wake, CompactionWorker.name)
         self.network.whereabouts.on_learned = partial(self.workers.wake, self.finder.name)
         view = self.metadata.client.view

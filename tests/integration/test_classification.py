@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
+from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
 from tests.integration.clients import catch_up, client_at
 from tests.integration.harness import Cluster, until
 from tests.integration.test_compliance import refusal, with_tls
@@ -58,8 +59,9 @@ def test_proposed_class_is_accepted_and_disposed_of_with_a_certificate(
 
     volumes = partial(cluster.root.rglob, "volume-*")
     assert any(b"PID|1||Doe" in one.read_bytes() for one in volumes())
-    cluster.dwctl("compliance", "dispose", "lab", "--class", "phi", "--reason", "done", "--yes").good()
-    (found,) = cluster.dwctl("compliance", "certificate", "list").good().json["disposals"]
+    cluster.dwctl("compliance", "dispose", "lab", "--class", "phi", "--reason", "done", "--yes", "--no-wait").good()
+    listing = partial(cluster.dwctl, "compliance", "certificate", "list")
+    (found,) = until("a certificate", lambda: listing().good().json["disposals"], seconds=2 * BLOCK_COPY_SECONDS_MAX)
     assert (int(found["versions"]), found["complete"]) == (1, True)
     assert [one["Key"] for one in s3.list_objects_v2(Bucket="lab")["Contents"]] == ["other"]
     assert cluster.fragments_held() == 0

@@ -14,8 +14,9 @@ from itertools import compress
 
 from dwd.base.blocks import lies_in_depot
 from dwd.base.classification import CLASSIFICATION, Classification
-from dwd.base.errors import Conflict, NotFound
+from dwd.base.errors import Busy, Conflict, NotFound
 from dwd.base.ids import BlockId, Stamp, job_name
+from dwd.classification.disposal.erasure import can_rewrite, find_names
 from dwd.classification.disposal.wish import Disposal
 from dwd.emptying.listing import Listing, Page
 from dwd.jobs.kinds import RunningJob
@@ -69,7 +70,11 @@ class Inventory:
     """Blocks that lie in a remote tier."""
     oldest: Stamp | None = None
     """When the oldest version was written."""
+    named: bool = False
+    """The shards told the names of all noted blocks, which they do from ERASURE_VERSION on."""
     bundles_rewritten: bool = False
+    copied: int = 0
+    """Noted names that something else referred to when the bundles were rewritten."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,8 +84,8 @@ class Noted:
     """Versions that go for their class."""
     older: tuple[bytes, ...] = ()
     """Versions that are covered only because a later one of their key goes."""
-    members: tuple[bytes, ...] = ()
-    """Members of bundles. They keep their names when they are moved to another block."""
+    names: tuple[bytes, ...] = ()
+    """Of blocks and of members of bundles. They stay when a rewrite or a new profile moves the bytes."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -88,7 +93,8 @@ class _Found:
     """Where the versions of a page lie."""
 
     blocks: set[BlockId] = field(default_factory=set)
-    members: set[BlockId] = field(default_factory=set)
+    contents: set[BlockId] = field(default_factory=set)
+    """The members, and the blocks that are no bundles."""
     remote: set[BlockId] = field(default_factory=set)
     owners: set[str] = field(default_factory=set)
 
@@ -97,8 +103,7 @@ class _Found:
             stored = one.owned.stored
             self.blocks.add(stored.block)
             self.owners.add(one.owned.bucket)
-            if one.member is not None:
-                self.members.add(one.member.block)
+            self.contents.add(one.content.block)
             if lies_in_depot(stored.profile):
                 self.remote.add(stored.block)
 
@@ -161,12 +166,16 @@ class Stock:
             inventory, covered = await self._with_older(inventory, page, covered)
         going = [row for row in covered if not row.lock.protects(inventory.as_of_ms)]
         found = await self._blocks_of(going, room := BLOCKS_MAX - inventory.blocks)
-        blocks, members = sorted(found.blocks)[:room], sorted(found.members)
+        blocks, owners = sorted(found.blocks)[:room], sorted(found.owners)
+        named = can_rewrite(self._listing, owners)
+        names = sorted(await find_names(self._listing, owners, sorted(found.contents))) if named else []
+        if named and len(names) < len(found.contents):
+            raise Busy("disposal.blocks_moved", "blocks were replaced or deleted while they were being noted")
         lenders = sorted({*inventory.lenders, *found.owners} - {self._listing.wish.bucket})
         records, digest = inventory.records, inventory.digest
-        for at in range(0, max(len(blocks), len(members)), BLOCKS_A_RECORD):
+        for at in range(0, max(len(blocks), len(names)), BLOCKS_A_RECORD):
             some = slice(at, at + BLOCKS_A_RECORD)
-            noted = Noted(blocks=tuple(blocks[some]), members=tuple(members[some]))
+            noted = Noted(blocks=tuple(blocks[some]), names=tuple(names[some]))
             await self._noted.put(f"{self._name}/{numbered(records)}", noted, fence=self._job.fence)
             records += 1
         for row in going:
@@ -183,21 +192,30 @@ class Stock:
             digest=digest,
             blocks=inventory.blocks + len(blocks),
             records=records,
+            named=inventory.named and named,
             sampled=inventory.sampled or len(found.blocks) > room or len(lenders) > OWNERS_MAX,
             lenders=tuple(lenders[:OWNERS_MAX]),
             remote=inventory.remote + len(found.remote),
             oldest=min(filter(None, (inventory.oldest, *(row.modified for row in going))), default=None),
         )
 
-    async def blocks(self) -> AsyncIterator[tuple[tuple[BlockId, ...], tuple[BlockId, ...]]]:
-        """Yields some blocks and some members at a time."""
+    async def blocks(self) -> AsyncIterator[tuple[BlockId, ...]]:
+        """Yields some blocks at a time."""
         async for kept in self._noted.each(f"{self._name}/"):
-            if kept.value.blocks or kept.value.members:
-                yield tuple(map(BlockId, kept.value.blocks)), tuple(map(BlockId, kept.value.members))
+            if kept.value.blocks:
+                yield tuple(map(BlockId, kept.value.blocks))
+
+    async def count_copied(self, owners: Sequence[str]) -> int:
+        """Returns how many of the noted names are still in use."""
+        count = 0
+        async for kept in self._noted.each(f"{self._name}/"):
+            count += len(await find_names(self._listing, owners, tuple(map(BlockId, kept.value.names))))
+        return count
 
     async def clear(self) -> None:
-        await self._noted.trim(0, prefix=f"{self._name}/")
-        await self._inventories.remove(self._name)
+        """The inventory goes first: with only some of its blocks, a successor would certify too much."""
+        await self._inventories.remove(self._name, fence=self._job.fence)
+        await self._noted.trim(0, prefix=f"{self._name}/", fence=self._job.fence)
 
     def _classification(self) -> Classification:
         return self._listing.meta.view.classification(self._listing.wish.bucket)

@@ -15,7 +15,7 @@ from dwd.audit.ports import Trail
 from dwd.base import subjects
 from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.base.classification import VERSION, Classification
-from dwd.base.errors import Conflict, InvariantViolation, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import ClusterId, Stamp, job_name, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import counted, format_instant
@@ -37,7 +37,6 @@ from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_queries import GetJob
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.batch_commands import DeleteVersions, NamedVersion
-from dwd.meta.core.shard.queries import GcPage, GetCounts
 from dwd.objects.context import Context, converted
 from dwd.objects.documents import require_known
 from dwd.objects.keeping import classification_of
@@ -95,9 +94,9 @@ class DisposalKind:
         stock = Stock(job, listing, disposal)
         try:
             await (self._take_stock, self._delete, self._collect, self._certify)[job.step](job, stock)
-        except Conflict as error:
-            if error.code.startswith(("disposal.", "emptying.")):  # the job fails, so nobody else would
-                await stock.clear()
+        except (Conflict, NotFound) as error:
+            if error.code.startswith(("disposal.", "emptying.", "objects.no_such_bucket")):
+                await stock.clear()  # the job fails, so nobody else would
             raise
 
     async def verify(self, job: RunningJob) -> None:
@@ -119,7 +118,7 @@ class DisposalKind:
         else:
             await self._bucket(job, listing)  # brings this node's copy of the classes up to date
             until = await time_of_shards(job, listing)
-            inventory = Inventory(until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classes())
+            inventory = Inventory(until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classes(), named=True)
         more = True
         while more:
             page = await listing.page(await self._bucket(job, listing), inventory.key, inventory.version)
@@ -168,21 +167,23 @@ class DisposalKind:
             await job.report()
 
     async def _collect(self, job: RunningJob, stock: Stock) -> None:
-        """Large objects give up their blocks bit by bit. Only after that does the collector's queue tell all."""
+        """A copy that is deleted meanwhile leaves bytes behind the rewrite, and so may a split or a merge of shards."""
         (_, listing), inventory = self._read(job.arguments), await _taken(stock)
-        meta, owners = listing.meta, (listing.wish.bucket, *inventory.lenders)
-        for group in erasure.shards_of(listing, owners):
-            while (await meta.read_group(group, GetCounts(), deadline=listing.soon())).drains_waiting:
-                await job.report(blocker=f"shard {group} is still taking large objects apart")
-                await job.wait(erasure.LOOK_SECONDS)
-        if erasure.can_rewrite(listing, owners):
-            await erasure.rewrite_bundles(job, listing, self.rewriter, owners)
-            await stock.keep(replace(inventory, bundles_rewritten=True))
-        waiting = GcPage(before=Stamp(await time_of_shards(job, listing) + 1), limit=1)
-        for group in erasure.shards_of(listing, owners):
-            while (await meta.read_group(group, waiting, deadline=listing.soon())).rows:
-                await job.report(blocker=f"blocks of shard {group} await the collector, which needs all their devices")
-                await job.wait(erasure.LOOK_SECONDS)
+        owners = (listing.wish.bucket, *inventory.lenders)
+        rewrites, before = erasure.can_rewrite(listing, owners), None
+        while True:
+            await erasure.wait_for_drains(job, listing, owners)
+            copied = await stock.count_copied(owners) if rewrites else 0
+            await listing.meta.read(GetJob(job=job.id), deadline=listing.soon())  # brings the map of shards up to date
+            if (now := (copied, erasure.shards_of(listing, owners))) == before:
+                break
+            before = now
+            if rewrites:
+                await erasure.rewrite_bundles(job, listing, self.rewriter, owners)
+            await erasure.wait_for_collector(job, listing, owners)
+        if inventory.blocks:
+            await erasure.outwait_copies(job)
+        await stock.keep(replace(inventory, bundles_rewritten=rewrites and inventory.named, copied=copied))
 
     async def _purge(self, job: RunningJob, stock: Stock, inventory: Inventory) -> proof.Traces:
         """A purge misses what is deleted after it began. So the living traces are counted before, and only once."""
@@ -193,8 +194,10 @@ class DisposalKind:
             traces = await proof.find_traces(listing, self.recount, self.topology, stock, inventory)
             await job.report(cursor=to_json(traces), flush=True)
         devices, owners = set(self.topology.devices()), (listing.wish.bucket, *inventory.lenders)
-        unable = await erasure.purge_devices(job, listing, self.purging, self.topology, devices - traces.silent, owners)
-        return replace(traces, unpurged=unable)
+        unable, with_orphans = await erasure.purge_devices(
+            job, listing, self.purging, self.topology, devices - traces.silent, owners
+        )
+        return replace(traces, unpurged=unable, with_orphans=with_orphans)
 
     async def _certify(self, job: RunningJob, stock: Stock) -> None:
         (disposal, listing), inventory = self._read(job.arguments), await _taken(stock)
@@ -279,5 +282,6 @@ async def _put_marker(job: RunningJob, listing: Listing, bucket: BucketRow, unti
 
 async def _taken(stock: Stock) -> Inventory:
     if (inventory := await stock.find()) is None:
-        raise InvariantViolation("a disposal has lost its inventory")
+        message = "an earlier runner gave the job up, and removed its inventory"
+        raise Conflict("disposal.incomplete", message, hint="start the job again for what is left")
     return inventory

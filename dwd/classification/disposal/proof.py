@@ -23,24 +23,22 @@ class Traces:
     devices: int = 0
     shared: int = 0
     """Blocks that something else refers to."""
-    copied: int = 0
-    """Members of bundles that something else refers to."""
     fragments: int = 0
     """Of the other blocks."""
     silent: set[DeviceId] = field(default_factory=set)
     archived: bool = False
     """A backup holds the history of the bucket's changes."""
-
-    bundles_rewritten: bool = False
     unpurged: set[DeviceId] = field(default_factory=set)
     """Devices that answered, and could not search and compact their volumes."""
+    with_orphans: set[DeviceId] = field(default_factory=set)
+    """Devices with fragments of the bucket that no row names. An interrupted rewrite leaves such copies."""
 
 
 def is_complete(inventory: Inventory, traces: Traces) -> bool:
     """Returns whether a search of this region's disks would find none of the content."""
-    on_devices = traces.shared or traces.copied or traces.fragments or traces.silent or traces.unpurged
-    elsewhere = traces.archived or inventory.inline or inventory.remote
-    return traces.bundles_rewritten and not (on_devices or elsewhere or inventory.sampled or inventory.unnoted)
+    on_devices = traces.shared or traces.with_orphans or traces.fragments or traces.silent or traces.unpurged
+    elsewhere = traces.archived or inventory.copied or inventory.inline or inventory.remote
+    return inventory.bundles_rewritten and not (on_devices or elsewhere or inventory.sampled or inventory.unnoted)
 
 
 async def find_traces(
@@ -48,18 +46,15 @@ async def find_traces(
 ) -> Traces:
     """Asks every device, not only those of the layout: repair may have left a copy anywhere."""
     meta, bucket, devices = listing.meta, listing.wish.bucket, tuple(topology.devices())
-    traces = Traces(devices=len(devices), bundles_rewritten=inventory.bundles_rewritten)
+    traces = Traces(devices=len(devices))
     for group in meta.holders(bucket):
         holds = (await meta.read_group(group, GetHolds(), deadline=listing.soon())).holds
         traces.archived |= any(hold.bucket in {"", bucket} for hold in holds)
-    async for some, members in stock.blocks():
+    async for some in stock.blocks():
         shared: set[BlockId] = set()
         for group in shards_of(listing, (bucket, *inventory.lenders)):
             answer = await meta.read_group(group, FindBlocks(blocks=some), deadline=listing.soon())
             shared.update(one.stored.block for one in answer.blocks)
-            if members:
-                answer = await meta.read_group(group, FindBlocks(blocks=members), deadline=listing.soon())
-                traces.copied += len(answer.blocks)
         traces.shared += len(shared)
         asked = dict.fromkeys(devices, tuple(block for block in some if block not in shared))
         for device, held in (await recount.ask(asked, verify=False, deadline=listing.soon())).items():
@@ -77,7 +72,7 @@ def proven(inventory: Inventory, traces: Traces) -> Iterator[str]:
         answered = counted(traces.devices - len(traces.silent), "device")
         found = counted(traces.fragments, "fragment") if traces.fragments else "no fragment"
         yield f"Asked for {counted(gone, 'block')} by name, {answered} had {found}."
-    if traces.bundles_rewritten:
+    if inventory.bundles_rewritten:
         yield "Every bundle of small objects that held deleted bytes of the bucket was rewritten without them."
     if purged := traces.devices - len(traces.silent | traces.unpurged):
         yield (
@@ -109,6 +104,7 @@ def remaining(inventory: Inventory, traces: Traces, *, backups: Sequence[str], r
         "The space is freed, not overwritten, so this is no sanitising of media. "
         f"Of {counted(inventory.versions, 'version')}, {inventory.encrypted:,} had been stored encrypted."
     )
+    yield "Disks that have left the cluster were not searched."
     yield "Copies that clients, mirrors or copy jobs have made are not known here."
 
 
@@ -118,9 +114,14 @@ def _bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:
             f"The devices still hold {counted(traces.shared, 'block')} with bytes of these versions, because a copy, "
             "a bundle of small objects or the history of a backup refers to them."
         )
-    if traces.copied:
-        yield f"A copy or the history of a backup still refers to {counted(traces.copied, 'small version')} in bundles."
-    if not traces.bundles_rewritten:
+    elif inventory.copied:
+        yield f"The bytes remain in {counted(inventory.copied, 'place')} that a copy or the history of a backup uses."
+    if traces.with_orphans:
+        yield (
+            "These devices hold fragments of the bucket that an interrupted write left. They may contain the data "
+            f"until the orphan sweep and compaction remove them: {first_few(map(hex_id, sorted(traces.with_orphans)))}."
+        )
+    if not inventory.bundles_rewritten:
         yield "Bundles of small objects were not rewritten, because the upgrade to dwd 1.2 was not finalized."
     if traces.unpurged:
         names = first_few(map(hex_id, sorted(traces.unpurged)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
@@ -12,7 +13,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from dwd.base.blocks import Owner
-from dwd.base.errors import StorageFailed
+from dwd.base.errors import Conflict, DeadlineExceeded, StorageFailed
 from dwd.base.ids import BlockId, DeviceId, Stamp
 from dwd.base.json_form import from_json
 from dwd.base.signed_reports import signature_of
@@ -21,10 +22,11 @@ from dwd.classification.disposal.certificates import Certificates, Statement
 from dwd.classification.disposal.job import STEPS, DisposalKind
 from dwd.healing.bundle_worker import BundleRewriter
 from dwd.meta.catalogue import ClientCatalogue
-from dwd.meta.core.shard.bundles.commands import NextDueBundle
+from dwd.meta.core.shard.bundles.commands import BundleRow, NextDueBundle
 from dwd.meta.core.shard.queries import FROM_THE_START, GetObject
 from dwd.objects.values import CopySource
 from dwd.placement.topology import DeviceHealth
+from tests.twins.manual_clock import ManualClock
 from tests.twins.memory_trail import MemoryTrail
 from tests.twins.meta_group import CLUSTER
 from tests.twins.meta_nodes import CLOCK, soon
@@ -45,6 +47,9 @@ class Disk:
     obeys: bool = True
     answers: bool = True
     compacts: bool = True
+    tidy: bool = True
+    idle_seconds: float = 0.0
+    """How long the job has waited since the last block was collected."""
     purged: list[frozenset[str]] = field(default_factory=list)
 
     def devices(self) -> dict[DeviceId, Any]:
@@ -56,13 +61,17 @@ class Disk:
     async def purge(self, _device: DeviceId, _order: int, buckets: frozenset[str], **_: object) -> int:
         if not self.compacts:
             raise StorageFailed("blocks.device_read_only", "read-only")
+        if not self.tidy:
+            raise Conflict("blocks.orphans_left", "orphans")
         self.purged.append(buckets)
         return max(0, 2 - len(self.purged))
 
-    async def collect(self, _seconds: float) -> None:
+    async def collect(self, seconds: float) -> None:
+        self.idle_seconds += seconds
         catalogue, (group,) = ClientCatalogue(self.node.meta), self.node.meta.shards()
         page = await catalogue.gc_page(group, before=Stamp(2**62), after=FROM_THE_START, limit=100, deadline=soon())
         if blocks := tuple(row.stored.block for row in page.rows):
+            self.idle_seconds = 0.0
             self.collected.update(blocks if self.obeys else ())
             await catalogue.ack_gc(group, blocks, deadline=soon())
 
@@ -102,6 +111,9 @@ class Disposing:
         await self.plan(**more)
         await self.steps(*sorted(2 * list(range(len(STEPS)))))
         await self.kind.verify(self.job)
+        return await self.statement()
+
+    async def statement(self) -> Statement:
         (self.certificate,) = [one async for one in Certificates(self.node.meta, CLOCK).each()]
         return from_json(Statement, self.certificate.file)
 
@@ -133,7 +145,13 @@ async def test_certificate_is_signed_when_all_of_the_class_is_gone(node: ObjectN
 
 @pytest.mark.parametrize(
     ("fault", "told"),
-    [("obeys", "1 stray fragment"), ("answers", "did not answer"), ("compacts", "not compact"), ("", "a copy")],
+    [
+        ("obeys", "1 stray fragment"),
+        ("answers", "did not answer"),
+        ("compacts", "not compact"),
+        ("tidy", "interrupted write"),
+        ("", "a copy"),
+    ],
 )
 async def test_certificate_is_not_complete_when_bytes_may_be_left(node: ObjectNode, fault: str, told: str) -> None:
     await put(node, "old/a", LARGE)
@@ -186,6 +204,85 @@ async def test_bundle_is_rewritten_without_the_disposed_member(node: ObjectNode,
     assert body("old/b") not in await stored_with(node, "c")
     assert [await read(node, key) for key in "cdef"] == [body(key) for key in "cdef"]
     assert disposing.disk.purged == 3 * [{"bkt"}]
+
+
+async def reencode(node: ObjectNode, key: str) -> None:
+    """Gives the block of the object another id, as a change of profile does."""
+    old = (await node.meta.read(GetObject(bucket="bkt", key=key), deadline=soon())).blocks[0].owned.stored
+    new = replace(old, block=BlockId(old.block[:8] + hashlib.sha256(old.block).digest()[:8]))
+    await ClientCatalogue(node.meta).replace_block(node.meta.shards()[0], old, new, deadline=soon())
+
+
+@pytest.mark.parametrize("copied", [False, True])
+async def test_block_is_followed_when_its_profile_changes_meanwhile(node: ObjectNode, copied: bool) -> None:
+    await put(node, "old/a", LARGE)
+    await reencode(node, "old/a")
+    if copied:
+        await node.service.copy(OWNER, CopySource(bucket="bkt", key="old/a"), "bkt", "copy", deadline=soon())
+    disposing = Disposing(node)
+    await disposing.plan(prefix="old/")
+    await disposing.steps(0)
+    await reencode(node, "old/a")
+    await disposing.steps(1, 2, 3)
+    assert (await disposing.statement()).complete != copied
+
+
+async def due_bundle(node: ObjectNode) -> tuple[Any, Any, BundleRow]:
+    """Returns what a worker has read when it begins to rewrite a bundle that holds old/a."""
+    await together(node, "old/a", "c", "d", "g")
+    await node.service.delete(OWNER, "bkt", "g", deadline=soon())
+    (group,) = node.meta.shards()
+    due = await node.meta.read_group(group, NextDueBundle(after=FROM_THE_START, bucket="bkt"), deadline=soon())
+    assert due.bundle is not None
+    return group, node.meta.view.bucket("bkt"), due.bundle
+
+
+async def test_stalled_worker_moves_no_disposed_bytes_into_a_new_bundle(node: ObjectNode) -> None:
+    due, disposing = await due_bundle(node), Disposing(node)
+    before = await stored_with(node, "c")
+    await disposing.plan(prefix="old/")
+    await disposing.steps(0, 1)
+    await disposing.kind.rewriter.rewrite(*due)
+    assert await stored_with(node, "c") == before
+
+
+async def test_purge_begins_when_a_stalled_worker_can_write_no_more(node: ObjectNode) -> None:
+    due, disposing, clock = await due_bundle(node), Disposing(node), ManualClock()
+
+    async def stalled_read(*given: Any, **named: Any) -> Any:
+        data = await node.shelf.read(*given, **named | {"deadline": soon()})
+        await disposing.plan(prefix="old/")
+        await disposing.steps(0, 1, 2)
+        clock.advance(disposing.disk.idle_seconds)
+        return data
+
+    async def write(*_: object, deadline: float, **__: object) -> None:
+        assert deadline < clock.monotonic()
+        raise DeadlineExceeded("blocks.deadline", "too late")
+
+    store = cast("Any", SimpleNamespace(read=stalled_read, write=write))
+    with refused("blocks.deadline"):
+        await BundleRewriter(meta=node.meta, store=store, clock=clock).rewrite(*due)
+
+
+@pytest.mark.parametrize("when", ["during the rewrite", "after it"])
+async def test_certificate_is_true_when_the_last_copy_is_deleted_meanwhile(node: ObjectNode, when: str) -> None:
+    await due_bundle(node)
+    await node.service.copy(OWNER, CopySource(bucket="bkt", key="old/a"), "bkt", "copy", deadline=soon())
+    disposing = Disposing(node)
+
+    async def delete_copy(seconds: float) -> None:
+        await node.service.delete(OWNER, "bkt", "copy", deadline=soon())
+        await disposing.disk.collect(seconds)
+
+    await disposing.plan(prefix="old/")
+    if when == "during the rewrite":
+        cast("Any", disposing.job).wait = delete_copy
+    await disposing.steps(0, 1, 2)
+    await delete_copy(0)
+    await disposing.steps(3)
+    gone = body("old/a") not in await stored_with(node, "c")
+    assert (await disposing.statement()).complete == gone == (when == "during the rewrite")
 
 
 async def test_what_is_kept_stays_and_is_counted(node: ObjectNode) -> None:

@@ -3,18 +3,34 @@
 from __future__ import annotations
 
 import os
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
-from dwd.base.errors import Busy
+from dwd.base.errors import Busy, Conflict, Unavailable
+from dwd.base.ids import BlockId
 from dwd.base.units import MIB
-from tests.unit.devices.test_small_device import SmallDevice
+from tests.unit.devices.test_small_device import SmallDevice, key
 
 SECRET = os.urandom(1_000)
 
 
+@dataclass
+class Shards:
+    """They have a row for all that the test lists as stored."""
+
+    small: SmallDevice
+    silent: bool = False
+
+    async def rows(self, blocks: object, *, deadline: float) -> set[BlockId]:
+        if self.silent:
+            raise Unavailable("test.silent", "no leader answers")
+        return {key(number).block for number in self.small.stored}
+
+
 async def purge(small: SmallDevice, order: int, bucket: str = "b") -> int:
+    small.here.purges.shards = Shards(small)
     return await small.here.purge(small.device.id, order, frozenset({bucket}), deadline=small.clock.monotonic() + 30)
 
 
@@ -61,3 +77,30 @@ async def test_only_finished_purges_are_forgotten(tmp_path: Path, monkeypatch: p
             await purge(small, 2)
         await small.settle()
         assert (await purge(small, 1), await purge(small, 2)) == (0, 1)
+
+
+@pytest.mark.parametrize("fate", ["gets its row", "is discarded", "stays"])
+async def test_purge_waits_for_a_block_without_a_row(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fate: str
+) -> None:
+    monkeypatch.setattr("dwd.devices.orphan_search.PAGE", 2)
+    async with SmallDevice(tmp_path, 128 * MIB) as small:
+        for _ in range(3):
+            await small.put(b"lives")
+        del small.stored[copy := await small.put(SECRET)]
+        await purge(small, 1)
+        for silent in (True, False):
+            small.here.purges.shards = Shards(small, silent)
+            await small.settle()
+            assert await purge(small, 1)
+        if fate == "gets its row":
+            small.stored[copy] = SECRET
+        elif fate == "is discarded":
+            await small.device.delete([key(copy)])
+        monkeypatch.setattr("dwd.devices.orphan_search.SETTLE_SECONDS", 0)
+        await small.settle()
+        if fate == "stays":
+            with pytest.raises(Conflict, match="no row names"):
+                await purge(small, 1)
+        else:
+            assert (await purge(small, 1), holding(small)) == (0, fate == "gets its row")

@@ -25,7 +25,7 @@ from dwd.meta.core.shard import (
     upload_queries,
 )
 from dwd.meta.core.shard.bundles import read as read_bundles
-from dwd.meta.core.shard.bundles.commands import FindBundle, NextDueBundle
+from dwd.meta.core.shard.bundles.commands import FindBundle, FindNames, NextDueBundle
 from dwd.meta.core.shard.history import read as read_history
 from dwd.meta.core.shard.history.commands import HistoryPage, HistoryQuery, ScanVersions
 from dwd.meta.core.shard.placing import read as read_placing
@@ -70,6 +70,7 @@ LONG = (
     ScanVersions,
     HistoryPage,
     FindBundle,
+    FindNames,
     NextDueBundle,
     InspectVersions,
     ListNews,
@@ -153,6 +154,8 @@ def _answer_workers(reader: Reader, query: Query[object]) -> object:  # noqa: C9
             return read_changes.changes(reader, query)
         case FindBundle() | NextDueBundle():
             return read_bundles.answer(reader, query)
+        case FindNames():
+            return read_bundles.find_names(reader, query)
         case InspectVersions():
             return read_placing.inspect(reader, query)
         case queries.GetFences():

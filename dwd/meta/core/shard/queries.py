@@ -309,7 +309,6 @@ class BucketBlocks(Query[BucketBlocksAnswer]):
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FindBlocks(Query[BlockPageAnswer]):
     """Those of `blocks` that exist here, in the order asked. What is not answered is no block of this shard.
-    The name of a bundle's member stands for the block in which it lies.
     Raises InvalidArgument meta.limit for more than QUERY_PAGE_MAX.
     """
 

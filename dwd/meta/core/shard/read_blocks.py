@@ -8,8 +8,6 @@ from dwd.base.blocks import placement_of
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId, LayoutEpoch, Stamp
 from dwd.meta.core.shard import blocks, classes
-from dwd.meta.core.shard.bundles import members
-from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.class_commands import DueBlocks, DueBlocksAnswer
 from dwd.meta.core.shard.queries import (
     QUERY_PAGE_MAX,
@@ -107,17 +105,9 @@ def _classed(reader: Reader, found: list[OwnedBlock]) -> tuple[OwnedBlock, ...]:
 def find_blocks(reader: Reader, query: FindBlocks) -> BlockPageAnswer:
     if len(query.blocks) > QUERY_PAGE_MAX:
         raise InvalidArgument("meta.limit", f"a question names at most {QUERY_PAGE_MAX} blocks")
-    own, rows = bounds.bounds_of(reader), (_holder(reader, block) for block in query.blocks)
+    own, rows = bounds.bounds_of(reader), (blocks.find_block(reader, block) for block in query.blocks)
     found = [row for row in rows if row and own.holds(row[blocks.BUCKET], row[blocks.KEY])]
     return BlockPageAnswer(blocks=tuple(_owned(row) for row in found), more=False)
-
-
-def _holder(reader: Reader, name: BlockId) -> Row | None:
-    """Returns the row of a block, or of the block in which a member lies now."""
-    if not members.is_name(name) or not bundles.are_kept(reader):
-        return blocks.find_block(reader, name)
-    member = members.find(reader, name)
-    return blocks.find_named(reader, member.bundle if member else name)
 
 
 def count_placed(reader: Reader, query: CountPlaced) -> PlacedCounts:

@@ -71,7 +71,8 @@ def _still_there(shard: Shard, command: MoveMembers) -> list[tuple[members.Membe
     if not len({one.block for one in command.members}) == len(command.members) <= MEMBERS_MAX:
         raise InvalidArgument("meta.limit", f"at most {MEMBERS_MAX} members move at a time, each once")
     found = [(row, moved) for moved in command.members if (row := members.find(shard.tx, moved.block))]
-    found = [(row, moved) for row, moved in found if command.source in {UNNAMED, row.bundle}]
+    if command.source != UNNAMED and sum(row.bundle == command.source for row, _ in found) < len(command.members):
+        raise NotFound("meta.no_such_block", "a member has left the bundle since it was read")
     if not found:
         raise NotFound("meta.no_such_block", "none of the members is there any more")
     for row, moved in found:

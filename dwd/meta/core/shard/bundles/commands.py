@@ -11,7 +11,7 @@ from dwd.meta.core.shard.rows import OwnedBlock
 
 MEMBERS_MAX = 64
 ERASURE_VERSION = 19
-"""From this version on a shard knows `MoveMembers.source` and `NextDueBundle.bucket`, and FindBlocks finds members."""
+"""From this version on a shard knows `MoveMembers.source`, `NextDueBundle.bucket` and `FindNames`."""
 BUNDLE_CLOSED = "meta.bundle_closed"
 """Refuses a member whose bundle was given up, or whose shard knows no bundles yet. It needs a block of its own."""
 
@@ -30,8 +30,8 @@ class MoveMembers:
     stored: StoredBlock
     members: tuple[BundleMember, ...]
     source: BlockId = UNNAMED
-    """The bundle that they were read from. Members that have left it count as gone, or a slow rewrite could bring back
-    the bytes that a disposal has just removed. It is set from ERASURE_VERSION on.
+    """The bundle that they were read from. The move is refused unless all are still in it, or a slow rewrite could
+    bring back the bytes that a disposal has just removed. It is set from ERASURE_VERSION on.
     """
 
 
@@ -74,3 +74,19 @@ class NextDueBundle(Query[BundleAnswer]):
     after: BlockId
     bucket: str = ""
     """Asks instead for one of this bucket that has any dead byte. That raises Busy while a split is being trimmed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamesAnswer:
+    names: tuple[BlockId, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FindNames(Query[NamesAnswer]):
+    """Asks for the names of those of these blocks and members that exist here. Each is given by its id or its name.
+
+    A name stays when the bytes move to another block. Raises Busy while a split is being trimmed, and InvalidArgument
+    meta.limit for more than QUERY_PAGE_MAX.
+    """
+
+    blocks: tuple[BlockId, ...]

@@ -2,10 +2,20 @@
 
 from __future__ import annotations
 
+from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId
 from dwd.meta.core.shard import blocks
 from dwd.meta.core.shard.bundles import members, schema
-from dwd.meta.core.shard.bundles.commands import BundleAnswer, BundleRow, FindBundle, NextDueBundle, OwnedMember
+from dwd.meta.core.shard.bundles.commands import (
+    BundleAnswer,
+    BundleRow,
+    FindBundle,
+    FindNames,
+    NamesAnswer,
+    NextDueBundle,
+    OwnedMember,
+)
+from dwd.meta.core.shard.queries import QUERY_PAGE_MAX
 from dwd.meta.core.shard.resharding import bounds, foreign
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.core.tx import Reader
@@ -34,6 +44,19 @@ def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
         return BundleAnswer(bundle=None)
     due = [row[0] for one in _DUE if (row := reader.row(f"{one} AND bundle > ? ORDER BY 1 LIMIT 1", (query.after,)))]
     return BundleAnswer(bundle=_bundle(reader, min(due)) if due else None)
+
+
+def find_names(reader: Reader, query: FindNames) -> NamesAnswer:
+    if len(query.blocks) > QUERY_PAGE_MAX:
+        raise InvalidArgument("meta.limit", f"a question names at most {QUERY_PAGE_MAX} blocks")
+    bounds.require_trimmed(reader)
+    names = []
+    for block in query.blocks:
+        if row := blocks.find_named(reader, block):
+            names.append(BlockId(row[blocks.NAME] or block))
+        elif schema.are_kept(reader) and members.find(reader, block):
+            names.append(block)
+    return NamesAnswer(names=tuple(names))
 
 
 def _bundle(reader: Reader, block: BlockId) -> BundleRow | None:
