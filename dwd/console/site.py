@@ -57,7 +57,7 @@ class Site:
         self._seam, self._role_of = means.seam, means.role_of
         self._api = Api(means.servicers, means.ensure_fresh, means.clock, means.seam)
         self._sign_in = SignIn(means.links, means.tokens, means.clock)
-        self._refusals = Refusals("console", means.clock)
+        self._refusals = Refusals("console")
         self.sessions = Sessions(
             means.clock, means.role_of, lambda: min(means.options.idle_seconds, means.logoff_seconds())
         )

@@ -105,7 +105,7 @@ class S3Server:
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
         self._gate = Gate("s3", self._options.gate, clock)
-        self._refusals = Refusals("s3", clock)
+        self._refusals = Refusals("s3")
         self._rates = Rates(self._options.rate) if self._options.rate else None
         self.logs = AccessLogs(
             objects, clock, region=self._options.region, keep_seconds=self._options.bucket_log_seconds

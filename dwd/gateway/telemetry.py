@@ -12,6 +12,7 @@ from dwd.connections.http import Sender
 from dwd.gateway.core.head import RequestHead
 from dwd.observability import metrics, sampling
 from dwd.observability.busiest import BUCKETS
+from dwd.observability.logs import UNLIMITED
 from dwd.observability.metrics import Audience, Exemplar
 from dwd.observability.tracing import Attribute, Recording
 
@@ -159,6 +160,7 @@ def finished(record: AccessRecord, seconds: float, clock: Clock, *, log: bool) -
             bytes_in=record.bytes_in,
             bytes_out=record.bytes_out,
             ms=round(seconds * 1_000, 2),
+            **{UNLIMITED: log},
         )
 
 

@@ -7,6 +7,8 @@ Lines of libraries that use the standard library's logging come out in the same 
 
 Invariant: the value of a field whose name says that it is a secret never reaches the output, at any depth; nor do the
 local variables of a traceback. Card numbers in any text are masked.
+
+Lines of one logger and event share a budget (`log_budget`), so an event is a constant text. The level debug has none.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ import json
 import logging
 import re
 import sys
+import time
 from collections.abc import Mapping, MutableMapping
 from enum import Enum
 from threading import Lock
@@ -25,10 +28,14 @@ from structlog.tracebacks import ExceptionDictTransformer
 from structlog.typing import EventDict, Processor, WrappedLogger
 
 from dwd.base.card_numbers import mask_card_numbers
+from dwd.base.clock import Clock
 from dwd.base.redaction import REDACTED, SECRET_NAME
 from dwd.observability import metrics, recent_lines
+from dwd.observability.log_budget import LogBudget
 from dwd.observability.metrics import Audience
 
+UNLIMITED = "_unlimited"
+"""A line with this field set is outside the budget. It is for lines of which an operator has asked for all."""
 REDACT_DEPTH_MAX = 6
 """Nested deeper than this a value is replaced as a whole."""
 
@@ -36,6 +43,12 @@ _SECRET = re.compile(rf"(^|[_\-.]){SECRET_NAME}$", re.IGNORECASE)
 _STRING = re.compile(r'"(?:[^"\\]|\\.)*"')
 _DROPPED = metrics.counter(
     "dwd.logs.dropped", "Log lines that could not be written", "{line}", needed_by=Audience.ON_CALL
+)
+_LEFT_OUT = metrics.counter(
+    "dwd.logs.suppressed",
+    "Log lines that were left out because their kind was too frequent",
+    "{line}",
+    needed_by=Audience.ON_CALL,
 )
 
 
@@ -51,7 +64,12 @@ class Level(Enum):
 
 
 def configure(
-    *, level: Level = Level.INFO, node: str = "", stream: TextIO | None = None, as_json: bool | None = None
+    *,
+    level: Level = Level.INFO,
+    node: str = "",
+    stream: TextIO | None = None,
+    as_json: bool | None = None,
+    clock: Clock | None = None,
 ) -> None:
     """Set up logging for the process, once, before anything is logged. `node` stands in every line unless empty;
     `as_json` None: JSON unless the stream is a terminal.
@@ -66,21 +84,42 @@ def configure(
         *([_stamp_node(node)] if node else []),
         redact,
     ]
+    budget = LogBudget(clock.monotonic if clock else time.monotonic)  # noqa: TID251 - SystemClock is a layer above
     structlog.configure(
-        processors=[*shared[:2], _name, *shared[2:], *render],
+        processors=[_within(budget, [*shared[:2], _name, *shared[2:], *render])],
         wrapper_class=structlog.make_filtering_bound_logger(level.number),
         logger_factory=lambda *arguments: _Line(target, str(arguments[0]) if arguments else "dwd"),
         cache_logger_on_first_use=True,
     )
-    _adopt_standard_logging(target, shared, render, max(level.number, logging.WARNING))
+    _adopt_standard_logging(target, budget, shared, render, max(level.number, logging.WARNING))
 
 
 def rendered(event: str, **fields: object) -> str:
     """Returns the line that this process would write for an event, and writes nothing."""
     line: Any = {"event": event, **fields}
     for processor in structlog.get_config()["processors"]:
-        line = processor(None, "info", line)
+        line = processor(None, "debug", line)
     return str(line)
+
+
+def _within(budget: LogBudget, processors: list[Processor]) -> Processor:
+    def render(logger: WrappedLogger, method: str, line: Any) -> str:
+        for processor in processors:
+            line = processor(logger, method, line)
+        return str(line)
+
+    def limited(logger: WrappedLogger, method: str, event: EventDict) -> str:
+        if event.pop(UNLIMITED, False) or method == "debug":
+            return render(logger, method, event)
+        kind = (logger.name, str(event.get("event")))
+        if (left_out := budget.admit(kind)) is None:
+            _LEFT_OUT.add()
+            raise structlog.DropEvent
+        line = render(logger, method, {**event, "left_out": left_out} if left_out else event)
+        budget.charge(kind, len(line))
+        return line
+
+    return limited
 
 
 def redact(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
@@ -132,22 +171,32 @@ _writing = Lock()
 class _StandardLines(logging.Handler):
     """The standard library's records, written like ours."""
 
-    def __init__(self, line: _Line) -> None:
+    def __init__(self, line: _Line, budget: LogBudget) -> None:
         super().__init__()
-        self._line = line
+        self._line, self._budget = line, budget
 
     def emit(self, record: logging.LogRecord) -> None:
+        kind = (record.pathname, record.lineno)  # libraries put values into their messages
+        if (left_out := self._budget.admit(kind)) is None:
+            _LEFT_OUT.add()
+            return
+        if left_out:
+            record.left_out = left_out
         try:
-            self._line.warning(self.format(record))
+            line = self.format(record)
+            self._budget.charge(kind, len(line))
+            self._line.warning(line)
         except Exception:  # noqa: BLE001 - a library's malformed log call must not reach the code that made it
             _DROPPED.add()
 
 
-def _adopt_standard_logging(target: TextIO, shared: list[Processor], render: list[Processor], level: int) -> None:
-    handler = _StandardLines(_Line(target, "root"))
+def _adopt_standard_logging(
+    target: TextIO, budget: LogBudget, shared: list[Processor], render: list[Processor], level: int
+) -> None:
+    handler = _StandardLines(_Line(target, "root"), budget)
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(
-            foreign_pre_chain=[structlog.stdlib.add_logger_name, *shared],
+            foreign_pre_chain=[structlog.stdlib.add_logger_name, structlog.stdlib.ExtraAdder(["left_out"]), *shared],
             processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, *render],
         )
     )

@@ -1,20 +1,15 @@
 """Input that a rule refused: counted by rule and door, and logged with who sent it.
 
-No part of the value is logged: it may be a secret in the wrong field. Whoever sends nonsense may do so often, so the
-log takes LINES_MAX lines a minute from each door, and then tells how many it left out.
+No part of the value is logged: it may be a secret in the wrong field.
 """
 
 from __future__ import annotations
 
 import structlog
 
-from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument, Unauthenticated
 from dwd.observability import metrics
 from dwd.observability.metrics import Audience
-
-LINES_MAX = 60
-SECONDS = 60.0
 
 _REFUSED = metrics.counter(
     "dwd.validation.refused",
@@ -36,12 +31,8 @@ _LOG = structlog.get_logger("dwd.validation")
 class Refusals:
     """Those of one door."""
 
-    def __init__(self, door: str, clock: Clock) -> None:
+    def __init__(self, door: str) -> None:
         self._door = door
-        self._clock = clock
-        self._lines = 0
-        self._left_out = 0
-        self._until = clock.monotonic() + SECONDS
 
     def note(self, error: DwError, *, caller: str, request: str = "") -> None:
         """Notes errors about input, and counts callers who failed to authenticate. It ignores all other errors.
@@ -54,13 +45,6 @@ class Refusals:
         if not isinstance(rule, str):
             return
         _REFUSED.add(1, door=self._door, rule=rule)
-        now = self._clock.monotonic()
-        if now >= self._until:
-            self._lines, self._until = 0, now + SECONDS
-        if self._lines == LINES_MAX:
-            self._left_out += 1
-            return
-        self._lines += 1
         _LOG.info(
             "input refused",
             door=self._door,
@@ -70,6 +54,5 @@ class Refusals:
             rule=rule,
             allowed=error.fields.get("allowed", ""),
             code=error.code,
-            left_out=self._left_out,
+            left_out=0,  # the log raises it; earlier releases always had the field
         )
-        self._left_out = 0

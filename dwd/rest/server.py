@@ -106,7 +106,7 @@ class RestServer:
         """Who answers below each first segment of a path, like "/ui"."""
         self.port = self._options.port
         self._gate = Gate("admin", self._options.gate, clock)
-        self._refusals = Refusals("rest", clock)
+        self._refusals = Refusals("rest")
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
 

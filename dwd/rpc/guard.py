@@ -72,7 +72,7 @@ class Guard(grpc.aio.ServerInterceptor):
         self._clock = clock
         self._identify = identify
         self._handlers: dict[str, Handler] = {}
-        self._refusals = Refusals("grpc", clock)
+        self._refusals = Refusals("grpc")
         self.door: Door | None = None
 
     async def intercept_service(

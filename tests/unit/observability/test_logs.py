@@ -12,8 +12,11 @@ import pytest
 import structlog
 
 from dwd.base.redaction import REDACTED
-from dwd.observability import logs, metrics, recent_lines
+from dwd.gateway import telemetry as s3
+from dwd.observability import log_budget, logs, metrics, recent_lines
 from dwd.observability.logs import Level
+from dwd.rest import telemetry as rest
+from tests.twins.manual_clock import ManualClock
 
 
 class Terminal(io.StringIO):
@@ -212,3 +215,40 @@ def test_warning_is_remembered_when_a_flood_of_lines_follows() -> None:
     assert json.loads(warnings.splitlines()[-1])["password"] == REDACTED
     assert (b"the needle" in lines, len(lines) <= 512 * 1024) == (False, True)
     assert [json.loads(line).get("number") for line in lines.splitlines()[-2:]] == [599, None]
+
+
+@pytest.mark.parametrize("source", ["REST 401", "REST 403", "S3 500", "a library"])
+def test_flood_is_cut_short_and_counted_and_hides_no_other_line(source: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_budget, "BURST_BYTES", 2_000)
+    logs.configure(stream=(stream := io.StringIO()), clock=(clock := ManualClock()))
+    for module in (s3, rest):
+        monkeypatch.setattr(module, "_LOG", structlog.get_logger("dwd.test"))
+
+    def request(number: int) -> None:
+        if source == "a library":
+            logging.getLogger("aiohttp").error(str(number))
+            return
+        record = s3.AccessRecord(request_id=str(number), method="GET", status=int(source[-3:]), error="e")
+        if source == "S3 500":
+            s3.finished(record, 0.0, clock, log=False)
+        else:
+            rest.finished(record, 0.0, clock)
+
+    for number in range(100):
+        request(number)
+    kept = len(written(stream))
+    assert 2_000 <= len(stream.getvalue()) < 2_500
+    structlog.get_logger("dwd.test").info("elected")
+    clock.advance(60)
+    request(100)
+    other, last = written(stream)[kept:]
+    assert (other["event"], last["left_out"]) == ("elected", 100 - kept)
+
+
+def test_lines_that_were_asked_for_have_no_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_budget, "BURST_BYTES", 0)
+    logs.configure(level=Level.DEBUG, stream=(stream := io.StringIO()))
+    structlog.get_logger("dwd.test").debug("detail")
+    structlog.get_logger("dwd.test").info("access", **{logs.UNLIMITED: True})
+    assert [logs.UNLIMITED in line for line in written(stream)] == [False, False]
+    assert "probe" in logs.rendered("probe")

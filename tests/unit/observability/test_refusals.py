@@ -1,4 +1,4 @@
-"""Refused input: counted always, logged without its value, and seldom when there is much of it."""
+"""Refused input: counted always, and logged without its value."""
 
 from __future__ import annotations
 
@@ -10,9 +10,8 @@ from structlog.testing import capture_logs
 
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.observability import refusals
-from dwd.observability.refusals import LINES_MAX, SECONDS, Refusals
+from dwd.observability.refusals import Refusals
 from dwd.validation.fields import Refusal, refused
-from tests.twins.manual_clock import ManualClock
 
 
 @pytest.fixture(autouse=True)
@@ -30,7 +29,7 @@ def counted(door: str, rule: str) -> float:
 
 def test_refusal_is_counted_by_rule_and_door_and_logged_without_the_value() -> None:
     before = counted("test", "length")
-    noted = Refusals("test", ManualClock())
+    noted = Refusals("test")
     with capture_logs() as lines:
         noted.note(error(), caller="ann", request="R1")
         noted.note(NotFound("x.y", "something else"), caller="ann")
@@ -40,21 +39,8 @@ def test_refusal_is_counted_by_rule_and_door_and_logged_without_the_value() -> N
     assert "my-secret" not in str(lines)
 
 
-def test_log_leaves_out_lines_when_there_are_many_and_says_how_many() -> None:
-    clock = ManualClock()
-    noted = Refusals("flood", clock)
-    with capture_logs() as lines:
-        for _ in range(LINES_MAX + 40):
-            noted.note(error(), caller="ann")
-        assert len(lines) == LINES_MAX
-        clock.advance(SECONDS)
-        noted.note(error(), caller="ann")
-    assert lines[-1]["left_out"] == 40
-    assert counted("flood", "length") == LINES_MAX + 41
-
-
 @pytest.mark.parametrize("rule", [1, True, 2.5])
 def test_nothing_is_noted_when_a_field_of_that_name_is_no_rule(rule: float) -> None:
     with capture_logs() as lines:
-        Refusals("test", ManualClock()).note(InvalidArgument("a.b", "c", rule=rule), caller="")
+        Refusals("test").note(InvalidArgument("a.b", "c", rule=rule), caller="")
     assert lines == []
