@@ -1,7 +1,12 @@
-"""Finds damage in compressed files. DuckDB verifies no checksum of gzip, and takes a cut stream for a shorter one."""
+"""Finds damage in compressed files. DuckDB verifies no checksum of gzip, and takes a cut stream for a shorter one.
+
+Hazard: plain gzip and zstd do not say whether another member follows, so what is left by a cut between two is a valid
+file. The formats of bgzip and pzstd do tell, and are held to it.
+"""
 
 from __future__ import annotations
 
+import re
 import zlib
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -13,6 +18,10 @@ from dwd.base.errors import DwError
 from dwd.base.units import KIB
 from dwd.sql.core.catalogue import File
 from dwd.sql.core.errors import Failure
+
+HEAD_BYTES = 18
+_NEVER_LAST = re.compile(rb"\x1f\x8b\x08\x04.{8}BC\x02\x00(?!\x1b\x00)|\x50\x2a\x4d\x18\x04\x00\x00\x00", re.DOTALL)
+"""The head of a BGZF block other than the empty one at the end, or of pzstd's frame with the size of the next."""
 
 
 class _Decompressor(Protocol):
@@ -53,16 +62,20 @@ class Verifier:
 
     def __init__(self, file: File, compression: Compression) -> None:
         self._file, self._compression = file, compression
-        self._verified = 0
+        self.verified = 0
         self._member: _Decompressor | None = None
+        self._head = b""
+        """The first bytes of the latest member."""
 
     def see(self, start: int, data: bytes) -> None:
         """Takes the ranges of a stream, which may go back to its start. Raises sql.invalid_file."""
-        at = self._verified - start
+        at = self.verified - start
         try:
             while 0 <= at < len(data):
-                self._member = self._member or self._compression.start()
+                if self._member is None:
+                    self._member, self._head = self._compression.start(), b""
                 step = data[at : at + self._compression.step_bytes]
+                self._head += step[: HEAD_BYTES - len(self._head)]
                 self._member.decompress(step)
                 at += len(step)
                 if self._member.eof:
@@ -70,9 +83,11 @@ class Verifier:
                     self._member = None
         except (zlib.error, zstandard.ZstdError):
             raise self._refusal(f"is damaged, or is not {self._compression.name}") from None
-        self._verified = start + at
-        if self._verified == self._file.size and self._member is not None:
+        self.verified = start + at
+        if self.verified == self._file.size and self._member is not None:
             raise self._refusal(f"is cut off inside its {self._compression.name} data")
+        if self.verified == self._file.size and (not self._head or _NEVER_LAST.match(self._head)):
+            raise self._refusal(f"is cut off before the end of its {self._compression.name} data")
 
     def _refusal(self, why: str) -> DwError:
         return Failure.INVALID_FILE.error(f"{self._file.path} {why}", hint="upload it again, or leave it out")

@@ -44,12 +44,16 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
         self._tails: deque[tuple[File, bytes]] = deque(maxlen=TAILS_MAX)
 
     def add(self, file: File, compression: Compression | None) -> str:
-        """Returns the URL under which DuckDB finds the file. It keeps the folders, for they may be partitions."""
+        """Returns the URL under which DuckDB finds the file. It keeps the folders, for they may be partitions.
+
+        Raises sql.invalid_file.
+        """
         path, parents = _PARENT.subn(r"\1__", file.path)
         apart = f"{len(self._files)}#/" if parents else ""  # no bucket has such a name
         url = f"{SCHEME}://{apart}{path}"
         self._files[url] = file
         if compression is not None:
+            Verifier(file, compression).see(0, b"")  # DuckDB reads nothing of an empty file
             self._compressions[url] = compression
         return url
 
@@ -72,12 +76,13 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
         return OpenFile(file.size, partial(self._verified_range, file, Verifier(file, compression)))
 
     def _verified_range(self, file: File, verifier: Verifier, start: int, length: int) -> bytes:
-        data = self._range(file, start, length)
+        skipped = max(0, start - verifier.verified)  # DuckDB seeks past the extra field of a gzip header
+        data = self._range(file, start - skipped, length + skipped)
         try:
-            verifier.see(start, data)
+            verifier.see(start - skipped, data)
         except DwError as error:
             self._fail(error)
-        return data
+        return data[skipped:]
 
     def _range(self, file: File, start: int, length: int) -> bytes:
         """Keeps the ends of the latest files. DuckDB comes back there for Parquet's footer and each Bloom filter."""

@@ -147,6 +147,21 @@ def _long(form: str) -> bytes:
     return "".join(line % noise[at : at + 32] for at in range(0, len(noise), 32)).encode()
 
 
+def _bgzf(data: bytes) -> bytes:
+    rest = gzip.compress(data)[10:]
+    return bytes.fromhex("1f8b08040000000000ff060042430200") + (17 + len(rest)).to_bytes(2, "little") + rest
+
+
+def _pzstd(data: bytes) -> bytes:
+    frame = zstandard.compress(data)
+    return bytes.fromhex("502a4d1804000000") + len(frame).to_bytes(4, "little") + frame
+
+
+def test_whole_files_of_bgzip_and_pzstd_are_read(sql: Sql) -> None:
+    files = {"b/t.json.gz": 2 * _bgzf(LINES) + _bgzf(b""), "b/t.json.zst": 2 * _pzstd(LINES)}
+    assert sql.run("SELECT count(*) FROM read('b/*')", files=files).rows == [[8]]
+
+
 @pytest.mark.parametrize(("form", "header"), [("csv", ", header => false"), ("json", "")])
 def test_compressed_file_may_have_several_members(sql: Sql, form: str, header: str) -> None:
     pieces = (_long(form), b"", _long(form))
@@ -162,6 +177,9 @@ def test_compressed_file_may_have_several_members(sql: Sql, form: str, header: s
     [
         ("t.csv.zst", "", lambda: zstandard.compress(_long("csv"))[:-100], "cut off"),
         ("t.csv", ", compression => 'ZSTD'", lambda: zstandard.compress(_long("csv"))[:-100], "cut off"),
+        ("t.csv.gz", "", lambda: 2 * _bgzf(CSV), "cut off"),
+        ("t.csv.zst", "", lambda: _pzstd(CSV) + _pzstd(CSV)[:12], "cut off"),
+        ("t.json.gz", "", bytes, "cut off"),
         ("t.json.gz", "", lambda: gzip.compress(_long("json"))[:-4], "cut off"),
         ("t.csv.gz", "", lambda: gzip.compress(CSV, compresslevel=0).replace(b"2,y", b"3,y"), "damaged"),
     ],
