@@ -138,6 +138,12 @@ def stopping() -> DwError:
     return Failure.STOPPING.error("this node is shutting down")
 
 
+def out_of_temporary_space(temporary_bytes: int) -> DwError:
+    message = f"the query needs more than {format_bytes(temporary_bytes)} of temporary space"
+    hint = "narrow the query; it gets sql.temporary_space, or less while the node's disk is nearly full"
+    return Failure.TEMPORARY_SPACE.error(message, hint=hint)
+
+
 def out_of_memory(memory_bytes: int) -> DwError:
     return Failure.OUT_OF_MEMORY.error(f"the query needs more than {format_bytes(memory_bytes)}")
 

@@ -11,13 +11,13 @@ from dwd.base.units import KIB
 from dwd.sql.core.frames import LANES
 from dwd.sql.core.statements import Limits
 from dwd.sql.worker.files.system import SCHEME, FoundFiles
+from dwd.sql.worker.spills import DIRECTORY, Spills
 
 ACCOUNTED_SHARE = 0.7
 """The share of a query's memory at which DuckDB spills. The rest is for what DuckDB does not count."""
-_SPILLS = "spills"
 
 
-def connect(files: FoundFiles) -> duckdb.DuckDBPyConnection:
+def connect(files: FoundFiles, spills: Spills) -> duckdb.DuckDBPyConnection:
     """Returns an empty database that has no threads yet."""
     connection = duckdb.connect(
         config={
@@ -29,12 +29,13 @@ def connect(files: FoundFiles) -> duckdb.DuckDBPyConnection:
             "allow_community_extensions": False,
             "allow_persistent_secrets": False,
             "python_enable_replacements": False,
-            "temp_directory": _SPILLS,
         }
     )
     # DuckDB would adapt this to how long reads take, and the same query would read other ranges each time.
     connection.execute("SET GLOBAL parquet_prefetch_column_gap = ?", [64 * KIB])
     connection.register_filesystem(files)  # first, or DuckDB takes the allowed directory for a local one
+    connection.register_filesystem(spills)
+    connection.execute("SET temp_directory = ?", [DIRECTORY])
     connection.execute("SET allowed_directories = ?", [[f"{SCHEME}://"]])
     connection.execute(
         """
@@ -49,8 +50,9 @@ def connect(files: FoundFiles) -> duckdb.DuckDBPyConnection:
     return connection
 
 
-def lock(connection: duckdb.DuckDBPyConnection, limits: Limits) -> None:
+def lock(connection: duckdb.DuckDBPyConnection, spills: Spills, limits: Limits) -> None:
     """Sets the limits of one query. No setting can be changed afterwards."""
+    spills.bytes_max = limits.temporary_bytes
     connection.execute("SET memory_limit = ?", [f"{int(limits.memory_bytes * ACCOUNTED_SHARE)}B"])
     connection.execute("SET max_temp_directory_size = ?", [f"{limits.temporary_bytes}B"])
     connection.execute("SET threads = ?", [limits.threads])

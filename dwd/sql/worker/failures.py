@@ -14,8 +14,7 @@ import duckdb
 import pyarrow as pa
 
 from dwd.base.errors import DwError
-from dwd.base.units import format_bytes
-from dwd.sql.core.errors import CODES, Failure, out_of_memory, position
+from dwd.sql.core.errors import CODES, Failure, out_of_memory, out_of_temporary_space, position
 from dwd.sql.core.statements import Limits
 from dwd.sql.worker.files.system import SCHEME
 
@@ -99,12 +98,9 @@ def _report(error: str) -> tuple[str, str]:
 
 def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
     if kind == "out of memory" and "max_temp_directory_size" in text:
-        space = format_bytes(limits.temporary_bytes)
-        return Failure.TEMPORARY_SPACE.error(f"the query needs more than {space} of temporary space")
+        return out_of_temporary_space(limits.temporary_bytes)
     if kind == "out of memory" or (kind == "invalid" and "bad_alloc" in text):
         return out_of_memory(limits.memory_bytes)
-    if kind == "io" and "duckdb_temp_" in text:
-        return Failure.TEMPORARY_SPACE.error("the node has no room for the query's temporary data")
     if kind in _LOCKED or "configuration has been locked" in text:
         return Failure.FORBIDDEN_FUNCTION.error("a query can reach no local file, extension or setting")
     if kind == "invalid input" and text.startswith("JSON exceeds maximum recursion depth"):

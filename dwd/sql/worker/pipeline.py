@@ -18,19 +18,20 @@ from dwd.sql.worker.files.system import FoundFiles
 from dwd.sql.worker.numbers import require_exact
 from dwd.sql.worker.postgres.dialect import check_postgres
 from dwd.sql.worker.query import Query
+from dwd.sql.worker.spills import Spills
 from dwd.sql.worker.tables.binding import bind_tables
 
 
 def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
     limits = Limits()
     try:
-        files = FoundFiles(daemon.read, daemon.fail)
-        connection = database.connect(files)
+        files, spills = FoundFiles(daemon.read, daemon.fail), Spills(daemon.fail)
+        connection = database.connect(files, spills)
         daemon.tell(Kind.READY, to_json(Ready(process=os.getpid(), protections=protections)))
         order = daemon.order()
         limits = order.limits
         sandbox.limit(limits)
-        database.lock(connection, limits)
+        database.lock(connection, spills, limits)
         query = Query(
             connection=connection,
             files=files,

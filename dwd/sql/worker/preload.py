@@ -21,6 +21,7 @@ from dwd.sql.worker.daemon import Daemon
 from dwd.sql.worker.files.system import FoundFiles
 from dwd.sql.worker.pipeline import compiled
 from dwd.sql.worker.query import Query
+from dwd.sql.worker.spills import Spills
 
 _IMPORTED_LATE = (
     "encodings.latin_1",
@@ -49,7 +50,7 @@ def _rehearse() -> None:
     line, unread = socket.socketpair()
     daemon = Daemon(line, ())
     files = FoundFiles(daemon.read, daemon.fail)
-    with line, unread, database.connect(files) as connection:
+    with line, unread, database.connect(files, Spills(daemon.fail)) as connection:
         for encoding in Encoding:
             statement = Statement(
                 text="SELECT ?, ?, ?, ?, ?, ?, ?, ?, ?",

@@ -21,14 +21,16 @@ from dwd.base.units import MIB
 from dwd.sql.core.statements import Limits
 from dwd.sql.worker import database, sandbox
 from dwd.sql.worker.files.system import FoundFiles
+from dwd.sql.worker.spills import Spills
 
 SET_DUMPABLE = 4
 INHERITED = 100
 NO_FILES = FoundFiles(lambda *_: b"", sys.exit)
+SPILLS = Spills(sys.exit)
 STATEMENTS = (
     "select * from read_csv('/etc/passwd')",
     "select * from read_text('../secret')",
-    "select * from read_text('spills/../../secret')",
+    "select * from read_text('spill://query/../../secret')",
     "select * from read_text('dwd://../../secret')",
     "select * from glob('/*')",
     "select * from 'http://127.0.0.1:1/a.csv'",
@@ -59,17 +61,17 @@ def works(attempt: Callable[[], object]) -> bool:
 def passed_by_duckdb(home: Path) -> list[str]:
     """No sandbox helps here, so that DuckDB's own refusals are what is tried."""
     os.chdir(home / "worker")
-    with database.connect(NO_FILES) as connection:
-        database.lock(connection, Limits(threads=1))
+    with database.connect(NO_FILES, SPILLS) as connection:
+        database.lock(connection, SPILLS, Limits(threads=1))
         return [text for text in STATEMENTS if works(lambda text=text: connection.execute(text).fetchall())]
 
 
 def spill() -> None:
     """DuckDB has to work in each sandbox, also where it sees files such as /proc/self/cgroup and may not open them."""
-    connection = database.connect(NO_FILES)
-    database.lock(connection, Limits(memory_bytes=16 * MIB))
+    connection = database.connect(NO_FILES, SPILLS)
+    database.lock(connection, SPILLS, Limits(memory_bytes=16 * MIB))
     connection.execute("create table t as select range from range(2000000)")
-    max(Path("spills").glob("*.tmp")).read_bytes()
+    max(Path().glob("*.tmp")).read_bytes()
 
 
 def passed_by_the_kernel(home: Path, report: int, *, namespaces: bool) -> dict[str, list[str]]:
@@ -116,8 +118,8 @@ def in_child(*, unprivileged: bool, work: Callable[[Path, int], object]) -> None
 
 
 if __name__ == "__main__":
-    with database.connect(NO_FILES) as rehearsal:  # it imports what DuckDB needs, as the template does
-        database.lock(rehearsal, Limits(threads=1))
+    with database.connect(NO_FILES, SPILLS) as rehearsal:  # it imports what DuckDB needs, as the template does
+        database.lock(rehearsal, SPILLS, Limits(threads=1))
     in_child(unprivileged=False, work=lambda home, _: passed_by_duckdb(home))
     in_child(unprivileged=False, work=lambda home, report: passed_by_the_kernel(home, report, namespaces=True))
     in_child(unprivileged=True, work=lambda home, report: passed_by_the_kernel(home, report, namespaces=True))
