@@ -2,19 +2,44 @@
 
 from __future__ import annotations
 
+import re
+
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import InvalidArgument
+from dwd.base.redaction import REDACTED, redact_text
 
 CHARACTERS_MAX = 200
+RANDOM_RUNS_SHARE = 0.45
+"""In random text, a run of capitals, small letters or digits begins at 6 of 10 characters. In names it is 3 of 10."""
+_LONG_WORD = re.compile(r"[A-Za-z0-9+/_\-]{16,}")
+_RUNS = tuple(map(re.compile, ("[A-Z]+", "[a-z]+", "[0-9]+")))
+_ID = re.compile(r"[0-9a-f]{8,}|[0-9A-Z]{12,}")
+_ANNOUNCED = re.compile(
+    r"((?:password|passphrase|passwd|secret)(?: is| was| ?[:=])? )(?=\S*[a-z])(?=\S*[0-9!@#%^&])\S{6,}", re.IGNORECASE
+)
 
 
 def kept_remark(
     text: str, code: str, what: str = "a reason", *, most: int = CHARACTERS_MAX, required: bool = False
 ) -> str:
-    """Returns the text as it is kept, with card numbers masked. Raises InvalidArgument with that code."""
+    """Returns the text as it is kept, `without_secrets`. Raises InvalidArgument with that code."""
     if required and not text.strip():
         raise InvalidArgument(code, f"this needs {what}", hint="say --reason")
     if len(text) > most or not text.isprintable():
         message = f"{what} is one line of at most {most} characters"
         raise InvalidArgument(code, message, hint="name a ticket, and tell the rest there")
-    return mask_card_numbers(text)
+    return without_secrets(text)[:most]
+
+
+def without_secrets(text: str) -> str:
+    """Masks card numbers, secrets of a known form, what the text calls a password, and long words that look random.
+
+    Hazard: a secret that looks like ordinary words or like an id passes.
+    """
+    text = _ANNOUNCED.sub(rf"\1{REDACTED}", redact_text(mask_card_numbers(text))[0])
+    return _LONG_WORD.sub(lambda word: REDACTED if _looks_random(word[0]) else word[0], text)
+
+
+def _looks_random(word: str) -> bool:
+    capitals, small, digits = (len(run.findall(_ID.sub("", word))) for run in _RUNS)
+    return min(capitals, small) > 2 and capitals + small + digits >= RANDOM_RUNS_SHARE * len(word)

@@ -6,11 +6,10 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Iterable, Mapping
 
-from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
-from dwd.base.redaction import redact_text
+from dwd.base.remarks import without_secrets
 from dwd.jobs.kinds import JobKind, JobPlan, Queued
 from dwd.jobs.ports import JobMeta
 from dwd.meta.core.control.job_commands import AskJob, CreateJob
@@ -124,6 +123,4 @@ class JobBook:
 
 def _without_secrets(arguments: Mapping[str, str]) -> dict[str, str]:
     """Every role reads a job's row, and its reason goes on into events, records and certificates."""
-    return {
-        name: mask_card_numbers(redact_text(text)[0]) if name == "reason" else text for name, text in arguments.items()
-    }
+    return {name: without_secrets(text) if name == "reason" else text for name, text in arguments.items()}

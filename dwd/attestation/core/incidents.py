@@ -8,9 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import Conflict, InvalidArgument
-from dwd.base.remarks import kept_remark
+from dwd.base.remarks import kept_remark, without_secrets
 from dwd.base.units import first_few
 
 SEVERITIES = ("low", "medium", "high", "critical")
@@ -86,10 +85,10 @@ def changed(incident: Incident, story: Story, change: Change, *, by: str, now_ms
         status=change.status or incident.status,
         severity=change.severity or incident.severity,
         owner=change.owner or incident.owner,
-        cause=mask_card_numbers(change.cause),
+        cause=without_secrets(change.cause),
         updated_unix_ms=now_ms,
     )
-    note = Moment(unix_ms=now_ms, text=mask_card_numbers(text), by=by)
+    note = Moment(unix_ms=now_ms, text=without_secrets(text), by=by)
     return incident, replace(story, about=(*story.about, *added), notes=(*story.notes, note))
 
 

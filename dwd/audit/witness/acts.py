@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.doors.request import Door, Effect, Request
 
@@ -11,14 +9,6 @@ CLAIM_CHARACTERS_MAX = 32
 """Ids of keys and tokens are shorter, and their secrets are longer. People do put the one in the place of the other."""
 NAME_CHARACTERS_MAX = 1_024
 NAMES = ("action", "credential", "certificate", "bucket", "target")
-_STATEMENT = re.compile(
-    r"(?:[ (]|/\*\?\*/)*(?:"
-    r"select|with|from|values|table|pivot|unpivot|describe|desc|summarize|show|explain|insert|update|delete|merge|create"
-    r"|drop|alter|truncate|copy|attach|detach|install|load|pragma|call|set|reset|use|export|import|grant|revoke"
-    r")(?=[ (*/;]|$)",
-    re.IGNORECASE,
-)
-"""How the shape of a statement of SQL begins."""
 KINDS = {
     Effect.LOOK: Kind.READ,
     Effect.LIST: Kind.READ,
@@ -69,7 +59,7 @@ def names_of(request: Request) -> tuple[str, str, str, str, str]:
         request.credential if len(request.credential) <= CLAIM_CHARACTERS_MAX else "",
         request.certificate,
         request.bucket[:NAME_CHARACTERS_MAX],
-        _target(request)[:NAME_CHARACTERS_MAX],
+        request.key or request.target[:NAME_CHARACTERS_MAX],
     )
 
 
@@ -79,15 +69,6 @@ def action_of(request: Request) -> str:
         return request.action
     _, of_service, method = request.action.rpartition("/")
     return f"admin:{method}" if of_service or request.door is Door.GRPC else f"{request.door}:{method}"
-
-
-def _target(request: Request) -> str:
-    """A shape keeps unquoted words. In a text that is no SQL they may be a password that went into the wrong field."""
-    if request.effect is not Effect.QUERY or not (request.code and request.target):
-        return request.key or request.target
-    if (begun := _STATEMENT.match(request.target)) is None:
-        return "?"
-    return f"{begun[0]} ..." if request.code == "sql.syntax" else request.target
 
 
 def _detail(request: Request) -> str:

@@ -37,7 +37,7 @@ from dwd.sql.service import settings, telemetry
 from dwd.sql.service.history import Entry, State
 from dwd.sql.service.open_query import OpenQuery
 from dwd.sql.service.settings import WatchAnswer
-from dwd.sql.service.shapes import shape_of
+from dwd.sql.service.shapes import first_word_of, shape_of
 from dwd.sql.service.slots import Slots
 from dwd.sql.service.suspicions import Suspicions
 from dwd.sql.service.unsent import UnsentRows
@@ -229,6 +229,8 @@ class QueryService:
             entry.code, entry.state = outcome.code, State.REFUSED if request.refused else State.FAILED
             if outcome.code in _AFTER_PARSING:
                 entry.shape = shape_of(run.statement.text, parsed=True)
+            elif outcome.code == Failure.SYNTAX.code:
+                entry.shape = first_word_of(entry.shape)
             if outcome.code == Failure.CANCELLED.code:
                 entry.state = State.CANCELLED
             elif isinstance(outcome, _ASKERS_FAULTS):

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+
+from dwd.base.remarks import without_secrets
 from dwd.sql.guard.tokens import Kind, tokens
 
 SHAPE_CHARACTERS_MAX = 1_000
@@ -11,10 +14,21 @@ CUT = "..."
 _MASKS = {Kind.STRING: "'?'", Kind.QUOTED: '"?"', Kind.NUMBER: "?", Kind.COMMENT: "/*?*/"}
 """A quoted name is masked too, because people put strings into double quotes."""
 _QUOTES = frozenset({Kind.STRING, Kind.QUOTED})
+_STATEMENT = re.compile(
+    r"(?:[ (]|/\*\?\*/)*(?:"
+    r"select|with|from|values|table|pivot|unpivot|describe|desc|summarize|show|explain|insert|update|delete|merge|create"
+    r"|drop|alter|truncate|copy|attach|detach|install|load|pragma|call|set|reset|use|export|import|grant|revoke"
+    r")(?=[ (*/;]|$)",
+    re.IGNORECASE,
+)
+"""How the shape of a statement of SQL begins."""
 
 
 def shape_of(text: str, *, parsed: bool) -> str:
-    """Unless the text was `parsed`, the shape ends at its first quote. A stray quote turns strings inside out."""
+    """Unless the text was `parsed`, the shape ends at its first quote. A stray quote turns strings inside out.
+
+    A text that does not begin like a statement may be a password in the wrong field, so nothing of it is kept.
+    """
     pieces: list[str] = []
     end, whole = 0, len(text) <= READ_CHARACTERS_MAX
     for token in tokens(text[:READ_CHARACTERS_MAX]):
@@ -27,4 +41,12 @@ def shape_of(text: str, *, parsed: bool) -> str:
             whole = whole and not text[end:].strip()
             break
     shape = "".join(one if one.isprintable() else "?" for one in "".join(pieces).strip())
+    shape = without_secrets(shape)
+    if shape and not parsed and not _STATEMENT.match(shape):
+        return "?"
     return shape if whole and len(shape) <= SHAPE_CHARACTERS_MAX else f"{shape[:SHAPE_CHARACTERS_MAX]} {CUT}"
+
+
+def first_word_of(shape: str) -> str:
+    """Returns what is kept of a text with a syntax error, whose other words may be anything."""
+    return f"{begun[0]} {CUT}" if (begun := _STATEMENT.match(shape)) else "?"

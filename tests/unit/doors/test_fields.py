@@ -16,10 +16,11 @@ from dwd.admin.rpc.door.fields import TOLD, told_fields
 from dwd.audit.witness.acts import act_of
 from dwd.base.audit.acts import Outcome, encode_act
 from dwd.base.redaction import SECRET_NAME
+from dwd.base.remarks import kept_remark
 from dwd.doors.request import Door, Effect, Request
 from dwd.pb.admin.v1 import alert_channels_pb2, jobs_pb2
+from dwd.pb.admin.v1.jobs_pb2 import StartJobRequest
 from dwd.pb.admin.v1.runbooks_pb2 import RunbookOrder
-from dwd.sql.service.shapes import shape_of
 
 NAMES = sorted(name.removeprefix(PREFIX) for name in METHODS if name.startswith(PREFIX))
 SECRET = re.compile(
@@ -85,15 +86,15 @@ def test_only_the_known_arguments_of_a_job_are_told() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "code", "target"),
+    ("typed", "kept"),
     [
-        ("hunter2", "sql.syntax", "?"),
-        ("Set!my-password", "sql.syntax", "?"),
-        ("correct horse", "sql.busy", "?"),
-        ("/* x */ select my pass word", "sql.syntax", "/*?*/ select ..."),
-        ("drop table events", "sql.read_only", "drop table events"),
+        ("leaked xK9mQ2vLp7RtZw4B today", "leaked [redacted] today"),
+        ("the password is hunter2", "the password is [redacted]"),
+        ("see token=abc", "see token=[redacted]"),
+        ("the password was changed for INC-2031-000417, AuditTrailBehind and CertificateAboutToEnd", ""),
+        ("Node-3fa7dffb12ca1ae9 lost Reports/2031/Q1/Sales_EU.csv", ""),
     ],
 )
-def test_text_that_is_no_query_is_not_told(text: str, code: str, target: str) -> None:
-    request = Request(door=Door.REST, effect=Effect.QUERY, target=shape_of(text, parsed=False), code=code)
-    assert act_of(request, Outcome.FAILED, 0).target == target
+def test_reason_loses_what_looks_like_a_secret(typed: str, kept: str) -> None:
+    told = json.loads(told_fields(StartJobRequest(arguments={"reason": typed})))
+    assert told["arguments"]["reason"] == kept_remark(typed, "test.reason") == (kept or typed)

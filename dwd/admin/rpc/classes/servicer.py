@@ -17,6 +17,7 @@ from dwd.base import subjects
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.classification import UNCLASSIFIED, Hold, Retention, parse_class
 from dwd.base.errors import InvalidArgument
+from dwd.base.remarks import without_secrets
 from dwd.classification.classifying import Change, Classifier
 from dwd.classification.core.changes import Selector, check_hold_name, check_reason, check_retention, differences
 from dwd.classification.disposal.certificates import Certificates
@@ -148,7 +149,9 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
             what = " and ".join(filter(None, (gains and f"gained {gains}", losses and f"lost {losses}")))
             event = RecordEvent(
                 kind="class.changed",
-                text=mask_card_numbers(f"Bucket {one.bucket} {what}" + (f": {reason}" if reason else "")),
+                text=mask_card_numbers(
+                    f"Bucket {one.bucket} {what}" + (f": {without_secrets(reason)}" if reason else "")
+                ),
                 about=(subjects.bucket(one.bucket),),
                 by=str(peer_of(context)),
             )

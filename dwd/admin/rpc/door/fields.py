@@ -14,6 +14,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from dwd.base.redaction import REDACTED, SECRET_NAME, redact_text
+from dwd.base.remarks import without_secrets
 
 TOLD = frozenset(
     """
@@ -37,6 +38,7 @@ TOLD_ARGUMENTS = frozenset(
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
 """People choose the names of a job's arguments freely, so an unknown name may be a secret too."""
+FREE_TEXT = frozenset({"comment", "note", "reason"})
 ITEMS_MAX = 100
 TEXT_CHARACTERS_MAX = 1_024
 _SECRET = re.compile(rf"{SECRET_NAME}$", re.IGNORECASE)
@@ -67,7 +69,7 @@ def _field(field: Any, value: Any) -> object:
 
 
 def _arguments(arguments: Mapping[str, str]) -> dict[str, str]:
-    told = {name: _text(arguments[name]) for name in sorted(TOLD_ARGUMENTS.intersection(arguments))}
+    told = {name: _text(arguments[name], name) for name in sorted(TOLD_ARGUMENTS.intersection(arguments))}
     others = len(arguments) - len(told)
     return {**told, REDACTED: f"{others} more"} if others else told
 
@@ -76,7 +78,7 @@ def _single(field: Any, value: Any) -> object:
     if isinstance(value, Message):
         return _document(value)
     if isinstance(value, str | bytes):
-        return _text(value) if _is_told(field) else REDACTED
+        return _text(value, field.name) if _is_told(field) else REDACTED
     if field.enum_type is not None and value in field.enum_type.values_by_number:
         return field.enum_type.values_by_number[value].name
     return str(value) if isinstance(value, float) else value
@@ -86,8 +88,9 @@ def _is_told(field: Any) -> bool:
     return field.name in TOLD and not field.GetOptions().debug_redact
 
 
-def _text(value: object) -> str:
+def _text(value: object, name: str = "") -> str:
     """A URL keeps only its scheme and host, because the rest of a webhook's address is its secret."""
     if not isinstance(value, str):
         return str(value) if isinstance(value, int) else REDACTED
-    return redact_text(_URL.sub(r"\1\2", value[:TEXT_CHARACTERS_MAX]))[0]
+    text = _URL.sub(r"\1\2", value[:TEXT_CHARACTERS_MAX])
+    return without_secrets(text) if name in FREE_TEXT else redact_text(text)[0]

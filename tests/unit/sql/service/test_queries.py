@@ -81,6 +81,15 @@ async def test_no_literal_and_no_value_is_kept_however_a_query_ends(node: Node) 
 
 
 @on_a_node
+async def test_text_that_is_no_query_is_in_neither_the_trail_nor_the_history(node: Node) -> None:
+    for text in ("hunter2", "Set!my-password", "correct horse", "/* x */ select my pass word"):
+        await node.ask(node.script(text, parses=False))
+    await node.ask(node.script("select xK9mQ2vLp7RtZw4B", error=DwError("sql.no_such_column", "none")))
+    shapes = ["?", "?", "?", "/*?*/ select ...", "select [redacted]"]
+    assert [one.shape for one in node.queries.history] == [act.target for act in acts(node)] == shapes
+
+
+@on_a_node
 async def test_query_reads_nothing_when_a_check_of_the_seam_refuses_it(node: Node) -> None:
     def refuse(_request: Request) -> None:
         raise PermissionDenied("access.test", "no")
