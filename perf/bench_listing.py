@@ -70,12 +70,16 @@ def filled(directory: Path, keys: int) -> Group:
     return Group(directory)
 
 
+def clone(connection: apsw.Connection, keys: int) -> None:
+    connection.execute("CREATE TEMP TABLE model AS SELECT * FROM objects WHERE key = CAST('first' AS BLOB)")
+    connection.execute(_CLONE, (keys, FOLDER_KEYS))
+
+
 def multiply(database: Path, keys: int) -> None:
     """Copies the row of the key "first" in a database that is closed. Without a journal each page is written once."""
     connection = apsw.Connection(str(database))
     connection.execute("PRAGMA journal_mode = off; PRAGMA synchronous = off").fetchall()
-    connection.execute("CREATE TEMP TABLE model AS SELECT * FROM objects WHERE key = CAST('first' AS BLOB)")
-    connection.execute(_CLONE, (keys, FOLDER_KEYS))
+    clone(connection, keys)
     connection.execute("PRAGMA journal_mode = WAL").fetchall()
     connection.close()
     with database.open("rb") as written:
