@@ -165,7 +165,7 @@ class Register:
         async for name, one in self.grants.each():
             row = view.bucket(one.bucket)
             if one.is_over(now) or row is None or row.created != one.bucket_created:
-                await self.grants.remove(name)
+                await self.grants.remove_unchanged(name, one)
         reviewed = sorted([(one.from_ms, name) async for name, one in self.emergencies.each() if one.review])
         for _, name in reviewed[:-REVIEWED_KEPT]:
             await self.emergencies.remove(name)

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Generic, TypeVar
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.errors import Conflict, Corrupt, VersionRefused
 from dwd.base.json_form import from_json, to_json
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow
@@ -63,9 +63,7 @@ class SealedRecords(Generic[V]):
         path = self._folder + name
 
         async def attempt() -> V:
-            query = ListRecords(prefix=path, limit=1)
-            answer = await self._meta.read(query, deadline=self._clock.monotonic() + CALL_SECONDS)
-            row = next((one for one in answer.records if one.path == path), None)
+            row = await self._row(path)
             opened = self._open(row) if row else None
             value = change(opened[1] if opened else None)
             await self.put(name, value, expected=row.revision if row else ABSENT)
@@ -76,6 +74,19 @@ class SealedRecords(Generic[V]):
     async def remove(self, name: str) -> None:
         await self._records.remove(name)
         await self._records.find(name)
+
+    async def remove_unchanged(self, name: str, seen: V) -> None:
+        """Leaves a record that has got another value since."""
+        row = await self._row(self._folder + name)
+        if row is not None and self._open(row) == (name, seen):
+            with suppress(Conflict):
+                await self._records.remove(name, expected=row.revision)
+            await self._records.find(name)
+
+    async def _row(self, path: str) -> RecordRow | None:
+        query = ListRecords(prefix=path, limit=1)
+        answer = await self._meta.read(query, deadline=self._clock.monotonic() + CALL_SECONDS)
+        return next((one for one in answer.records if one.path == path), None)
 
     def _open(self, row: RecordRow) -> tuple[str, V] | None:
         with suppress(Corrupt, VersionRefused):

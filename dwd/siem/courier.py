@@ -36,6 +36,7 @@ ROUND_SECONDS = 10.0
 SAVE_SECONDS = 5.0
 """A cursor is written to control at most this often. What was sent since may be sent again by the next leader."""
 BACK_OFF_SECONDS_MAX = 60.0
+PAUSED_MS = 60_000
 
 Send = Callable[[Sink, str, Sequence[Record]], Awaitable[Receipt]]
 
@@ -81,8 +82,10 @@ class Courier:
     def __init__(self, store: SinkStore, outbox: Outbox, send: Send, clock: Clock, tasks: Tasks) -> None:
         self._store, self._outbox, self._send, self._clock, self._tasks = store, outbox, send, clock, tasks
         self._routes: dict[str, _Route] = {}
+        self._worked_ms = clock.unix_ms()
 
     async def work(self) -> Progress:
+        self._worked_ms = self._clock.unix_ms()
         known = {kept.name: kept for kept in self._store.known()} if self._outbox.leads() else {}
         for name, route in list(self._routes.items()):
             if name not in known or not _is_same(known[name].value, route.kept.value):
@@ -97,9 +100,14 @@ class Courier:
         return Progress.IDLE
 
     def lags(self) -> Iterator[tuple[float, dict[str, str]]]:
+        """While this worker is paused, every sink counts as behind since then: it lacks the record of the pause."""
         now_ms = self._clock.unix_ms()
-        for name, route in self._routes.items():
-            yield max(0, now_ms - (route.waiting_since_ms or now_ms)) / 1000, {"sink": name}
+        since = {name: route.waiting_since_ms for name, route in self._routes.items()}
+        if now_ms - self._worked_ms > PAUSED_MS:
+            sinks = self._store.known() if self._outbox.leads() else ()
+            since = {kept.name: since.get(kept.name) or self._worked_ms for kept in sinks}
+        for name, since_ms in since.items():
+            yield max(0, now_ms - (since_ms or now_ms)) / 1000, {"sink": name}
 
     async def _round(self, route: _Route) -> None:
         began = self._clock.monotonic()

@@ -103,3 +103,18 @@ async def test_review_is_not_overwritten_by_a_review_or_an_end_at_the_same_momen
     *answers, _ = await asyncio.gather(*reviews, register.close(opened.id), return_exceptions=True)
     assert sum(isinstance(one, Conflict) for one in answers) == 1
     assert register.emergencies.known()[opened.name] in answers
+
+
+async def test_grant_stays_when_it_is_given_again_during_a_sweep(clinic: Clinic, monkeypatch) -> None:
+    await clinic.grant(60)
+    clinic.clock.advance(60)
+
+    async def each():
+        monkeypatch.undo()
+        async for found in clinic.register.grants.each():
+            await clinic.grant(60)
+            yield found
+
+    monkeypatch.setattr(clinic.register.grants, "each", each)
+    await clinic.register.sweep()
+    assert len(clinic.register.grants.known()) == 1

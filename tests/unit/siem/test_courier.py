@@ -208,3 +208,11 @@ async def test_dead_sink_stops_no_trimming_and_catches_up_from_the_segments(rig:
         rig.change_leader()
         assert await rig.turn() == Cursor(next=5)
     assert numbers(splunk) == [1, 2, 3, 4]
+
+
+async def test_sinks_fall_behind_when_the_worker_is_paused(rig: Rig) -> None:
+    with Splunk() as splunk:
+        await rig.add(splunk)
+        await rig.turn()
+    rig.clock.advance(1_000)
+    assert list(rig.courier.lags()) == [(1_000, {"sink": "soc"})]
