@@ -934,6 +934,7 @@ COMMENTS = {
     'dwd.admin.v1.Monitor.ReportRequests': 'From a node to the leader of control. Errors: Unavailable, Busy; the report was not taken then.',
     'dwd.admin.v1.Monitor.TellFailing': 'From a node to the leader of control. Errors: Unavailable.',
     'dwd.admin.v1.Monitor.Unlock': 'Ends the lockouts that the target names, and returns them. Errors: InvalidArgument, NotFound.',
+    'dwd.admin.v1.NamedKey.warning': 'in the reply to disabling the key: where its objects can still be read',
     'dwd.admin.v1.Neighbour': 'A range of such a block, and the key that stored it.',
     'dwd.admin.v1.NewBuckets': 'What buckets are like that are made without saying so.',
     'dwd.admin.v1.NewBuckets.classic': 'as S3 made them before April 2023: access control lists count, public access is not blocked',

@@ -1,22 +1,25 @@
 """Remembers restores that have not finished, so that starting one again revives nothing that clients deleted.
 
-The vigil of an attempt has a number of its own, above those of all jobs. So shards keep it when the job is over. It
-ends when the same restore finishes, or after KEPT_DAYS.
+A job's own change tracker ends with the job. All attempts at one restore share a second one, which notes only
+deletions. It ends when that restore finishes, or KEPT_DAYS after the last attempt.
 
-Hazard: daemons before version 19 look for a vigil under the number of the job. Until that is active, it gets that one.
+Invariant: the first attempt is marked as `untracked` before that tracker is closed early, so nobody relies on it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp, stamp_ms
+from dwd.base.errors import SafetyRefused
+from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp, job_name, stamp_ms
 from dwd.base.units import DAY_MS
 from dwd.dr.parts import DrParts
 from dwd.dr.restore.core.wish import Wish, parse_wish
 from dwd.dr.restore.history import Earlier, restorations
-from dwd.meta.core.shard.placing.commands import CloseVigil, OpenVigil
+from dwd.meta.core.fencing import Fence
+from dwd.meta.core.shard.placing.commands import CloseVigil, InspectVersions, OpenVigil
+from dwd.meta.core.shard.placing.trackers import DELETIONS_ONLY
 from dwd.meta.records import Records, numbered
 from dwd.runtime.worker import Progress
 
@@ -24,21 +27,24 @@ KIND = "restore.attempt"
 VERSION = 19
 KEPT_DAYS = 7
 SETTLE_MS = 60_000
-"""By so long after its job has ended, nobody opens a vigil any more."""
-_ABOVE_JOBS = 1 << 40
+"""By so long after its job has ended, nobody opens a tracker any more."""
+RESTORES_MAX = 8
+DELETIONS_MAX = 100_000
+"""A shard keeps so many deletions for each of so many restores that no job is working on."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Attempt:
-    """It is recorded before its vigil opens, and removed after that has closed."""
+    """It is recorded before its tracker opens, and removed after that has closed."""
 
     job: JobId
     arguments: Mapping[str, str]
     created: Stamp
-
-
-def vigil_of(job: JobId) -> JobId:
-    return JobId(_ABOVE_JOBS + job)
+    tracker: JobId
+    swept: bool = False
+    """The job is over, and the notes of its own tracker are gone."""
+    untracked: str = ""
+    """Why the deletions are no longer known."""
 
 
 def shards_of(parts: DrParts, wish: Wish) -> tuple[GroupId, ...]:
@@ -46,31 +52,40 @@ def shards_of(parts: DrParts, wish: Wish) -> tuple[GroupId, ...]:
     return parts.meta.holders(wish.target.bucket) if wish.target.bucket else parts.meta.shards()
 
 
-async def begin(parts: DrParts, job: JobId, arguments: Mapping[str, str]) -> JobId | None:
-    """Has the shards note what clients change from now on. Returns the vigil, or None before VERSION. Repeatable."""
+async def begin(parts: DrParts, job: JobId, arguments: Mapping[str, str], fence: Fence | None = None) -> None:
+    """Has the shards note what clients change from now on. It can be repeated. Raises as `unfinished` does."""
+    wish, trackers = parse_wish(arguments), [job]
+    if parts.meta.version(CONTROL_GROUP) >= VERSION:
+        created = (await parts.jobs().get(job, deadline=parts.deadline())).created
+        shared = (await unfinished(parts, wish, before=job)).tracker or JobId(DELETIONS_ONLY + job)
+        new = Attempt(job=job, arguments=dict(arguments), created=created, tracker=shared)
+        trackers.append((await _attempts(parts).update(numbered(job), lambda old: old or new, fence=fence)).tracker)
+    for tracker in trackers:
+        command = OpenVigil(job=tracker, bucket=wish.target.bucket, prefix=wish.target.prefix)
+        for group in shards_of(parts, wish):
+            await parts.meta.shard(group, command, deadline=parts.deadline(), fence=fence)
+
+
+async def like(parts: DrParts, wish: Wish, *, before: JobId | None = None) -> list[Attempt]:
+    """Returns the attempts at the same restore whose jobs are over, oldest first."""
     if parts.meta.version(CONTROL_GROUP) < VERSION:
-        return None
-    wish, created = parse_wish(arguments), (await parts.jobs().get(job, deadline=parts.deadline())).created
-    await _attempts(parts).put(numbered(job), Attempt(job=job, arguments=dict(arguments), created=created))
-    command = OpenVigil(job=vigil_of(job), bucket=wish.target.bucket, prefix=wish.target.prefix)
-    for group in shards_of(parts, wish):
-        await parts.meta.shard(group, command, deadline=parts.deadline())
-    return command.job
+        return []
+    earlier = [kept.value async for kept in _attempts(parts).each() if not before or kept.value.job < before]
+    return [one for one in earlier if _is_over(parts, one) and parse_wish(one.arguments).is_like(wish)]
 
 
 async def unfinished(parts: DrParts, wish: Wish, *, before: JobId | None = None) -> Earlier:
-    """Returns what is known of the attempts at the same restore whose jobs failed or were cancelled."""
+    """Returns the failed or cancelled attempts that a restore goes on from. Raises SafetyRefused restore.untracked."""
     found = Earlier()
-    if parts.meta.version(CONTROL_GROUP) < VERSION:
-        return found
-    async for kept in _attempts(parts).each():
-        attempt, row = kept.value, parts.meta.view.job(kept.value.job)
-        asked = parse_wish(attempt.arguments)
-        if (row and not row.over) or (before and attempt.job >= before) or not asked.is_like(wish):
-            continue
-        record = await restorations(parts).find(kept.name)
+    for attempt in () if wish.fresh else await like(parts, wish, before=before):
+        row, asked = parts.meta.view.job(attempt.job), parse_wish(attempt.arguments)
+        record = await restorations(parts).find(numbered(attempt.job))
         if record and record.value.ended_unix_ms:
             continue
+        if attempt.untracked:
+            message = f"what clients deleted since {job_name(attempt.job)} is no longer known: {attempt.untracked}"
+            raise SafetyRefused("restore.untracked", message, hint="pass --fresh, which brings deleted objects back")
+        found = replace(found, tracker=found.tracker or attempt.tracker)
         found = replace(found, jobs=(*found.jobs, attempt.job), started=found.started or attempt.created)
         found = replace(found, ran=(*found.ran, (attempt.created, row.updated if row else attempt.created)))
         if record and record.value.settled:
@@ -80,22 +95,22 @@ async def unfinished(parts: DrParts, wish: Wish, *, before: JobId | None = None)
 
 
 async def end(parts: DrParts, job: JobId) -> None:
-    """Closes the vigil of an attempt, if the job made one."""
-    if kept := await _attempts(parts).find(numbered(job)):
-        for group in shards_of(parts, parse_wish(kept.value.arguments)):
-            while (await parts.meta.shard(group, CloseVigil(job=vigil_of(job)), deadline=parts.deadline())).more:
-                pass
-        await _attempts(parts).remove(kept.name)
+    """Forgets the attempt of a job, if it made one. The last attempt at a restore closes the shared tracker."""
+    known = {kept.value.job: kept.value async for kept in _attempts(parts).each()}
+    if attempt := known.pop(job, None):
+        for tracker in sorted({job, attempt.tracker} - {one.tracker for one in known.values()}):
+            await _close(parts, attempt, tracker)
+        await _attempts(parts).remove(numbered(job))
 
 
 async def end_all(parts: DrParts) -> None:
-    """Closes every vigil, for releases before VERSION would keep them for ever."""
+    """Closes every tracker, for releases before VERSION would keep them for ever."""
     for job in [kept.value.job async for kept in _attempts(parts).each()]:
         await end(parts, job)
 
 
 class AttemptSweeper:
-    """The worker that ends the attempts which nobody has started again in time."""
+    """The worker that bounds what shards keep for restores which nobody has started again."""
 
     name = "restore.sweep"
     idle_seconds = 60.0
@@ -105,14 +120,61 @@ class AttemptSweeper:
 
     async def work(self) -> Progress:
         parts = self._parts
-        for kept in _attempts(parts).known(parts.meta.view) if parts.meta.leads(CONTROL_GROUP) else ():
-            row = parts.meta.view.job(kept.value.job)
-            if row is None or row.over:
-                record = await restorations(parts).find(kept.name)
-                kept_ms = SETTLE_MS if record and record.value.ended_unix_ms else KEPT_DAYS * DAY_MS
-                if parts.clock.unix_ms() >= stamp_ms(row.updated if row else kept.value.created) + kept_ms:
-                    await end(parts, kept.value.job)
+        if not parts.meta.leads(CONTROL_GROUP) or not parts.meta.view.has_records(KIND):
+            return Progress.IDLE
+        restores: dict[JobId, list[Attempt]] = {}
+        for kept in [kept async for kept in _attempts(parts).each()]:
+            if not (attempt := kept.value).swept and _is_over(parts, attempt):
+                await _close(parts, attempt, attempt.job)
+                await _attempts(parts).put(kept.name, attempt := replace(attempt, swept=True), expected=kept.revision)
+            restores.setdefault(attempt.tracker, []).append(attempt)
+        idle = [same for same in restores.values() if all(one.swept for one in same)]
+        for rank, same in enumerate(sorted(idle, key=lambda same: -same[-1].job)):
+            await self._bound(same[0], rank)
+            await self._expire(same)
         return Progress.IDLE
+
+    async def _bound(self, first: Attempt, newer: int) -> None:
+        """Closes the tracker of a restore that is past a limit. `newer` counts the unfinished restores after it."""
+        parts = self._parts
+        if not first.untracked:
+            if newer >= RESTORES_MAX:
+                why = f"only the last {RESTORES_MAX} unfinished restores are tracked"
+            elif await self._is_full(first):
+                why = f"they deleted more than {DELETIONS_MAX:,} versions in one shard"
+            else:
+                return
+            await _attempts(parts).put(numbered(first.job), replace(first, untracked=why))
+        await _close(parts, first, first.tracker)
+
+    async def _is_full(self, attempt: Attempt) -> bool:
+        parts, wish = self._parts, parse_wish(attempt.arguments)
+        query = InspectVersions(job=attempt.tracker, bucket="", sought=(), count_up_to=DELETIONS_MAX + 1)
+        for group in shards_of(parts, wish):
+            if (await parts.meta.read_group(group, query, deadline=parts.deadline())).noted > DELETIONS_MAX:
+                return True
+        return False
+
+    async def _expire(self, same: Sequence[Attempt]) -> None:
+        """Ends the first attempt last, because it says since when the changes of clients count."""
+        parts = self._parts
+        for attempt in (*same[1:], same[0]):
+            row, record = parts.meta.view.job(attempt.job), await restorations(parts).find(numbered(attempt.job))
+            kept_ms = SETTLE_MS if record and record.value.ended_unix_ms else KEPT_DAYS * DAY_MS
+            if parts.clock.unix_ms() < stamp_ms(row.updated if row else attempt.created) + kept_ms:
+                return
+            await end(parts, attempt.job)
+
+
+async def _close(parts: DrParts, attempt: Attempt, tracker: JobId) -> None:
+    for group in shards_of(parts, parse_wish(attempt.arguments)):
+        while (await parts.meta.shard(group, CloseVigil(job=tracker), deadline=parts.deadline())).more:
+            pass
+
+
+def _is_over(parts: DrParts, attempt: Attempt) -> bool:
+    row = parts.meta.view.job(attempt.job)
+    return row is None or row.over
 
 
 def _attempts(parts: DrParts) -> Records[Attempt]:

@@ -40,6 +40,8 @@ class Earlier:
     """The attempts at the same restore that did not finish. `started` is when the first of them was asked for."""
 
     jobs: tuple[JobId, ...] = ()
+    tracker: JobId | None = None
+    """It has the deletions since the first of them."""
     started: Stamp | None = None
     settled: int = 0
     """They made all saved buckets up to this stamp. One of those that is missing was deleted since."""
@@ -68,8 +70,6 @@ class Restoration:
     accounts: bool = False
     settled: bool = False
     """All settings are restored."""
-    vigil: JobId | None = None
-    """None where it has the number of the job."""
     earlier: Earlier = field(default_factory=Earlier)
 
 

@@ -38,7 +38,7 @@ from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.rows import BucketRow, Standing
 from dwd.meta.core.shard.commands import UnsealBucket
-from dwd.meta.core.shard.placing.commands import CloseVigil, OpenVigil
+from dwd.meta.core.shard.placing.commands import CloseVigil
 from dwd.meta.records import numbered
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.context import fresh_bucket, upgrade_under_way
@@ -79,7 +79,7 @@ class RestoreKind:
             await self._urge(wish.repo, wish.at)
             view = await wished_view(reader, wish)
         earlier = await attempts.unfinished(self._parts, wish)
-        return await plan_restore(Source(self._parts, wish, view, vigil=JobId(0), started=FOR_EVER, earlier=earlier))
+        return await plan_restore(Source(self._parts, wish, view, job=JobId(0), started=FOR_EVER, earlier=earlier))
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
         """Implements `Queued`: what clients delete while the job waits for a runner stays deleted too."""
@@ -129,7 +129,7 @@ class RestoreKind:
         job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *record.notes)))
 
     async def cancelled(self, job: RunningJob) -> None:
-        """The vigil of an attempt stays open, for whoever starts the restore again."""
+        """The tracker of deletions stays open, for whoever starts the restore again."""
         self._sources.forget(job.id)
         for group in attempts.shards_of(self._parts, parse_wish(job.arguments)):
             while (await job.shard(group, CloseVigil(job=job.id))).more:
@@ -139,15 +139,13 @@ class RestoreKind:
         parts, wish = self._parts, parse_wish(job.arguments)
         self._sources.forget_ended()
         try:
-            vigil = await attempts.begin(parts, job.id, job.arguments)
-            for group in () if vigil else attempts.shards_of(parts, wish):
-                await job.shard(group, OpenVigil(job=job.id, bucket=wish.target.bucket, prefix=wish.target.prefix))
+            await attempts.begin(parts, job.id, job.arguments, job.fence)
         except Conflict as error:
             if error.code != "meta.version_needed":
                 raise
             raise upgrade_under_way() from error  # the shards of a new cluster reach the version in a moment
-        for attempt in (await attempts.unfinished(parts, wish, before=job.id)).jobs if wish.fresh else ():
-            await attempts.end(parts, attempt)
+        for attempt in await attempts.like(parts, wish, before=job.id) if wish.fresh else ():
+            await attempts.end(parts, attempt.job)
         await gate.enter(parts, wish.repo, job)
         view = await wished_view(await self._sources.reader(wish.repo), wish)
         manifest = view.manifest
@@ -160,7 +158,6 @@ class RestoreKind:
             started=(await parts.jobs().get(job.id, deadline=parts.deadline())).created,
             manifest_root=manifest.content_root if entire and view.stamp == manifest.cut else "",
             accounts=wish.accounts and not wish.scope.bucket,
-            vigil=vigil,
             earlier=await attempts.unfinished(parts, wish, before=job.id),
         )
         await self._keep(job, record)

@@ -78,7 +78,7 @@ class Placer:
         try:
             await abreast(due, prepare, at_once=VERSIONS_AT_ONCE)
             command = PlaceVersions(
-                job=self._source.vigil,
+                job=self._source.job,
                 bucket=row.name,
                 bucket_epoch=row.epoch,
                 versioning=row.versioning,
@@ -103,7 +103,7 @@ class Placer:
         )
 
     async def _stage(self, item: Item, target: Target, *, over: bool) -> None:
-        job, row = self._source.vigil, self._row
+        job, row = self._source.job, self._row
         dot = staging_dot(job, over=over)
         query = GetArrived(bucket=row.name, slot=item.slot, dot=dot, list_sizes=item.content.list_sizes)
         arrived = await self._parts.meta.read_group(self._group(item), query, deadline=self._parts.deadline())

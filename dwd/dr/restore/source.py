@@ -20,13 +20,12 @@ from dwd.dr.repository.archive import control_paths
 from dwd.dr.repository.core.values import Manifest
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.view import View
-from dwd.dr.restore.attempts import vigil_of
 from dwd.dr.restore.core.items import Chooser, Item, look_alike
 from dwd.dr.restore.core.wish import Which, Wish
 from dwd.dr.restore.history import Earlier
 from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
 from dwd.meta.core.shard.placing.commands import (
-    NO_VIGIL,
+    NO_TRACKER,
     PLACEMENTS_MAX,
     InspectedVersion,
     InspectionAnswer,
@@ -52,13 +51,11 @@ class _EvenDisabled:
 
 
 class Source:
-    """One restore, on any node. A plan has the vigil 0. `started` is when its first attempt was asked for."""
+    """One restore, on any node. A plan has the job 0. `started` is when its first attempt was asked for."""
 
-    def __init__(
-        self, parts: DrParts, wish: Wish, view: View, *, vigil: JobId, started: Stamp, earlier: Earlier
-    ) -> None:
+    def __init__(self, parts: DrParts, wish: Wish, view: View, *, job: JobId, started: Stamp, earlier: Earlier) -> None:
         self.parts, self.wish, self.view = parts, wish, view
-        self.vigil, self.earlier = vigil, Earlier() if wish.fresh else earlier
+        self.job, self.earlier = job, earlier
         self.started = self.earlier.started or started
         self._asked = started
         self.keys = ObjectKeys(parts.ring, _EvenDisabled(parts.meta.view))
@@ -105,28 +102,28 @@ class Source:
     async def inspect(
         self, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool = False
     ) -> list[InspectedVersion]:
-        """Returns what the cluster has in these places. Raises Conflict NO_VIGIL once the vigil has ended.
+        """Returns what the cluster has in these places. Raises Conflict NO_TRACKER once the tracker has ended.
 
         A place that clients have emptied since an earlier attempt began counts as touched too.
         """
-        found = await self._inspect(self.vigil, bucket, sought, whole=whole)
-        for job in self.earlier.jobs:
+        found = await self._inspect(self.job, bucket, sought, whole=whole)
+        if deletions := self.earlier.tracker:
             empty = [number for number, one in enumerate(found) if one.content is None and not one.touched]
-            before = await self._inspect(vigil_of(job), bucket, [sought[number] for number in empty], whole=False)
+            before = await self._inspect(deletions, bucket, [sought[number] for number in empty], whole=False)
             for number, one in zip(empty, before, strict=True):
                 if one.touched and one.content is None:
                     found[number] = one
         return found
 
     async def _inspect(
-        self, vigil: JobId, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool
+        self, tracker: JobId, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool
     ) -> list[InspectedVersion]:
         found: list[InspectedVersion] = []
         while rest := tuple(sought[len(found) : len(found) + PLACEMENTS_MAX]):
-            query = InspectVersions(job=vigil, bucket=bucket, sought=rest, whole=whole)
+            query = InspectVersions(job=tracker, bucket=bucket, sought=rest, whole=whole)
             answer = await self.parts.meta.following(partial(self._ask_first, query), deadline=self.parts.deadline())
-            if vigil and vigil == self.vigil and not answer.watching:
-                raise Conflict(NO_VIGIL, "the restore has ended in a shard", hint="start it again")
+            if self.job and not answer.watching:
+                raise Conflict(NO_TRACKER, "the restore has ended in a shard", hint="start it again")
             found += answer.found
         return found
 

@@ -42,9 +42,9 @@ class Sources:
 
     async def open(self, record: Restoration, arguments: Mapping[str, str]) -> Source:
         """Opens the state that a restore chose. Raises what reading the repository raises."""
-        reader, wish, vigil = await self.reader(record.repo), parse_wish(arguments), record.vigil or record.job
+        reader, wish = await self.reader(record.repo), parse_wish(arguments)
         view = await reader.view(await reader.manifest(record.backup), record.recovered)
-        return Source(self.parts, wish, view, vigil=vigil, started=record.started, earlier=record.earlier)
+        return Source(self.parts, wish, view, job=record.job, started=record.started, earlier=record.earlier)
 
     def forget_ended(self) -> None:
         """Lets go of the sources of jobs that are over."""

@@ -40,7 +40,7 @@ from dwd.meta.core.shard.commands import DELETE_SEEN_VERSION, DeleteSeen
 from dwd.meta.core.shard.extent_commands import SharePart
 from dwd.meta.core.shard.history import schema as history
 from dwd.meta.core.shard.history.commands import HistoryCommand
-from dwd.meta.core.shard.placing import vigils
+from dwd.meta.core.shard.placing import trackers
 from dwd.meta.core.shard.placing.commands import PlacingCommand
 from dwd.meta.core.shard.repair_commands import UPDATE_BLOCKS_VERSION, UpdateBlocks
 from dwd.meta.core.shard.resharding import schema as resharding
@@ -67,7 +67,7 @@ SINCE: Mapping[type[object], int] = {
     **dict.fromkeys(typing.get_args(ClassCommand), classes.VERSION),
     **dict.fromkeys(typing.get_args(SharedCommand | StrongCommand | FederationCommand), shared.VERSION),
     **dict.fromkeys(typing.get_args(HistoryCommand), history.VERSION),
-    **dict.fromkeys(typing.get_args(PlacingCommand), vigils.VERSION),
+    **dict.fromkeys(typing.get_args(PlacingCommand), trackers.VERSION),
     SetRecord: records.VERSION,
     SetRecords: records.TOGETHER_VERSION,
     AddTallies: tallies.VERSION,

@@ -33,7 +33,7 @@ from dwd.meta.core.migrations.migration import Migration
 from dwd.meta.core.shard import classes, completed, cursors, holdings, part_checksums, versions
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.history import schema as history
-from dwd.meta.core.shard.placing import vigils
+from dwd.meta.core.shard.placing import trackers
 from dwd.meta.core.shard.resharding import schema as resharding
 from dwd.meta.core.shard.shared import schema as shared_shard
 from dwd.meta.core.shard.strong import schema as strong
@@ -79,10 +79,10 @@ def _regions(tx: Tx) -> None:
 
 
 def _recovery(tx: Tx) -> None:
-    """Version 13 gives control records, and shards vigils, and holds with their history."""
+    """Version 13 gives control records, and shards trackers, and holds with their history."""
     records.upgrade(tx)
     history.upgrade(tx)
-    vigils.upgrade(tx)
+    trackers.upgrade(tx)
 
 
 def _operations(tx: Tx) -> None:

@@ -51,7 +51,7 @@ def sweep_fences(shard: Shard, command: SweepFences, at: At) -> Receipt:
     shard.tx.run("UPDATE counters SET value = ?1 WHERE name = ?2 AND value <> ?1", (above, FLOOR))
     shard.tx.run("DELETE FROM fences WHERE job < ?", (above,))
     removed = shard.tx.changed()
-    shard.vigils.close(command.over, below=above)
+    shard.trackers.close(command.over, below=above)
     for job in command.over:
         shard.tx.run("UPDATE fences SET epoch = ?1 WHERE job = ?2 AND epoch <> ?1", (OVER, job))
     return Receipt(index=at.index, stamp=at.stamp, count=removed)

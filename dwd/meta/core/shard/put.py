@@ -127,7 +127,7 @@ def _delete(shard: Shard, command: DeleteObject | DeleteSeen, old: objects.Prese
     elif old is not None:
         objects.remove(shard, command.bucket, key, old, at)
     else:  # a restore may still be about to bring it
-        shard.vigils.touch(command.bucket, key, NULL_VERSION)
+        shard.trackers.touch(command.bucket, key, NULL_VERSION, deleted=True)
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=name)
 
 

@@ -17,7 +17,7 @@ from dwd.meta.core.shard import classes, holdings
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.commands import SALT_BYTES_MAX, SEALING_BYTES_MAX
 from dwd.meta.core.shard.history.recorder import Recorder
-from dwd.meta.core.shard.placing.vigils import Vigils
+from dwd.meta.core.shard.placing.trackers import ChangeTrackers
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
@@ -40,7 +40,7 @@ class Shard:
     def __init__(self, tx: Tx) -> None:
         self.tx = tx
         self.history = Recorder(tx)
-        self.vigils = Vigils(tx)
+        self.trackers = ChangeTrackers(tx)
         self._usage: dict[str, list[int]] = {}
         self._layouts: dict[int, int] = {}
         self._holdings: dict[holdings.HoldingKey, int] = {}

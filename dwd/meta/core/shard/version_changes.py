@@ -71,8 +71,8 @@ def _delete_listed(shard: Shard, command: DeleteVersions, one: NamedVersion, at:
 def _delete_version(shard: Shard, command: DeleteVersion, at: At) -> Receipt:
     key = command.key.encode()
     found = versions.find(shard.tx, command.bucket, key, command.version)
-    if found is None:
-        shard.vigils.touch(command.bucket, key, command.version)  # a restore may still be about to bring it
+    if found is None:  # a restore may still be about to bring it
+        shard.trackers.touch(command.bucket, key, command.version, deleted=True)
         return Receipt(index=at.index, stamp=at.stamp, count=command.version)
     _require_unlocked(shard, command.bucket, command.key, found, at, bypass=command.bypass)
     versions.delete(shard, command.bucket, key, found, at)

@@ -229,7 +229,9 @@ class InspectionAnswer(_message.Message):
 
     FOUND_FIELD_NUMBER: _builtins.int
     WATCHING_FIELD_NUMBER: _builtins.int
+    NOTED_FIELD_NUMBER: _builtins.int
     watching: _builtins.bool
+    noted: _builtins.int
     @_builtins.property
     def found(self) -> _containers.RepeatedCompositeFieldContainer[Global___InspectedVersion]: ...
     def __init__(
@@ -237,10 +239,11 @@ class InspectionAnswer(_message.Message):
         *,
         found: _abc.Iterable[Global___InspectedVersion] | None = ...,
         watching: _builtins.bool = ...,
+        noted: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["found", b"found", "watching", b"watching"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["found", b"found", "noted", b"noted", "watching", b"watching"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -254,9 +257,11 @@ class InspectVersions(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     SOUGHT_FIELD_NUMBER: _builtins.int
     WHOLE_FIELD_NUMBER: _builtins.int
+    COUNT_UP_TO_FIELD_NUMBER: _builtins.int
     job: _builtins.int
     bucket: _builtins.str
     whole: _builtins.bool
+    count_up_to: _builtins.int
     @_builtins.property
     def sought(self) -> _containers.RepeatedCompositeFieldContainer[Global___SoughtVersion]: ...
     def __init__(
@@ -266,10 +271,11 @@ class InspectVersions(_message.Message):
         bucket: _builtins.str = ...,
         sought: _abc.Iterable[Global___SoughtVersion] | None = ...,
         whole: _builtins.bool = ...,
+        count_up_to: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "job", b"job", "sought", b"sought", "whole", b"whole"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "count_up_to", b"count_up_to", "job", b"job", "sought", b"sought", "whole", b"whole"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -21,6 +21,7 @@ from dwd.dr.restore.prover import Prover
 from dwd.jobs.runner import JobRunner
 from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.shard.placing.commands import InspectVersions
+from dwd.meta.core.shard.placing.trackers import DELETIONS_ONLY
 from dwd.node.way_back import GuardedWayBack
 from dwd.objects.core.headers import DEFAULT
 from dwd.runtime.worker import Progress
@@ -40,7 +41,7 @@ async def failed_restore(site: Site, **arguments: str) -> JobId:
 
 
 async def is_watched(site: Site, job: JobId) -> bool:
-    query = InspectVersions(job=attempts.vigil_of(job), bucket="photos", sought=())
+    query = InspectVersions(job=JobId(DELETIONS_ONLY + job), bucket="photos", sought=())
     return (await site.meta.read_group(SHARD, query, deadline=soon())).watching
 
 
@@ -140,6 +141,43 @@ async def test_unfinished_restore_is_forgotten_in_the_end(site: Site, monkeypatc
     monkeypatch.setattr(attempts, "KEPT_DAYS", -1)
     await sweeper.work()
     assert (await is_watched(site, job), site.meta.view.has_records(attempts.KIND)) == (False, False)
+
+
+async def noted(site: Site, *jobs: JobId) -> int:
+    """Returns how many rows the shard keeps for these restores."""
+    trackers = [JobId(above + job) for job in jobs for above in (0, DELETIONS_ONLY)]
+    queries = [InspectVersions(job=one, bucket="", sought=(), count_up_to=99) for one in trackers]
+    return sum([(await site.meta.read_group(SHARD, one, deadline=soon())).noted for one in queries])
+
+
+async def test_failed_restores_cost_a_write_no_row_and_a_deletion_one(site: Site) -> None:
+    await site.put("k", b"saved")
+    await site.back_up()
+    jobs = [await failed_restore(site) for _ in range(2)]
+    await site.put("before the sweep", b"1")
+    await attempts.AttemptSweeper(site.parts).work()
+    await site.put("after it", b"1")
+    assert await noted(site, *jobs) == 0
+    await site.delete("k")
+    assert await noted(site, *jobs) == 1
+
+
+@pytest.mark.parametrize("limit", ["DELETIONS_MAX", "RESTORES_MAX"])
+async def test_restore_needs_fresh_when_its_tracker_was_past_a_limit(
+    site: Site, monkeypatch: pytest.MonkeyPatch, limit: str
+) -> None:
+    await site.put("k", b"saved")
+    await site.back_up()
+    job = await failed_restore(site)
+    await site.delete("k")
+    for allowed in (1, 0):
+        monkeypatch.setattr(attempts, limit, allowed)
+        await attempts.AttemptSweeper(site.parts).work()
+        assert await noted(site, job) == allowed
+    with pytest.raises(SafetyRefused, match="no longer known"):
+        await site.start()
+    await site.restore(fresh="true")
+    assert (await site.get("k"), site.meta.view.has_records(attempts.KIND)) == (b"saved", False)
 
 
 async def test_bucket_made_between_two_attempts_gets_none_of_the_saved_settings(site: Site, fresh: Site) -> None:

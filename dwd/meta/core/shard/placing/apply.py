@@ -1,7 +1,7 @@
 """Carries out the commands of a restore.
 
 Invariants:
-* a version that others wrote, edited or deleted during the vigil stays as they left it;
+* a version that others wrote, edited or deleted since the tracker opened stays as they left it;
 * a bucket that keeps versions loses none, so no lock is ever broken;
 * a repair leaves id, time, ETag, headers and lock as they are;
 * rows change through the functions that other writes use, so regions and backups learn of them.
@@ -21,9 +21,9 @@ from dwd.crdt.notes import UNEDITED
 from dwd.crdt.register import Register
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import blocks, objects, read_objects, references, versions
-from dwd.meta.core.shard.placing import vigils
+from dwd.meta.core.shard.placing import trackers
 from dwd.meta.core.shard.placing.commands import (
-    NO_VIGIL,
+    NO_TRACKER,
     PLACEMENTS_MAX,
     CloseVigil,
     OpenVigil,
@@ -47,11 +47,11 @@ def apply(shard: Shard, command: PlacingCommand, at: At) -> Receipt:
     """Raises the DwError the command earned, before its first write."""
     match command:
         case OpenVigil():
-            shard.vigils.open(command.job, command.bucket, command.prefix, at.index)
+            shard.trackers.open(command.job, command.bucket, command.prefix, at.index)
             return Receipt(index=at.index, stamp=at.stamp)
         case CloseVigil():
-            shard.vigils.close((command.job,))
-            return Receipt(index=at.index, stamp=at.stamp, more=shard.vigils.forget())
+            shard.trackers.close((command.job,))
+            return Receipt(index=at.index, stamp=at.stamp, more=shard.trackers.forget())
         case StageSaved():
             _admit(shard, command.job, command.piece.bucket)
             return arrival.stage(shard, command.piece, at)
@@ -63,8 +63,8 @@ def apply(shard: Shard, command: PlacingCommand, at: At) -> Receipt:
 
 
 def _admit(shard: Shard, job: int, bucket: str) -> None:
-    if not vigils.since(shard.tx, job):
-        raise Conflict(NO_VIGIL, "the restore has ended in this shard", hint="start it again")
+    if not trackers.since(shard.tx, job):
+        raise Conflict(NO_TRACKER, "the restore has ended in this shard", hint="start it again")
     if bucket in shard.named_by_pacts():
         raise not_offered(bucket, "restoring into it")
 
@@ -80,7 +80,7 @@ def _place_all(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
     for one in compress(placements, due):
         arrival.check(shard, _arriving(command, one), one.content, at)
 
-    count, shard.vigils.placing = 0, command.job
+    count, shard.trackers.placing = 0, command.job
     changed: set[str] = set()
     try:
         for number, one in enumerate(placements):
@@ -93,7 +93,7 @@ def _place_all(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
                 blocks.add(shard, (one.block,), command.bucket, key.encode(), one.storage_class)
                 references.release(shard, one.block.block, at)
     finally:
-        shard.vigils.placing = 0
+        shard.trackers.placing = 0
     return Receipt(index=at.index, stamp=at.stamp, count=count)
 
 
@@ -118,7 +118,7 @@ def _check(shard: Shard, command: PlaceVersions, one: VersionPlacement, at: At) 
 
 def _is_due(shard: Shard, command: PlaceVersions, one: VersionPlacement) -> bool:
     bucket, key = command.bucket, one.slot.key.encode()
-    if vigils.is_touched(shard.tx, command.job, bucket, key, LATEST if one.over else one.slot.name):
+    if trackers.is_touched(shard.tx, command.job, bucket, key, LATEST if one.over else one.slot.name):
         return False
     if one.repairs:
         row = read_objects.head(shard.tx, HeadObject(bucket=bucket, key=one.slot.key, version=one.slot.name)).object

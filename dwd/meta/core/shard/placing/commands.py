@@ -1,4 +1,4 @@
-"""The commands and the question of a restore. All but CloseVigil and InspectVersions need the job's vigil."""
+"""The commands and the question of a restore. All but CloseVigil and InspectVersions need the job's tracker."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.meta.core.shard.shared.commands import StageRemote
 from dwd.meta.core.shard.shared.rows import Content, Slot
 
-NO_VIGIL = "meta.no_vigil"
+NO_TRACKER = "meta.no_vigil"
 REPAIR_VERSION = 19
 PLACEMENTS_MAX = 256
 """Ids of inline bytes are computed from this, so it never changes."""
@@ -29,7 +29,7 @@ class OpenVigil:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CloseVigil:
-    """Ends a vigil, and forgets some notes of vigils that have ended. Receipt.more: others are left."""
+    """Ends a tracker, and forgets some notes of trackers that have ended. Receipt.more: others are left."""
 
     job: JobId
 
@@ -64,7 +64,7 @@ class VersionPlacement:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlaceVersions:
-    """Places versions, but none that is there already or that others changed during the vigil. The blocks of those go
+    """Places versions, but none that is there already or that others changed meanwhile. The blocks of those go
     to the collector. Receipt.count: how many were placed.
 
     Refused: InvalidArgument; Conflict meta.no_vigil; Busy geo.content_needed; Unavailable restore.clock_behind.
@@ -90,11 +90,11 @@ class InspectedVersion:
     """What a shard has where a version was sought."""
 
     touched: bool
-    """Others changed the version during the vigil. For LATEST: they changed any version of the key."""
+    """Others changed the version since the tracker opened. For LATEST: they changed any version of the key."""
     content: Content | None = None
     name: int = 0
     earlier: bool = False
-    """It was there before the vigil."""
+    """It was there before the tracker opened."""
     inline: bytes | None = field(default=None, repr=False)
     blocks: tuple[PlacedBlock, ...] = ()
     """The first few."""
@@ -102,10 +102,11 @@ class InspectedVersion:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InspectionAnswer:
-    """Answers for as many of the first sought versions as fit a page. `watching`: the job has a vigil."""
+    """Answers for as many of the first sought versions as fit a page. `watching`: the job has a tracker."""
 
     found: tuple[InspectedVersion, ...]
     watching: bool
+    noted: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,6 +117,8 @@ class InspectVersions(Query[InspectionAnswer]):
     bucket: str
     sought: tuple[SoughtVersion, ...]
     whole: bool = False
+    count_up_to: int = 0
+    """Asks for `noted`, the number of versions that the tracker has noted."""
 
 
 PlacingCommand = OpenVigil | CloseVigil | StageSaved | PlaceVersions

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.base.errors import Unavailable
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.shard import read_objects, versions
-from dwd.meta.core.shard.placing import vigils
+from dwd.meta.core.shard.placing import trackers
 from dwd.meta.core.shard.placing.commands import (
     PLACEMENTS_MAX,
     InspectedVersion,
@@ -24,10 +24,10 @@ ROW_BYTES = 128
 
 
 def inspect(reader: Reader, query: InspectVersions) -> InspectionAnswer:
-    """Raises Unavailable while the shard's active version knows no vigils."""
-    if not has_version(reader, vigils.VERSION):
-        raise Unavailable("meta.version_needed", f"a restore needs version {vigils.VERSION} of a shard")
-    since = vigils.since(reader, query.job)
+    """Raises Unavailable while the shard's active version knows no trackers."""
+    if not has_version(reader, trackers.VERSION):
+        raise Unavailable("meta.version_needed", f"a restore needs version {trackers.VERSION} of a shard")
+    since = trackers.since(reader, query.job)
     found: list[InspectedVersion] = []
     weight = 0
     for sought in query.sought[:PLACEMENTS_MAX]:
@@ -38,7 +38,8 @@ def inspect(reader: Reader, query: InspectVersions) -> InspectionAnswer:
             weight += sum(ROW_BYTES + len(block.owned.key) for block in one.blocks)
         if weight > PAGE_BYTES_MAX:
             break
-    return InspectionAnswer(found=tuple(found), watching=bool(since))
+    noted = trackers.count(reader, query.job, query.count_up_to) if query.count_up_to > 0 else 0
+    return InspectionAnswer(found=tuple(found), watching=bool(since), noted=noted)
 
 
 def occupant(reader: Reader, bucket: str, slot: Slot, modified: int) -> versions.Version | None:
@@ -53,7 +54,7 @@ def occupant(reader: Reader, bucket: str, slot: Slot, modified: int) -> versions
 
 def _inspected(reader: Reader, query: InspectVersions, sought: SoughtVersion, since: int) -> InspectedVersion:
     bucket, slot = query.bucket, sought.slot
-    touched = vigils.is_touched(reader, query.job, bucket, slot.key.encode(), slot.name)
+    touched = trackers.is_touched(reader, query.job, bucket, slot.key.encode(), slot.name)
     found = occupant(reader, bucket, slot, sought.modified)
     if found is None:
         return InspectedVersion(touched=touched)

@@ -65,7 +65,7 @@ def describe(
 ) -> None:
     """Gives a version other headers and another lock. Conflict records have no lock."""
     key = slot.key.encode()
-    shard.vigils.touch(bucket, key, slot.name)
+    shard.trackers.touch(bucket, key, slot.name)
     if is_displaced(slot.name):
         shard.history.touch(bucket, key, slot.name)
         shard.tx.run(f"UPDATE displaced SET headers = ? {_ONE}", (headers, bucket, key, found.stamp))
@@ -87,7 +87,7 @@ def refill(
 ) -> None:
     """Changes the rows of the slot, and with them what clients see of the key."""
     key = slot.key.encode()
-    shard.vigils.touch(bucket, key, slot.name)
+    shard.trackers.touch(bucket, key, slot.name, deleted=coming is None)
     visible = not is_displaced(slot.name)
     versioned = visible and versioning is not Versioning.OFF
     if versioned:

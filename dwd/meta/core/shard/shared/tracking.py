@@ -1,6 +1,6 @@
 """Writes of this region get entries, in the transaction that makes them. Buckets that are not shared get none.
 
-The vigils of restores hear of these writes here too.
+The trackers of restores hear of these writes here too.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def dotted(shard: Shard, bucket: str, at: At) -> At:
 
 def written(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, size: int = 0, etag: str = "") -> None:
     """Notes a new version or delete marker. `at` comes from `dotted`."""
-    shard.vigils.touch(bucket, key, name)
+    shard.trackers.touch(bucket, key, name)
     if shard.region_for(bucket):
         slot = Slot(key=key.decode(), name=name)
         old = entries.find(shard.tx, bucket, slot)
@@ -40,7 +40,7 @@ def deleted(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, expired
     """Leaves a tombstone of a version. That of one which `expired` ranks right after the version, so that it loses
     against a younger write of another region.
     """
-    shard.vigils.touch(bucket, key, name)
+    shard.trackers.touch(bucket, key, name, deleted=True)
     if shard.region_for(bucket):
         slot = Slot(key=key.decode(), name=name)
         old = entries.find(shard.tx, bucket, slot)
@@ -64,7 +64,7 @@ def edited(
     repeated: tuple[str, ...] = (),
 ) -> None:
     """Notes what changed about a version. `repeated` notes count as set although they stay the same."""
-    shard.vigils.touch(bucket, key, name)
+    shard.trackers.touch(bucket, key, name)
     slot = Slot(key=key.decode(), name=name)
     old = entries.find(shard.tx, bucket, slot) if shard.region_for(bucket) else None
     if old is None:

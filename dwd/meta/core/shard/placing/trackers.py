@@ -3,7 +3,7 @@
     vigils    job | bucket, prefix, since (a log index)
     touches   job, bucket, key, name
 
-Version 13 of a shard.
+Version 13 of a shard. Tables and commands call a change tracker by its released name, "vigil".
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ from dwd.meta.core.tx import INTEGER_MAX, Reader, Row, Tx, has_table, has_versio
 
 VERSION = 13
 FORGOTTEN_AT_ONCE = 1_000
+DELETIONS_ONLY = 1 << 40
+"""Trackers above this number note only deletions, and outlive jobs. None is opened before version 19."""
 _KEY = "job, bucket, key, name"
 
 
@@ -31,18 +33,19 @@ def upgrade(tx: Tx) -> None:
         )
 
 
-class Vigils:
-    """The vigils of one shard. `placing` is the job whose own command is being carried out, or 0."""
+class ChangeTrackers:
+    """The trackers of one shard. `placing` is the job whose own command is being carried out, or 0."""
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
         self._known: list[Row] | None = None
         self.placing = 0
 
-    def touch(self, bucket: str, key: bytes, name: int) -> None:
+    def touch(self, bucket: str, key: bytes, name: int, *, deleted: bool = False) -> None:
         """Notes that a version was written, edited or deleted."""
         for job, watched, prefix in self._rows():
-            if job != self.placing and watched in {"", bucket} and key.startswith(prefix):
+            wanted = job != self.placing and (deleted or job < DELETIONS_ONLY)
+            if wanted and watched in {"", bucket} and key.startswith(prefix):
                 self._tx.run("INSERT OR IGNORE INTO touches VALUES (?, ?, ?, ?)", (job, bucket, key, name))
 
     def open(self, job: int, bucket: str, prefix: str, index: int) -> None:
@@ -50,14 +53,14 @@ class Vigils:
         self._known = None
 
     def close(self, jobs: Iterable[int], *, below: int = 0) -> None:
-        """Ends the vigils of these jobs, and of all jobs `below`. Their notes stay until `forget`."""
+        """Ends the trackers of these jobs, and of all jobs `below`. Their notes stay until `forget`."""
         if self._rows():
             self._tx.run("DELETE FROM vigils WHERE job < ?", (below,))
             self._tx.run_many("DELETE FROM vigils WHERE job = ?", [(job,) for job in jobs])
             self._known = None
 
     def forget(self) -> bool:
-        """Forgets some notes of vigils that have ended, and returns whether there were any."""
+        """Forgets some notes of trackers that have ended, and returns whether there were any."""
         job = 0
         while row := self._tx.row("SELECT job FROM touches WHERE job > ? ORDER BY job LIMIT 1", (job,)):
             job = row[0]
@@ -75,12 +78,18 @@ class Vigils:
 
 
 def since(reader: Reader, job: int) -> int:
-    """Returns the log index at which a job's vigil began, or 0 where it has none."""
+    """Returns the log index at which a job's tracker began, or 0 where it has none."""
     return int((reader.row("SELECT since FROM vigils WHERE job = ?", (job,)) or (0,))[0])
 
 
 def is_touched(reader: Reader, job: int, bucket: str, key: bytes, name: int) -> bool:
-    """Returns whether others changed the version during the job's vigil. LATEST stands for any version."""
+    """Returns whether others changed the version since the tracker opened. LATEST stands for any version."""
     statement = "SELECT 1 FROM touches WHERE job = ? AND bucket = ? AND key = ? AND name BETWEEN ? AND ? LIMIT 1"
     names = (0, INTEGER_MAX) if name == LATEST else (name, name)
     return reader.row(statement, (job, bucket, key, *names)) is not None
+
+
+def count(reader: Reader, job: int, limit: int) -> int:
+    """Returns how many versions a tracker has noted, up to `limit`."""
+    ((found,),) = reader.rows("SELECT count(*) FROM (SELECT 1 FROM touches WHERE job = ? LIMIT ?)", (job, limit))
+    return int(found)
