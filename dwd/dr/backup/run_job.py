@@ -247,7 +247,14 @@ class RunKind:
         else:
             await gathering.hold.send(TrimHistory(hold=cursor.hold, through=cursor.cut))
             archive = manifest.hold if policy.continuous else 0
-            track = Track(source=cursor.source, hold=cursor.hold, last=run, archive=archive, loss=loss)
+            track = Track(
+                source=cursor.source,
+                hold=cursor.hold,
+                hold_bytes=policy.hold_bytes,
+                last=run,
+                archive=archive,
+                loss=loss,
+            )
             await self._tracks.put(name, track, fence=job.fence)
         _log.info("a backup was taken", policy=name, backup=manifest.id, versions=manifest.versions)
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.dr.backup.holds import Hold, hold_origin
-from dwd.dr.backup.tracks import TRACK_KIND, hold_of, live_runs, shards_of, tracks
+from dwd.dr.backup.tracks import TRACK_KIND, Track, hold_of, live_runs, shards_of, tracks
 from dwd.dr.catalogue.entries import policies
 from dwd.dr.parts import DrParts
 from dwd.meta.core.control.job_queries import GetJob
@@ -30,13 +32,20 @@ class HoldSweeper:
             async for kept in self._tracks.each()
             if await self._policies.find(kept.name) is None and not live_runs(parts, kept.name)
         ]
+        bounds = {kept.name: kept.value.hold_bytes async for kept in self._policies.each()}
         for shard in meta.shards():
             for row in (await meta.read_group(shard, GetHolds(), deadline=parts.deadline())).holds:
                 if command := await self._due(shard, row):
                     await Hold(parts, row.hold, (shard,)).send(command)
         for kept in orphans:
             await self._tracks.remove(kept.name, expected=kept.revision)
+        for name, bound in bounds.items():
+            await self._note_bound(name, bound)
         return Progress.IDLE
+
+    async def _note_bound(self, name: str, bound: int) -> None:
+        if (kept := await self._tracks.find(name)) and kept.value.hold_bytes != bound:
+            await self._tracks.update(name, lambda old: replace(old or Track(), hold_bytes=bound))
 
     async def _due(self, shard: GroupId, row: HoldRow) -> ReleaseHold | SetHold | None:
         """Asks for the job before the track: a job hands its hold to the track before it is over."""
@@ -53,6 +62,8 @@ class HoldSweeper:
             return ReleaseHold(hold=row.hold) if all(one.since >= row.newest for one in rows.values()) else None
         if row.broken:  # the archiver reads from it where the gap begins
             return None if policy.value.continuous and track.value.archive else ReleaseHold(hold=row.hold)
-        if row.bytes_max != policy.value.hold_bytes:
-            return SetHold(hold=row.hold, bucket=row.bucket, prefix=row.prefix, bytes_max=policy.value.hold_bytes)
+        bound = policy.value.hold_bytes
+        merged = row.bytes_max > bound >= track.value.hold_bytes > 0  # as opposed to lowered by an operator
+        if row.bytes_max != bound and not (merged and row.bytes_held > bound // 2):
+            return SetHold(hold=row.hold, bucket=row.bucket, prefix=row.prefix, bytes_max=bound)
         return None

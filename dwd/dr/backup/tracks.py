@@ -61,6 +61,8 @@ class Track:
 
     source: Source = field(default_factory=Source)
     hold: str = ""
+    hold_bytes: int = 0
+    """The bound of the policy that all shards were last given."""
     last: Run | None = None
     archive: int = 0
     """The folder that the archiver ships to; only the archiver trims the hold then. 0 while it does not ship."""

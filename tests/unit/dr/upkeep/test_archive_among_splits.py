@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -113,6 +114,32 @@ async def test_hold_leaves_a_child_without_keys_of_its_bucket_once_all_is_shippe
     await reshard()
     await keep.ship("b")
     await require_no_gap(keep)
+
+
+async def swept_bound(keep: Keep) -> int:
+    await HoldSweeper(keep.parts).work()
+    (shard,) = keep.parts.meta.shards()
+    return (await keep.parts.meta.read_group(shard, GetHolds(), deadline=soon())).holds[0].bytes_max
+
+
+async def test_merge_opens_no_gap_when_both_backlogs_exceed_one_hold(keep: Keep, reshard: Reshard) -> None:
+    keep.policy = replace(keep.policy, continuous=True, hold_bytes=30_000)
+    await policies(keep.parts).put("p", keep.policy)
+    await reshard()
+    await keep.back_up("a", "z")
+    await change(keep)
+    await reshard()
+    await HoldSweeper(keep.parts).work()
+    await keep.ship("c")
+    await require_no_gap(keep)
+    assert await swept_bound(keep) == 30_000
+
+
+async def test_lower_bound_of_an_operator_holds_at_once_despite_a_backlog(keep: Keep) -> None:
+    await keep.back_up("a")
+    await keep.put("a")
+    await policies(keep.parts).put("p", replace(keep.policy, hold_bytes=10_000))
+    assert await swept_bound(keep) == 10_000
 
 
 async def archive_until_the_next_backup(keep: Keep, patch: pytest.MonkeyPatch) -> Stamp:

@@ -1,11 +1,13 @@
 """Carries the holds of backups and their history from two shards into their child.
 
 The left parent is `main`, the right one `other`. Rows that own bytes all stay, because each counts as a reference.
+A hold gets the bounds of both parents together, because it gets both backlogs.
 Hazard: a hold goes on behind the later `since`. So it must never be trimmed in one shard beyond what is saved of all.
 """
 
 from __future__ import annotations
 
+from dwd.meta.core.shard.history.holds import HELD_BYTES_MAX
 from dwd.meta.core.shard.resharding.bounds import INSIDE, Bounds
 from dwd.meta.core.tx import Tx
 
@@ -45,4 +47,4 @@ def absorb(tx: Tx, left: Bounds, right: Bounds) -> None:
         broken = len(set(zip(buckets, prefixes, strict=True))) > 1 or any(
             side not in rows or rows[side][-1] for side in needed
         )
-        tx.run(_HOLD, (hold, buckets[0], prefixes[0], max(limits), max(since), int(broken)))
+        tx.run(_HOLD, (hold, buckets[0], prefixes[0], min(sum(limits), HELD_BYTES_MAX), max(since), int(broken)))
