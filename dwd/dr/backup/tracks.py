@@ -34,6 +34,8 @@ class Source:
     repo: str = ""
     scope: Scope = field(default_factory=Scope)
     shard_map_epoch: int = 0
+    recoveries: int | None = None
+    """How often a lost quorum had been recovered before the base. Release 1.1 does not say."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,7 +90,13 @@ def tracks(parts: DrParts) -> Records[Track]:
 def source_of(parts: DrParts, policy: Policy) -> Source:
     """Returns the source that a new base of the policy gets."""
     inherited = parts.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
-    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=ANY_MAP if inherited else _epoch(parts))
+    epoch = ANY_MAP if inherited else _epoch(parts)
+    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=epoch, recoveries=recoveries(parts))
+
+
+def recoveries(parts: DrParts) -> int:
+    """Returns how often the cluster was recovered from the loss of a quorum."""
+    return sum(row.name.startswith("recovery.") for row in parts.meta.view.topology().settings)
 
 
 def is_current(parts: DrParts, policy: Policy, source: Source) -> bool:

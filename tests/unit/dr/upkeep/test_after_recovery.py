@@ -1,0 +1,18 @@
+"""After the recovery of a lost quorum, backups may hold changes that the shards have lost."""
+
+from __future__ import annotations
+
+from dwd.admin.recoveries import PREFIX
+from dwd.dr.backup.status import status_of
+from dwd.meta.core.control.commands import SetSetting
+from tests.twins.meta_nodes import soon
+from tests.unit.dr.upkeep.conftest import Keep
+
+
+async def test_policy_alarms_until_its_next_base_when_the_cluster_was_recovered(keep: Keep) -> None:
+    await keep.back_up()
+    await keep.parts.meta.control(SetSetting(name=f"{PREFIX}1", value="{}"), deadline=soon())
+    await keep.back_up()
+    assert "backup run p --full" in "".join((await status_of(keep.parts, "p", keep.policy)).alarms)
+    await keep.done("backup.run", policy="p", full="true")
+    assert not (await status_of(keep.parts, "p", keep.policy)).alarms
