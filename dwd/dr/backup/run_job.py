@@ -111,6 +111,7 @@ class RunKind:
         repository = await open_named(parts, policy.repo)
         await settle(parts, policy.repo, repository)
         writer = await open_writer(repository, parts.cluster)
+        await repository.keep_reserve()
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
         if cursor is None or not is_current(parts, policy, cursor.source):
             cursor = await self._follow(job, policy, track, writer.repository) or await self._base(job, policy, None)

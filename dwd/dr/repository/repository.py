@@ -22,12 +22,14 @@ from dwd.base.errors import (
     Conflict,
     Corrupt,
     InvalidArgument,
+    NoSpace,
     NotFound,
     PermissionDenied,
     SafetyRefused,
     VersionRefused,
 )
 from dwd.base.json_form import from_json, to_json
+from dwd.base.units import KIB
 from dwd.dr.repository.core.damage import damaged, missing
 from dwd.dr.repository.core.keys import (
     HEAD,
@@ -47,6 +49,8 @@ from dwd.dr.repository.index import Index
 from dwd.dr.repository.targets.port import FILE_BYTES_MAX, Target
 
 CONDEMNED = "condemned/"
+RESERVE = "reserve"
+RESERVE_BYTES = 256 * KIB
 RECIPIENTS_MAX = 64
 CONFIG_BYTES_MAX = 65536
 
@@ -85,7 +89,23 @@ class Repository:
         """Makes this cluster the writer. The former one is refused from its next manifest or segment on."""
         config = await self.reload()
         if config.owner != cluster:
-            await self._configure(replace(config, owner=cluster))
+            try:
+                await self._configure(replace(config, owner=cluster))
+            except NoSpace:  # only the owner can prune
+                await self.release_reserve()
+                await self._configure(replace(config, owner=cluster))
+
+    async def keep_reserve(self) -> None:
+        """Sets room aside for the small files of a prune or a take-over, if there is any."""
+        if not await self.target.exists(RESERVE):
+            with suppress(NoSpace, PermissionDenied):
+                _ = await self.target.put(RESERVE, [secrets.token_bytes(RESERVE_BYTES)])
+
+    async def release_reserve(self) -> None:
+        """Frees that room, if the target lets files be deleted."""
+        if await self.target.exists(RESERVE):
+            with suppress(PermissionDenied):
+                await self.target.delete(RESERVE)
 
     async def rename_from_now(self, cluster: str) -> None:
         """Makes the next generation, in which equal contents get other names. Raises as `check_owner`, and Conflict."""

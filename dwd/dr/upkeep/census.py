@@ -23,7 +23,7 @@ from dwd.dr.repository.core.segments import (
 )
 from dwd.dr.repository.core.values import Manifest, number_in, numbered
 from dwd.dr.repository.inventory import archived, check_file, files_of, follows
-from dwd.dr.repository.repository import CONDEMNED, Repository
+from dwd.dr.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.dr.repository.spool import ScratchDatabase
 from dwd.runtime.abreast import abreast
 
@@ -198,7 +198,7 @@ class Census:
         statement = "INSERT INTO files VALUES (?1, ?2, ?2, ?3) ON CONFLICT DO UPDATE SET size = ?3"
         async for files in batches(self._repository.target.files(folder)):
             rows = []
-            for file in files:
+            for file in (one for one in files if one.path != RESERVE):
                 user = "the repository" if file.path.startswith(_ALWAYS_NEEDED) and number_in(file.path) else None
                 rows.append((file.path.encode(errors="replace").decode(), user, file.size))
             await self._run(statement, rows)

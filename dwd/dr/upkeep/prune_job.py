@@ -7,7 +7,8 @@ Invariants:
 * a file is deleted only after no writer can ever name it again. Packs are condemned for that, and files that are named
   by their content get other names. Control then confirms that the gate was closed all the while. So a deletion is
   harmless however late it comes, even from a runner that lost its lease;
-* on a full target, control records all this in place of those files. Then the prune deletes, and writes them after.
+* on a full target, the reserve makes room for withdrawing. Control records all this in place of the files that still
+  find none. Then the prune deletes, and writes them after.
 """
 
 from __future__ import annotations
@@ -96,6 +97,7 @@ class PruneKind:
         if not await gate.reopen(parts, name, job):
             raise Busy("backup.repo_in_use", f"others used repository {name} meanwhile", hint="try again")
         said = await _sweep(job, repository, census)
+        await repository.keep_reserve()
         _log.info("a repository was pruned", repo=name, backups=list(pruning.remove), files=said)
         await self._record(job, started, Outcome.SUCCESSFUL, said)
         await catch_up_locks(parts, name, repository)
@@ -149,7 +151,7 @@ class PruneKind:
             await job.wait(WAIT_SECONDS)
 
     async def _withdraw(self, job: RunningJob, repository: Repository, census: Census, pruning: Pruning) -> None:
-        """Deletes first if the target has no room for the files that withdraw."""
+        """Deletes first if not even the reserve makes room for the files that withdraw."""
         parts, name = self._parts, job.arguments["repo"]
         await repository.check_owner(parts.cluster)
         what = Withdrawal(remove=pruning.remove, end=pruning.end)
@@ -159,6 +161,9 @@ class PruneKind:
             except NoSpace as error:
                 if not is_full(error):
                     raise
+        await repository.release_reserve()
+        with suppress(NoSpace):
+            await withdraw(repository, what, lambda: job.report(flush=True))
         await _delete(job, repository, owed.packs if owed else ())
         async for files in batches(census.spare()):
             if swept := [file.path for file in files if _is_swept(file.path)]:

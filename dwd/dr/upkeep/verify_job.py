@@ -18,7 +18,7 @@ from dwd.dr.catalogue.entries import Depth, Outcome, Verdict, verdicts, written
 from dwd.dr.catalogue.opening import open_named, require_repo
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.inventory import check_file
-from dwd.dr.repository.repository import CONDEMNED, Repository
+from dwd.dr.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.dr.upkeep.census import Census, incomplete
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.fencing import FENCED
@@ -129,6 +129,8 @@ class _Verification:
         said = (
             f"{counted(len(chain.manifests), 'backup')} in {files} files of {format_bytes(size)}" + ", all read" * deep
         )
+        if census.findings and not await repository.target.exists(RESERVE):
+            said += f"; if a prune was interrupted, `dwctl backup prune {self._repo}` finishes it"
         return said + (f"; no backup needs {spare} more of {format_bytes(spare_size)}" if spare else "")
 
     async def _read(self, repository: Repository, census: Census) -> None:

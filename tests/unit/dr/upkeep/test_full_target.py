@@ -133,6 +133,7 @@ async def test_writers_finish_for_a_prune_that_ended_before_it_could_write(
     await keep.back_up("a")
     (doomed,) = keep.files("packs")
     stamp = await keep.back_up("a")
+    (keep.directory / "reserve").unlink()
 
     async def ended(*_: object) -> None:
         raise DwError("test.ended", "the job ends here")
@@ -146,6 +147,48 @@ async def test_writers_finish_for_a_prune_that_ended_before_it_could_write(
         await keep.call("HoldBackup", backup="b1", reason="too late")
     assert [one.name for one in keep.files("condemned")] == [doomed.name]
     assert (await keep.restorable(), len(keep.files("config"))) == ([stamp], 2)
+
+
+async def lose_cluster_in_a_prune(keep: Keep) -> None:
+    """Ends a prune of the full target once it has deleted a pack, and forgets what control knew of that."""
+
+    async def delete(target: DirectoryTarget, path: str) -> None:
+        await real(target, path)
+        if path.startswith("packs/"):
+            raise DwError("test.ended", "the cluster is lost")
+
+    real = DirectoryTarget.delete
+    with pytest.MonkeyPatch.context() as patch:
+        fill(keep, patch)
+        patch.setattr(DirectoryTarget, "delete", delete)
+        await keep.failed("backup.prune")
+    await gate.gates(keep.parts).remove("r")
+
+
+async def test_no_backup_is_damaged_when_the_cluster_is_lost_in_a_prune_of_a_full_target(keep: Keep) -> None:
+    stamps = [await keep.back_up("a") for _ in range(2)]
+    await lose_cluster_in_a_prune(keep)
+    await keep.done("backup.verify", repo="r")
+    assert await keep.restorable() == stamps[1:]
+    await keep.done("backup.prune", repo="r")
+    assert (keep.directory / "reserve").exists()
+
+
+async def test_verification_names_the_remedy_when_that_prune_had_no_reserve(keep: Keep) -> None:
+    for _ in range(2):
+        await keep.back_up("a")
+    (keep.directory / "reserve").unlink(missing_ok=True)
+    await lose_cluster_in_a_prune(keep)
+    assert "dwctl backup prune r" in await keep.failed("backup.verify")
+    await keep.done("backup.prune", repo="r")
+    await keep.done("backup.verify", repo="r")
+
+
+async def test_full_target_can_be_taken_over(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
+    await keep.back_up("a")
+    fill(keep, monkeypatch)
+    await (await keep.reader()).repository.take_over("another")
+    assert (await keep.reader()).repository.config.owner == "another"
 
 
 async def test_run_alarms_and_writes_nothing_when_the_target_is_not_mounted(keep: Keep) -> None:
