@@ -73,6 +73,13 @@ class Gap:
     reason: str
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TargetLock:
+    """Says that the target has confirmed the legal hold on all files of a backup."""
+
+    files: int
+
+
 class Depth(StrEnum):
     CATALOGUE = "catalogue"
     CONTENT = "content"
@@ -125,6 +132,11 @@ def gaps(parts: DrParts, repo: str) -> Records[Gap]:
 def verdicts(parts: DrParts, repo: str) -> Records[Verdict]:
     """Returns the last verdicts on a repository, by depth, and that of its last prune."""
     return parts.records(f"backup.verdict/{repo}", Verdict)
+
+
+def target_locks(parts: DrParts, repo: str) -> Records[TargetLock]:
+    """Returns the legal holds that this cluster has passed on, by the numbers of their backups."""
+    return parts.records(f"backup.locked/{repo}", TargetLock)
 
 
 def prune_schedule(repo: str) -> str:

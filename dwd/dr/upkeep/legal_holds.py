@@ -12,6 +12,7 @@ from dwd.base.errors import Corrupt, NotFound, PermissionDenied
 from dwd.base.ids import JobId
 from dwd.base.remarks import kept_remark
 from dwd.dr.catalogue import gate
+from dwd.dr.catalogue.entries import target_locks
 from dwd.dr.catalogue.opening import open_named
 from dwd.dr.catalogue.withdrawal import settle
 from dwd.dr.parts import DrParts
@@ -54,9 +55,10 @@ async def set_legal_hold(parts: DrParts, repo: str, backup: str, reason: str | N
 
 
 async def catch_up_locks(parts: DrParts, repo: str, repository: Repository) -> None:
-    """Starts the jobs for holds and releases that the target has not been told of."""
+    """Starts the jobs for holds and releases that the target has not confirmed in full."""
     held, locked = await numbers_in(repository, "holds/"), await numbers_in(repository, "locks/")
-    for number in sorted(held ^ locked):
+    confirmed = {int(kept.name) async for kept in target_locks(parts, repo).each()}
+    for number in sorted((held | locked) - (held & locked & confirmed)):
         if number in locked or await has_object_lock(repository):
             await _start(parts, repo, number, held=number in held)
 

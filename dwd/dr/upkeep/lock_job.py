@@ -15,6 +15,7 @@ from dwd.base.errors import Busy, Corrupt, InvalidArgument, NotFound
 from dwd.base.ids import job_name
 from dwd.base.units import counted
 from dwd.dr.catalogue import gate
+from dwd.dr.catalogue.entries import TargetLock, target_locks
 from dwd.dr.catalogue.opening import open_named, require_repo
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.core.values import numbered
@@ -55,25 +56,29 @@ class LockKind:
         await gate.enter(parts, name, job)
         repository, done = await open_named(parts, name, writable=True), None
         while (held := await repository.target.exists(numbered("holds", number))) != done:
-            await (_hold if held else _release)(job, repository, number)
+            await target_locks(parts, name).remove(str(number), fence=job.fence)
+            if not held:
+                await _release(job, repository, number)
+            elif await has_object_lock(repository):
+                await target_locks(parts, name).put(str(number), await _hold(job, repository, number), fence=job.fence)
             done = held
 
     async def verify(self, job: RunningJob) -> None:
-        """Has nothing to add: the target has confirmed each file."""
+        """Says the result. The target has confirmed each file already."""
+        number = int(job.arguments["backup"][1:])
+        kept = await target_locks(self._parts, job.arguments["repo"]).find(str(number))
+        job.conclude(f"The target holds {counted(kept.value.files, 'file') if kept else 'no files'} for b{number}.")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Leaves the rest to the next `dwctl backup hold`."""
+        """Leaves the rest to the next verification or prune."""
 
 
-async def _hold(job: RunningJob, repository: Repository, number: int) -> None:
-    if not await has_object_lock(repository):
-        job.conclude("The target has no object lock. The hold binds prunes only.")
-        return
+async def _hold(job: RunningJob, repository: Repository, number: int) -> TargetLock:
     await repository.store(numbered("locks", number), repository.config.path.encode())
     files = await _files(repository, number)
     if lacking := await _set(job, repository, files, held=True):
         raise lacking
-    job.conclude(f"The target holds {counted(len(files), 'file')} for b{number}.")
+    return TargetLock(files=len(files))
 
 
 async def _release(job: RunningJob, repository: Repository, number: int) -> None:
@@ -88,7 +93,6 @@ async def _release(job: RunningJob, repository: Repository, number: int) -> None
         for other in await numbers_in(repository, "locks/") - {number}:
             files -= await _files(repository, other)
         await _set(job, repository, files, held=False)
-        job.conclude(f"The target no longer holds {counted(len(files), 'file')} for b{number}.")
     await target.delete(mark)
 
 
@@ -101,7 +105,9 @@ async def _files(repository: Repository, number: int) -> set[str]:
 async def _set(job: RunningJob, repository: Repository, files: set[str], *, held: bool) -> Corrupt | None:
     """Goes on behind the job's cursor. Returns the error of a file that is missing, once the others are done."""
     lacking, sign = None, b"+" if held else b"-"
-    after = job.cursor[1:].decode() if job.cursor.startswith(sign) else ""
+    if not job.cursor.startswith(sign):  # a successor must not skip the files that this pass changes
+        await job.report(cursor=sign, flush=True)
+    after = job.cursor[1:].decode()
     left = sorted(path for path in files if path > after)
 
     async def one(path: str) -> None:

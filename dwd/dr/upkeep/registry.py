@@ -11,7 +11,7 @@ from pathlib import Path
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument
 from dwd.base.ids import job_name
 from dwd.dr.catalogue import gate
-from dwd.dr.catalogue.entries import Repo, check_name, gaps, policies, repos, runs, verdicts
+from dwd.dr.catalogue.entries import Repo, check_name, gaps, policies, repos, runs, target_locks, verdicts
 from dwd.dr.catalogue.opening import require_repo, target_at
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.identities import Identity, wrap
@@ -83,7 +83,7 @@ async def remove_repo(parts: DrParts, name: str) -> None:
         raise Conflict("backup.repo_in_use", f"{users[0]} uses repository {name}", hint="remove or end that first")
     for work in WORKS:
         await schedules(parts).remove(schedule_name(name, work))
-    for records in (runs(parts, name), gaps(parts, name), verdicts(parts, name)):
+    for records in (runs(parts, name), gaps(parts, name), verdicts(parts, name), target_locks(parts, name)):
         async for kept in records.each():
             await records.remove(kept.name)
     await gate.gates(parts).remove(name)

@@ -6,6 +6,7 @@ A damaged file is marked as condemned. The next run then stores its data anew in
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 import structlog
@@ -20,6 +21,7 @@ from dwd.dr.parts import DrParts
 from dwd.dr.repository.inventory import check_file
 from dwd.dr.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.dr.upkeep.census import Census, incomplete
+from dwd.dr.upkeep.legal_holds import catch_up_locks
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.fencing import FENCED
 
@@ -65,6 +67,9 @@ class BackupVerifyKind:
         await require_repo(self._parts, repo)
         await verdicts(self._parts, repo).put(depth, verdict, fence=job.fence)
         _log.info("a verification ended", repo=repo, depth=depth, verdict=verdict.outcome, summary=verdict.summary)
+        if verdict.outcome is not Outcome.TIMED_OUT:
+            with suppress(DwError):  # the repository may be read-only, and the verdict stands in any case
+                await catch_up_locks(self._parts, repo, await open_named(self._parts, repo, writable=True))
         said = "; ".join((f"{verdict.outcome}: {verdict.summary}", *verdict.findings[:3]))
         if verdict.outcome is not Outcome.SUCCESSFUL:
             raise DwError(f"backup.verify_{verdict.outcome.lower()}", said, hint=f"see `dwctl backup repo show {repo}`")

@@ -25,6 +25,7 @@ from dwd.meta.core.shard.placing.trackers import DELETIONS_ONLY
 from dwd.node.way_back import GuardedWayBack
 from dwd.objects.core.headers import DEFAULT
 from dwd.runtime.worker import Progress
+from tests.job_harness.on_real_node import kill_at_each_change
 from tests.twins.meta_nodes import CLOCK, SHARD, soon
 from tests.twins.regions import later
 from tests.twins.restoring import OWNER, Site
@@ -110,6 +111,22 @@ async def test_restore_that_is_started_again_leaves_what_clients_did(site: Site,
     assert (proof.spared, fresh.meta.view.bucket("gone"), await is_watched(fresh, first)) == (1, None, False)
     await fresh.restore()  # that one has finished, so this is a new restore
     assert await fresh.get("deleted") == b"saved"
+
+
+@pytest.mark.slow
+async def test_second_attempt_repairs_and_revives_nothing_when_its_runner_is_killed_at_each_change(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await site.put("rotten", BLOCK)
+    await site.put("deleted", b"saved")
+    await site.back_up()
+    first = await failed_restore(site)
+    await site.delete("deleted")
+    site.shelf.held.clear()
+    kills = kill_at_each_change(monkeypatch, site.node, "backup.restore")
+    await site.restore()
+    assert (await site.get("rotten"), await site.get("deleted"), await is_watched(site, first)) == (BLOCK, None, False)
+    assert len(kills) > 30
 
 
 async def test_fresh_restore_brings_back_what_was_deleted_since_an_unfinished_one(site: Site) -> None:
