@@ -16,7 +16,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.dr import schedules
 from dwd.dr.backup.tracks import RUN_KIND
 from dwd.dr.catalogue.entries import POLICY_KIND, REPO_KIND, Policy, Repo, policies, repos
-from dwd.dr.catalogue.opening import require_repo, target_at
+from dwd.dr.catalogue.opening import open_named, require_repo, target_at
 from dwd.dr.core.control_kinds import Resumed
 from dwd.dr.core.saved_control import SavedRecord
 from dwd.dr.repository.repository import open_repository
@@ -26,10 +26,11 @@ from dwd.dr.restore.history import Restoration, restorations
 from dwd.dr.restore.progress import why_pending
 from dwd.dr.restore.settings import Settings
 from dwd.dr.restore.sources import Sources
-from dwd.dr.upkeep.registry import remove_repo
+from dwd.dr.upkeep.registry import record_archive_ends, remove_repo
 from dwd.dr.upkeep.standing import PRUNE
 from dwd.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.meta.core.control.jobs import RESULT_CHARACTERS_MAX
+from dwd.meta.records import numbered
 
 KIND = "backup.take_over"
 STEPS = CONNECT, CLAIM, RESUME = ("connect to other servers", "take the repository over", "resume backups")
@@ -81,12 +82,12 @@ class TakeOverKind:
         else:
             for record in await records.paused(self._parts):
                 await records.discard(job, record)
-            job.conclude("nothing is paused any more")
 
     async def verify(self, job: RunningJob) -> None:
-        del job
         if held := records.paused_summary(one.path for one in await records.paused(self._parts)):
             raise Conflict("restore.still_paused", f"another restore has left paused: {held}", hint="take over again")
+        repo = job.arguments.get("repo")
+        job.conclude((await self._restoration(repo)).taken_over if repo else "nothing is paused any more")
 
     async def cancelled(self, job: RunningJob) -> None:
         """What was resumed stays."""
@@ -149,13 +150,32 @@ class TakeOverKind:
                 tasks.append(task)
                 await job.report(cursor=_cursor(tasks), flush=True)
             await (records.resume(self._parts, job, resumed) if resumed else records.discard(job, record))
+        ends = await self._archive_ends(tasks)
         names = [kept.name async for kept in policies(self._parts).each()]
         for name in names:
             tasks += await self._first_run(job, name)
         if not names:
             tasks.append("there is no backup policy: `dwctl backup policy set`")
         result = f"this cluster has taken the place of the old one; backup policies: {', '.join(names) or 'none'}"
-        job.conclude("; TO DO: ".join((result, *tasks)))
+        restored = await self._restoration(job.arguments["repo"])
+        said = ("; TO DO: ".join((result, *tasks)), f"the restored state is of {time_of(restored.recovered)}", *ends)
+        restored = replace(restored, taken_over="; ".join(said)[:RESULT_CHARACTERS_MAX])
+        await restorations(self._parts).put(numbered(restored.job), restored, fence=job.fence)
+
+    async def _archive_ends(self, tasks: list[str]) -> list[str]:
+        """Records where the old archives end, and returns that in words. Adds a task where that fails."""
+        parts, said = self._parts, list[str]()
+        for name in [kept.name async for kept in repos(parts).each() if not kept.value.read_only]:
+            try:
+                ends = await record_archive_ends(parts, name, await open_named(parts, name))
+            except DwError as error:
+                tasks.append(
+                    f"repository {name} was not read ({error.message}): `dwctl backup repo attach --take-over`"
+                )
+                continue
+            old = {last.policy: end for last, end in ends if last.cluster != parts.cluster}
+            said += (f"the old archive of policy {one} in {name} ends at {time_of(end)}" for one, end in old.items())
+        return said
 
     async def _prepared(self, record: SavedRecord) -> tuple[SavedRecord | None, str]:
         """Returns the record as it is to be resumed, if at all, and what operators have to do about it."""

@@ -223,7 +223,7 @@ class RunKind:
             control=control,
             newest=max(await written(parts, policy.repo), default=0),
             automatic=job.arguments.get("automatic") == "true",
-            archived=archive_ends((await gate.claims(parts, policy.repo)).shipped, name),
+            archived=archive_ends(await gate.archive_stamps(parts, policy.repo), name),
         )
         run = Run(
             backup=manifest.number,

@@ -19,6 +19,9 @@ from dataclasses import dataclass, field, replace
 from dwd.base.errors import Busy, DwError
 from dwd.base.ids import JobId, job_name
 from dwd.dr.parts import DrParts
+from dwd.dr.repository.archive import archive_ends
+from dwd.dr.repository.core.segments import hold_folder
+from dwd.dr.repository.core.values import ArchiveEnd
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.job_queries import GetJob
 from dwd.meta.core.control.job_rows import JobState
@@ -74,6 +77,17 @@ async def claims(parts: DrParts, repo: str) -> Gate:
     return _living(parts, kept.value, await _over(parts, kept.value)) if kept else Gate()
 
 
+def evicted_ends(parts: DrParts, repo: str) -> Records[ArchiveEnd]:
+    """Returns by policy the end of its newest archive, where the gate had no room for that."""
+    return parts.records(f"backup.archive_end/{repo}", ArchiveEnd)
+
+
+async def archive_stamps(parts: DrParts, repo: str) -> dict[str, int]:
+    """Returns the stamps that archives are known to have reached, by their folders."""
+    shipped, ends = (await claims(parts, repo)).shipped, evicted_ends(parts, repo).each()
+    return _highest(shipped, {hold_folder(kept.name, kept.value.hold): kept.value.stamp async for kept in ends})
+
+
 async def enter(parts: DrParts, repo: str, job: RunningJob) -> None:
     """Claims a repository until the job is over. Raises Busy while the gate is closed, so the step is tried again."""
 
@@ -114,16 +128,16 @@ async def visit(parts: DrParts, repo: str, visitor: str) -> AsyncIterator[Visit]
     def finished(gate: Gate) -> Gate:
         if gate.generation != stay.generation:
             return went(gate)
-        highest = dict(sorted([*gate.shipped.items(), *stay.shipped.items()]))
-        newest = set({folder.split("/")[1]: folder for folder in highest}.values())  # no manifest has their ends yet
-        ranked = sorted(highest.items(), key=lambda one: (one[0] in newest, one[1]))
-        return replace(went(gate), shipped=dict(ranked[-ARCHIVES_MAX:]))
+        highest = _highest(gate.shipped, stay.shipped)
+        return replace(went(gate), shipped={folder: at for folder, at in highest.items() if evicted.get(folder) != at})
 
-    stay = Visit((await _change(parts, repo, came)).generation)
+    entered = await _change(parts, repo, came)
+    stay = Visit(entered.generation)
     renewing = parts.objects.tasks.spawn(_renew(parts, repo, visitor), name="backup.visit")
     try:
         try:
             yield stay
+            evicted = await _evict(parts, repo, entered.shipped, stay.shipped)
         finally:
             _ = renewing.cancel()
     except Exception:
@@ -176,6 +190,22 @@ async def owe(parts: DrParts, repo: str, job: RunningJob, owed: Withdrawal | Non
 async def settled(parts: DrParts, repo: str, generation: int) -> None:
     """Forgets what was owed in that generation."""
     await _change(parts, repo, lambda gate: replace(gate, owed=None) if gate.generation == generation else gate)
+
+
+def _highest(some: Mapping[str, int], others: Mapping[str, int]) -> dict[str, int]:
+    return dict(sorted([*some.items(), *others.items()]))
+
+
+async def _evict(parts: DrParts, repo: str, known: Mapping[str, int], added: Mapping[str, int]) -> dict[str, int]:
+    """Returns the stamps that leave the gate. That of a policy's newest archive gets a record: no manifest has it."""
+    highest = _highest(known, added)
+    newest = set({folder.split("/")[1]: folder for folder in highest}.values())
+    ranked = sorted(highest.items(), key=lambda one: (one[0] in newest, one[1]))
+    evicted = dict(ranked[:-ARCHIVES_MAX])
+    for folder in sorted(evicted.keys() & newest):
+        policy = folder.split("/")[1]
+        await evicted_ends(parts, repo).put(policy, archive_ends(evicted, policy)[-1])
+    return evicted
 
 
 async def _renew(parts: DrParts, repo: str, visitor: str) -> None:

@@ -126,7 +126,7 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
     **dict.fromkeys(("alerts/head", "alerts/history", "alerts/message", "alerts/open/posted"), _HISTORY),
     **dict.fromkeys(("alerts/open/alerts", "alerts/open/incidents", "alerts/open/deliveries"), _DERIVED),
     **dict.fromkeys(("backup.run", "backup.gap", "backup.verdict", "backup.restored"), _HISTORY),
-    "backup.locked": _DERIVED,
+    **dict.fromkeys(("backup.locked", "backup.archive_end"), _DERIVED),
     **dict.fromkeys(("drill.report", "drill.verdict", "drill.signer", "drill.canary_page"), _HISTORY),
     **dict.fromkeys(("runbook.run", "runbook.step", "failover.local", "keyring.rotation"), _HISTORY),
     **dict.fromkeys(("compliance.history", "slo.report", "slo.maintenance", "sql.usage"), _HISTORY),

@@ -70,6 +70,8 @@ class Restoration:
     accounts: bool = False
     settled: bool = False
     """All settings are restored."""
+    taken_over: str = ""
+    """The result of the take-over that followed."""
     earlier: Earlier = field(default_factory=Earlier)
 
 

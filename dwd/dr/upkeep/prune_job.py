@@ -109,7 +109,7 @@ class PruneKind:
         await gate.enter(parts, name, job)
         repository = await open_named(parts, name)
         census = Census(repository, job.report)
-        chain = await census.take(await written(parts, name), (await gate.claims(parts, name)).shipped)
+        chain = await census.take(await written(parts, name), await gate.archive_stamps(parts, name))
         _require_sound(census, from_json(Pruning, job.plan.details))
         async for run in runs(parts, name).each():
             if run.value.backup < chain.newest and await repository.target.exists(numbered("stubs", run.value.backup)):
@@ -139,7 +139,7 @@ class PruneKind:
             remove, end = sorted({*pruning.remove, *owed.remove}), sorted({*pruning.end, *owed.end})
             pruning = replace(pruning, remove=tuple(remove), end=tuple(end))
         staying = [one for one in chain.manifests if one.number not in pruning.remove]
-        await census.mark(staying, claims.shipped, pruning.end)
+        await census.mark(staying, await gate.archive_stamps(parts, name), pruning.end)
         return pruning
 
     async def _close(self, job: RunningJob) -> None:

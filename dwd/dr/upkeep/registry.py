@@ -9,12 +9,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument
-from dwd.base.ids import job_name
+from dwd.base.ids import Stamp, job_name
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Repo, check_name, gaps, policies, repos, runs, target_locks, verdicts
 from dwd.dr.catalogue.opening import require_repo, target_at
 from dwd.dr.parts import DrParts
+from dwd.dr.repository.archive import reach
+from dwd.dr.repository.core.segments import hold_folder
+from dwd.dr.repository.core.values import Manifest
 from dwd.dr.repository.identities import Identity, wrap
+from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.repository import Repository, create_repository, open_repository
 from dwd.dr.repository.targets.directory import DirectoryTarget
 from dwd.dr.schedules import schedules
@@ -66,11 +70,27 @@ async def add_repo(parts: DrParts, wish: RepoWish, probe: Probe | None = None) -
     repo = Repo(location=wish.location, read_only=read_only, added_unix_ms=parts.clock.unix_ms(), added_by=wish.by)
     await repos(parts).put(wish.name, repo, expected=old.revision if old else ABSENT, secret=repository.key.secret)
     for work, cron in DEFAULT_SCHEDULES.items():
-        if work == PRUNE and wish.take_over:  # after a disaster, people decide when the old backups may go
-            continue
-        if not read_only and await schedules(parts).find(schedule_name(wish.name, work)) is None:
+        withheld = work == PRUNE and wish.take_over  # after a disaster, people decide when the old backups may go
+        if not (read_only or withheld) and await schedules(parts).find(schedule_name(wish.name, work)) is None:
             await schedule_upkeep(parts, wish.name, work, cron, by=wish.by)
+    if wish.take_over:
+        await record_archive_ends(parts, wish.name, repository)
     return repository
+
+
+async def record_archive_ends(parts: DrParts, name: str, repository: Repository) -> list[tuple[Manifest, Stamp]]:
+    """Records and returns how far the archives go behind each writer's last backups. Raises Busy during a prune.
+
+    Only the control group of the former writer knew that. Without it, the loss of the last segments would not show.
+    """
+    ends = []
+    async with gate.visit(parts, name, f"take-over@{parts.node}") as visit:
+        for last in {(one.cluster, one.policy): one for one in await Reader(repository).manifests()}.values():
+            end, _ = await reach(repository, last)
+            if end > last.cut:
+                visit.shipped[hold_folder(last.policy, last.hold)] = end
+                ends.append((last, end))
+    return ends
 
 
 async def remove_repo(parts: DrParts, name: str) -> None:
@@ -83,7 +103,13 @@ async def remove_repo(parts: DrParts, name: str) -> None:
         raise Conflict("backup.repo_in_use", f"{users[0]} uses repository {name}", hint="remove or end that first")
     for work in WORKS:
         await schedules(parts).remove(schedule_name(name, work))
-    for records in (runs(parts, name), gaps(parts, name), verdicts(parts, name), target_locks(parts, name)):
+    for records in (
+        runs(parts, name),
+        gaps(parts, name),
+        verdicts(parts, name),
+        target_locks(parts, name),
+        gate.evicted_ends(parts, name),
+    ):
         async for kept in records.each():
             await records.remove(kept.name)
     await gate.gates(parts).remove(name)

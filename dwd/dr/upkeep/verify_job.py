@@ -121,7 +121,7 @@ class _Verification:
         await gate.enter(parts, self._repo, self._job)
         repository = await open_named(parts, self._repo)
         census = Census(repository, self._tick)
-        chain = await census.take(await written(parts, self._repo), (await gate.claims(parts, self._repo)).shipped)
+        chain = await census.take(await written(parts, self._repo), await gate.archive_stamps(parts, self._repo))
         if not deep:
             await census.note_condemned()
         self._listed = [*census.findings.values(), *incomplete(chain)]

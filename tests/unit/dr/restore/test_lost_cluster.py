@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,25 +16,29 @@ from dwd.alerting.engine.store import LedgerStore
 from dwd.base.classification import Classification, DataClass, Hold, decode_classification, encode_classification
 from dwd.base.compliance import Framework
 from dwd.base.errors import Conflict, SafetyRefused
-from dwd.base.ids import ClusterId, JobId
+from dwd.base.ids import ClusterId, JobId, Stamp
 from dwd.base.json_form import to_json
 from dwd.compliance.core.grants import Grant, GrantRole, Purpose
 from dwd.compliance.register import Register
 from dwd.dr.backup import gathering
 from dwd.dr.backup.outlook import Outlook
 from dwd.dr.backup.policies import set_policy
+from dwd.dr.backup.shipper import Shipper
+from dwd.dr.backup.tracks import tracks
+from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Policy, Repo, policies, repos
+from dwd.dr.catalogue.opening import open_named
 from dwd.dr.control import save_control
 from dwd.dr.core.saved import Scope
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.restore import progress
+from dwd.dr.restore.core.wish import time_of
 from dwd.dr.restore.founding import ORIGIN, Founder, Order
 from dwd.dr.restore.history import record_of
 from dwd.dr.schedules import schedules
-from dwd.dr.take_over import TakeOverKind
+from dwd.dr.upkeep.census import Census
 from dwd.dr.upkeep.standing import schedule_upkeep
-from dwd.jobs.leased import LeasedJob
-from dwd.meta.core.control.commands import ControlCommand, CreateAccessKey, CreateUser
+from dwd.meta.core.control.commands import CreateAccessKey, CreateUser
 from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
@@ -47,6 +50,7 @@ from dwd.security.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.settings.frameworks import frameworks_of
 from dwd.siem.core.sinks import Cursor, Sink, SinkKind
 from dwd.siem.store import SinkStore
+from tests.job_harness.on_real_node import kill_at_each_change
 from tests.twins.dr_node import dr_node
 from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.regions import later
@@ -151,30 +155,37 @@ async def test_holds_and_frameworks_come_back_without_a_bucket_and_add_to_those_
     assert frameworks_of(new.meta.view.topology(), "photos") == {Framework.HIPAA}
 
 
-async def test_take_over_goes_on_when_its_runner_dies_after_every_proposal(
+@pytest.mark.slow
+async def test_take_over_goes_on_when_its_runner_is_killed_at_each_change(
     lost: Site, new: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await lost.back_up()
     await restored(new)
-    control, run, deaths = LeasedJob.control, TakeOverKind.run, []
-
-    async def dying(job: LeasedJob, command: ControlCommand) -> None:
-        deaths.append(await control(job, command))
-        raise InterruptedError
-
-    async def twice(kind: TakeOverKind, job: LeasedJob) -> None:
-        for _ in range(2):  # the second time is that of a runner which died before the step was noted as done
-            while True:
-                with suppress(InterruptedError):
-                    await run(kind, job)
-                    break
-
-    monkeypatch.setattr(LeasedJob, "control", dying)
-    monkeypatch.setattr(TakeOverKind, "run", twice)
+    kills = kill_at_each_change(monkeypatch, new.node, "backup.take_over")
     ended = await new.node.run("backup.take_over", repo=ORIGIN)
-    assert ("vault prune" in ended.result, len(deaths)) == (True, 6), ended.error
+    assert "vault prune" in ended.result, ended.error
+    assert ended.attempts >= len(kills) - 1 > 30
     assert [(kept.name, kept.value.read_only) async for kept in repos(new.parts).each()] == [("vault", False)]
     assert await channels(new).all() == (HOOK,)
+
+
+async def test_take_over_says_and_records_where_the_old_archive_ends(site: Site, new: Site, tmp_path: Path) -> None:
+    await policies(site.parts).put("all", policy := Policy(repo="vault", continuous=True))
+    await site.back_up()
+    await site.put("k", b"1")
+    track = await tracks(site.parts).find("all")
+    assert track
+    await Shipper(site.parts, "all", policy, track.value).ship(Stamp(0))
+    ((folder, end),) = (await gate.claims(site.parts, "vault")).shipped.items()
+    await restored(new, backup="b1")
+
+    ended = await new.node.run("backup.take_over", repo=ORIGIN)
+
+    assert f"policy all in vault ends at {time_of(Stamp(end))}" in ended.result, ended.error
+    next((tmp_path / "vault" / folder).glob("0*/*")).unlink()
+    census = Census(await open_named(new.parts, "vault"))
+    await census.take({}, await gate.archive_stamps(new.parts, "vault"))
+    assert "the archive after b1" in "".join(census.findings.values())
 
 
 async def test_connect_resumes_channels_and_leaves_the_repository_alone(lost: Site, new: Site) -> None:

@@ -17,6 +17,7 @@ from dwd.dr.catalogue.entries import Repo, repos
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.repository.blobs import BlobWriter
 from dwd.dr.repository.chain import read_chain
+from dwd.dr.repository.core.segments import hold_folder
 from dwd.dr.repository.targets.directory import DirectoryTarget
 from dwd.dr.schedules import Schedule, Scheduler, schedules
 from dwd.dr.upkeep.census import Census
@@ -196,4 +197,25 @@ async def test_lost_end_of_an_archive_is_noticed_when_control_has_forgotten_it(
     assert len((await gate.claims(keep.parts, "r")).shipped) == 1
     await keep.done("backup.verify", repo="r")
     segment.unlink()
+    assert "the archive after b1" in await keep.failed("backup.verify")
+
+
+async def test_lost_end_of_an_archive_is_noticed_when_other_policies_fill_the_gate(keep: Keep) -> None:
+    await keep.retain(continuous=True)
+    await keep.back_up("a")
+    stamp = await keep.ship("a")
+    async with gate.visit(keep.parts, "r", "others") as visit:
+        visit.shipped.update({hold_folder(f"other{number}", 1): stamp + 1 for number in range(gate.ARCHIVES_MAX)})
+    assert len((await gate.claims(keep.parts, "r")).shipped) == gate.ARCHIVES_MAX
+    keep.files("archive")[0].unlink()
+    assert "the archive after b1" in await keep.failed("backup.verify")
+
+
+async def test_lost_end_of_an_archive_is_noticed_when_the_repository_was_attached(keep: Keep) -> None:
+    await keep.retain(continuous=True)
+    await keep.back_up("a")
+    await keep.ship("a")
+    await gate.gates(keep.parts).remove("r")
+    await keep.call("AddRepository", location=str(keep.directory), identity=keep.identity.text(), take_over=True)
+    keep.files("archive")[0].unlink()
     assert "the archive after b1" in await keep.failed("backup.verify")
