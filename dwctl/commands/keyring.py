@@ -80,7 +80,6 @@ def disable(name: NameArgument, context: ContextOption = None, yes: YesFlag = Fa
     """Refuse the key: objects encrypted with it cannot be read until it is enabled again."""
     confirm(f"Disable key {name}? What it encrypts cannot be read meanwhile.", yes=yes)
     _set(name, enabled=False, context=context, as_json=as_json)
-    output(as_json).note("backups never change: whoever has the identity of a repository can still read them")
 
 
 @app.command(epilog="Example: dwctl keyring defaults --encryption on")
@@ -108,3 +107,5 @@ def _set(name: str, *, enabled: bool, context: str | None, as_json: bool) -> Non
     with admin(context) as client:
         made = client.change(client.keys.SetNamedKey, client.keys_pb.SetNamedKeyRequest(name=name, enabled=enabled))
     output(as_json).value(as_document(made), f"key {name} is {'enabled' if enabled else 'disabled'}")
+    if made.warning:
+        output(as_json).note(made.warning)

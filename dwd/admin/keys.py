@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from dwd.admin.context import OPERATOR, AdminContext
 from dwd.admin.settings.changing import change, wish
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.dr.catalogue.entries import repos
 from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.queries import ListBoxes, ListNamedKeys
 from dwd.meta.core.control.rows import BoxKind, NamedKeyRow, Standing
@@ -66,6 +67,15 @@ async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> N
     standing = Standing.ENABLED if enabled else Standing.DISABLED
     await context.meta.control(SetNamedKeyState(name=name, standing=standing), deadline=context.deadline())
     return await _named_key(context, name)
+
+
+async def backup_warning(context: AdminContext) -> str:
+    """Says what disabling a key cannot do. Repositories that the cluster has forgotten may hold its objects too."""
+    names = ", ".join([kept.name async for kept in repos(context.dr).each()]) or "none"
+    return (
+        "backups never change: whoever has the identity of a repository can still read the objects under this key;"
+        f" repositories of this cluster: {names}"
+    )
 
 
 async def _named_key(context: AdminContext, name: str) -> NamedKeyRow:

@@ -100,14 +100,20 @@ class Opened:
                 self._sink.value(document, f"{modified}\t{size}\t{_shown(name)}")
         return []
 
-    async def extract(self, choice: Choice, directory: Path) -> list[str]:
+    async def extract(self, choice: Choice, directory: Path, *, use_disabled_keys: bool = False) -> list[str]:
         count = size = failed = 0
         troubles = []
         async with _repository(self._location, self._identity) as repository:
             view, scope = await self._view(repository, choice)
             extraction.prepare(directory)
+            try:
+                disabled = set() if use_disabled_keys else await extraction.disabled_keys(Reader(repository), view)
+            except (Corrupt, NotFound, VersionRefused) as error:
+                disabled = set()
+                self._sink.note(f"it is not known which named keys are disabled: {error.message}")
             async for one in extraction.current_objects(view, scope):
                 try:
+                    extraction.require_enabled(one, disabled)
                     file = await extraction.extract(view, one, directory)
                 except (Corrupt, PermissionDenied, VersionRefused) as error:
                     failed += 1

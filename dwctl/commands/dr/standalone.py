@@ -25,6 +25,9 @@ def open_(
     at: Annotated[str, typer.Option(help="Take the objects as of this time; default: latest.")] = "",
     bucket: Annotated[str, typer.Option(help="Only the objects of this bucket.")] = "",
     prefix: Annotated[str, typer.Option(help="Only the keys of that bucket that begin so.")] = "",
+    use_disabled_keys: Annotated[
+        bool, typer.Option("--use-disabled-keys", help="Extract objects under disabled named keys too.")
+    ] = False,
     as_json: JsonFlag = False,
 ) -> None:
     """Read a repository without a cluster. This lists its backups unless an option asks for something else."""
@@ -37,7 +40,7 @@ def open_(
         raise InvalidArgument("backup.arguments", "--verify reads the whole repository", hint="leave the others out")
     opened, choice = offline.Opened(location, identity, output(as_json)), offline.Choice(backup, at, bucket, prefix)
     if extract:
-        work = opened.extract(choice, extract)
+        work = opened.extract(choice, extract, use_disabled_keys=use_disabled_keys)
     elif objects or any(choice):
         work = opened.list_objects(choice)
     else:

@@ -44,7 +44,10 @@ class KeysServicer(keys_pb2_grpc.KeysServicer):
         return _named_key(await keys.create_named_key(self._context, request.name))
 
     async def SetNamedKey(self, request: pb.SetNamedKeyRequest, context: Context) -> pb.NamedKey:
-        return _named_key(await keys.set_named_key(self._context, request.name, enabled=request.enabled))
+        reply = _named_key(await keys.set_named_key(self._context, request.name, enabled=request.enabled))
+        if not request.enabled:
+            reply.warning = await keys.backup_warning(self._context)
+        return reply
 
     async def SetBucketAtRest(self, request: pb.SetBucketAtRestRequest, context: Context) -> pb.BucketAtRest:
         found = await keys.set_bucket_at_rest(

@@ -8,13 +8,16 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
 
 from dwd.base.errors import Corrupt, DwError, NotFound, VersionRefused
 from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.json_form import from_json
 from dwd.base.units import format_instant
 from dwd.dr.core.saved import Scope
+from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.repository.archive import FOR_EVER, Trail, control_paths, is_ended, loaded, reach
 from dwd.dr.repository.chain import read_chain, read_link
 from dwd.dr.repository.core.damage import damaged
@@ -146,6 +149,16 @@ class Reader:
             holes[0].hint = f"put the file back, or restore to a time before {_time(stamp)} or to backup {manifest.id}"
             raise holes[0]
         return manifest, stamp
+
+
+async def newest_control(reader: Reader, manifest: Manifest) -> SavedControl:
+    """Returns the last control that any policy has saved. Raises NotFound, Corrupt for the policy of this backup."""
+    newest, stamp = await reader.latest(policy=manifest.policy)
+    for policy in {one.policy for one in await reader.manifests()} - {manifest.policy}:
+        with suppress(Corrupt, NotFound, VersionRefused):
+            newest, stamp = max((newest, stamp), await reader.latest(policy=policy), key=lambda one: one[1])
+    paths = await control_paths(reader.repository, newest, stamp, Stamp(0)) if newest.positions else [newest.control]
+    return await asyncio.to_thread(from_json, SavedControl, await reader.repository.load(paths[-1]))
 
 
 def _chosen(manifests: Sequence[Manifest], policy: str, scope: Scope | None) -> list[Manifest]:

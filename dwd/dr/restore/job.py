@@ -20,6 +20,7 @@ from dwd.dr.core.saved import UNSAVED_NAMES_MAX, VersionName
 from dwd.dr.core.saved_control import SavedBucket, SavedControl
 from dwd.dr.repository.archive import FOR_EVER
 from dwd.dr.repository.core.content_root import content_root
+from dwd.dr.repository.reader import newest_control
 from dwd.dr.restore import attempts, history, records
 from dwd.dr.restore.core.items import Item, check_name, fitted
 from dwd.dr.restore.core.wish import KIND, Which, parse_wish, time_of
@@ -30,7 +31,7 @@ from dwd.dr.restore.progress import note_placed
 from dwd.dr.restore.prover import Prover
 from dwd.dr.restore.remaining import remaining
 from dwd.dr.restore.settings import Settings
-from dwd.dr.restore.source import Source, newest_control, wished_view
+from dwd.dr.restore.source import Source, wished_view
 from dwd.dr.restore.sources import Sources
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.commands import ControlCommand

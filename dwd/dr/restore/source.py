@@ -16,8 +16,6 @@ from dwd.base.versions import Versioning
 from dwd.dr.core.saved import VersionName
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.parts import DrParts
-from dwd.dr.repository.archive import control_paths
-from dwd.dr.repository.core.values import Manifest
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.view import View
 from dwd.dr.restore.core.items import Chooser, Item, look_alike
@@ -153,13 +151,6 @@ class Source:
                 yield item
         for item in chooser.finish():
             yield item
-
-
-async def newest_control(reader: Reader, manifest: Manifest) -> SavedControl:
-    """Returns the last control that the policy of a backup has saved. Raises NotFound, Corrupt."""
-    newest, stamp = await reader.latest(policy=manifest.policy)
-    paths = await control_paths(reader.repository, newest, stamp, Stamp(0)) if newest.positions else [newest.control]
-    return await asyncio.to_thread(from_json, SavedControl, await reader.repository.load(paths[-1]))
 
 
 async def wished_view(reader: Reader, wish: Wish) -> View:

@@ -17,7 +17,9 @@ from pathlib import Path
 from dwd.base.errors import AlreadyExists, Corrupt, PermissionDenied
 from dwd.base.versions import is_displaced
 from dwd.dr.core.saved import SavedVersion, Scope, VersionName
+from dwd.dr.repository.reader import Reader, newest_control
 from dwd.dr.repository.view import View
+from dwd.meta.core.control.rows import Standing
 from dwd.objects.core.packing import SEALED, PackedBlock
 from dwd.runtime.files import Buffer
 from dwd.runtime.private_files import PRIVATE_DIRECTORY
@@ -62,6 +64,18 @@ async def plain_bytes(view: View, version: SavedVersion) -> AsyncIterator[Buffer
         yield opened(version.inline, sealing.inline_packing, version.content.size)
     for block in version.blocks:
         yield opened(await view.block(block), block.packing, block.plain or block.length, block.within, block.salt)
+
+
+async def disabled_keys(reader: Reader, view: View) -> set[str]:
+    """Returns the named keys that were disabled when the repository was last written. Raises as `newest_control`."""
+    control = await newest_control(reader, view.manifest)
+    return {name for name, standing in control.named_keys if standing is not Standing.ENABLED}
+
+
+def require_enabled(version: SavedVersion, disabled: set[str]) -> None:
+    """Raises PermissionDenied for a version under one of these keys. It prevents mistakes, and stops no attacker."""
+    if (name := decode_sealing(version.content.sealing).name) in disabled:
+        raise PermissionDenied("backup.key_disabled", f"its key {name} is disabled; --use-disabled-keys overrides that")
 
 
 def prepare(directory: Path) -> None:

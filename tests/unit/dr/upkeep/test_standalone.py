@@ -6,12 +6,18 @@ import asyncio
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
+from dwd.admin.keys import create_named_key
+from dwd.admin.rpc.keys import KeysServicer
 from dwd.base.versions import Versioning
+from dwd.dr.catalogue.entries import policies
 from dwd.meta.core.control.rows import AtRest
 from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.pb.admin.v1.keys_pb2 import SetNamedKeyRequest
+from dwd.runtime.private_files import write_private
 from tests.twins.meta_nodes import soon
 from tests.twins.regions import USER
 from tests.unit.dr.upkeep.conftest import BUCKET, Keep, flip
@@ -72,3 +78,26 @@ async def test_plain_bytes_come_back_across_an_air_gap(
     assert not (tmp_path / "escaped").exists()
     flip(pack := next(copy.glob("packs/*")))
     assert pack.name in (await backup("open", copy, "--verify")).document["findings"][0]
+
+
+async def test_objects_under_a_key_that_was_disabled_since_are_extracted_only_on_demand(
+    keep: Keep, dwctl: Callable[..., Ran], tmp_path: Path
+) -> None:
+    async def extracted(folder: str, *more: str) -> tuple[int, list[str]]:
+        words = ("backup", "open", keep.directory, "--identity", key, "--backup", "b1", "--extract", tmp_path / folder)
+        ran = await asyncio.to_thread(dwctl, *map(str, words), *more)
+        return ran.code, sorted(one.name for one in (tmp_path / folder / BUCKET).iterdir())
+
+    parts = keep.parts
+    context: Any = SimpleNamespace(dr=parts, meta=parts.meta, deadline=soon, keyring=lambda: parts.ring)
+    write_private(key := tmp_path / "key", keep.identity.text().encode())
+    await create_named_key(context, "payroll")
+    await keep.put("salary", encryption=Encryption(mode=EncryptionMode.NAMED_KEY, named_key="payroll"))
+    await keep.back_up("plain")
+    reply = await KeysServicer(context).SetNamedKey(SetNamedKeyRequest(name="payroll"), context)
+    await policies(parts).put("other", keep.policy)
+    await keep.done("backup.run", policy="other")
+
+    assert await extracted("out") == (1, ["plain"])
+    assert await extracted("all", "--use-disabled-keys") == (0, ["plain", "salary"])
+    assert "repositories of this cluster: r" in reply.warning
