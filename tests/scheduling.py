@@ -48,6 +48,8 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     count, config = session.config.getoption("workers"), session.config
     if count < 2 or session.testsfailed or config.getoption("collectonly"):
         return None
+    if config.getoption("basetemp"):
+        raise pytest.UsageError("each of the --workers would empty --basetemp: set TMPDIR instead")
     pool = Pool(session)
     of_daemons = {item.nodeid for item in session.items if item.get_closest_marker("integration")}
     try:
@@ -59,6 +61,8 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
                 _become_worker(config, to_parent, number, count)
                 for item, following in pairwise(chain(pool.claimed(), [None])):
                     config.hook.pytest_runtest_protocol(item=item, nextitem=following)
+                    if session.shouldfail:
+                        break
                 return True
         while pool.workers:
             pool.receive()

@@ -250,10 +250,8 @@ class Routes:
                     stack.push_async_callback(tunnel.close)
                 address = self._direct.address(node) if tunnel is None else tunnel.address
                 await _echo(await stack.enter_async_context(self.channels.once(address, node)), suspected=suspected)
-        except (Unavailable, DeadlineExceeded, OSError):
+        except (DwError, OSError):
             return False
-        except DwError:  # a refusal has come through too, such as that of an earlier release
-            return True
         return True
 
     async def _answers_on_open_connection(self, node: NodeId) -> bool:
@@ -293,8 +291,13 @@ class Routes:
 
 
 async def _echo(channel: grpc.aio.Channel, *, suspected: bool) -> None:
+    """Raises Unavailable or DeadlineExceeded. A refusal has come through too, such as that of an earlier release."""
     request = pb.Padding(padding=PADDING, suspected=suspected)
-    _ = await call(wire.RoutingStub(channel).Echo, request, seconds=TEST_SECONDS, mutation=False)
+    try:
+        _ = await call(wire.RoutingStub(channel).Echo, request, seconds=TEST_SECONDS, mutation=False)
+    except DwError as error:
+        if isinstance(error, Unavailable | DeadlineExceeded):
+            raise
 
 
 async def _first_success(tests: Iterable[asyncio.Task[bool]], seconds: float) -> asyncio.Task[bool] | None:
