@@ -33,6 +33,11 @@ def bind_files(query: Query, checked: Checked) -> None:
         form = _format(read, files)
         options = checked_options(form, read.options, read.position)
         said = "none" if form is Format.PARQUET else str(options.get("compression", "auto"))
+        # DuckDB refuses gzip of zero bytes, which Spark and Hadoop leave for empty partitions.
+        if filled := [file for file in files if file.size or not compression_of(file.path, said)]:
+            files = filled
+        else:
+            files, options = files[:1], {**options, "compression": "uncompressed"}
         arguments = {"paths": [query.files.add(file, compression_of(file.path, said)) for file in files], **options}
         query.connection.execute(f"SET VARIABLE {identifier(read.name)} = ?", [arguments])
         view, reader = identifier(read.name), identifier(f"read_{form}")

@@ -86,7 +86,7 @@ class Verifier:
         self.verified = start + at
         if self.verified == self._file.size and self._member is not None:
             raise self._refusal(f"is cut off inside its {self._compression.name} data")
-        if self.verified == self._file.size and (not self._head or _NEVER_LAST.match(self._head)):
+        if self.verified == self._file.size and _NEVER_LAST.match(self._head):
             raise self._refusal(f"is cut off before the end of its {self._compression.name} data")
 
     def _refusal(self, why: str) -> DwError:

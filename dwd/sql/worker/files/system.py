@@ -44,16 +44,12 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
         self._tails: deque[tuple[File, bytes]] = deque(maxlen=TAILS_MAX)
 
     def add(self, file: File, compression: Compression | None) -> str:
-        """Returns the URL under which DuckDB finds the file. It keeps the folders, for they may be partitions.
-
-        Raises sql.invalid_file.
-        """
+        """Returns the URL under which DuckDB finds the file. It keeps the folders, for they may be partitions."""
         path, parents = _PARENT.subn(r"\1__", file.path)
         apart = f"{len(self._files)}#/" if parents else ""  # no bucket has such a name
         url = f"{SCHEME}://{apart}{path}"
         self._files[url] = file
         if compression is not None:
-            Verifier(file, compression).see(0, b"")  # DuckDB reads nothing of an empty file
             self._compressions[url] = compression
         return url
 

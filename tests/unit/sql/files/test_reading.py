@@ -157,6 +157,14 @@ def _pzstd(data: bytes) -> bytes:
     return bytes.fromhex("502a4d1804000000") + len(frame).to_bytes(4, "little") + frame
 
 
+@pytest.mark.parametrize(("form", "data"), [("json", LINES), ("csv", CSV)], ids=["json", "csv"])
+def test_empty_compressed_objects_have_no_rows(sql: Sql, form: str, data: bytes) -> None:
+    files = {f"b/3.{form}.gz": gzip.compress(data), f"b/1.{form}.gz": b"", f"b/2.{form}.zst": b""}
+    assert sql.run("SELECT count(*) FROM read('b/*')", files=files).rows == [[2]]
+    del files[f"b/3.{form}.gz"]
+    assert sql.run("SELECT count(*) FROM read('b/*')", files=files).rows == [[0]]
+
+
 def test_whole_files_of_bgzip_and_pzstd_are_read(sql: Sql) -> None:
     files = {"b/t.json.gz": 2 * _bgzf(LINES) + _bgzf(b""), "b/t.json.zst": 2 * _pzstd(LINES)}
     assert sql.run("SELECT count(*) FROM read('b/*')", files=files).rows == [[8]]
@@ -179,7 +187,6 @@ def test_compressed_file_may_have_several_members(sql: Sql, form: str, header: s
         ("t.csv", ", compression => 'ZSTD'", lambda: zstandard.compress(_long("csv"))[:-100], "cut off"),
         ("t.csv.gz", "", lambda: 2 * _bgzf(CSV), "cut off"),
         ("t.csv.zst", "", lambda: _pzstd(CSV) + _pzstd(CSV)[:12], "cut off"),
-        ("t.json.gz", "", bytes, "cut off"),
         ("t.json.gz", "", lambda: gzip.compress(_long("json"))[:-4], "cut off"),
         ("t.csv.gz", "", lambda: gzip.compress(CSV, compresslevel=0).replace(b"2,y", b"3,y"), "damaged"),
     ],
