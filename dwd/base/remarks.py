@@ -14,8 +14,12 @@ RANDOM_RUNS_SHARE = 0.45
 _LONG_WORD = re.compile(r"[A-Za-z0-9+/_\-]{16,}")
 _RUNS = tuple(map(re.compile, ("[A-Z]+", "[a-z]+", "[0-9]+")))
 _ID = re.compile(r"[0-9a-f]{8,}|[0-9A-Z]{12,}")
+_NAME = re.compile(r".{,7}|[a-z]+|(?>(?=(?i:[^aeiouy])[a-z]*[aeiouy]|[AEIOUY])[A-Z][a-z]+|[A-Z]*(?:[0-9]+|$))+")
+"""One part of a name: it is short, or made of words with vowels and of numbers, as NodeDiskIsFullOnN2 is."""
 _ANNOUNCED = re.compile(
-    r"((?:password|passphrase|passwd|secret)(?: is| was| ?[:=])? )(?=\S*[a-z])(?=\S*[0-9!@#%^&])\S{6,}", re.IGNORECASE
+    r"((?i:(?:password|passphrase|passwd|secret)(?: is| was| ?[:=])) "
+    r"|(?i:password|passphrase|passwd) (?![A-Z]{2,}[0-9]|\S*-))"  # tickets and names follow the bare word too
+    r"(?=\S*[A-Za-z])(?=\S*(?:[0-9@#%^&]|!\S))\S{6,}"
 )
 
 
@@ -41,5 +45,7 @@ def without_secrets(text: str) -> str:
 
 
 def _looks_random(word: str) -> bool:
+    if all(map(_NAME.fullmatch, re.split(r"[+/_\-]", word))):
+        return False
     capitals, small, digits = (len(run.findall(_ID.sub("", word))) for run in _RUNS)
     return min(capitals, small) > 2 and capitals + small + digits >= RANDOM_RUNS_SHARE * len(word)

@@ -59,7 +59,7 @@ def names_of(request: Request) -> tuple[str, str, str, str, str]:
         request.credential if len(request.credential) <= CLAIM_CHARACTERS_MAX else "",
         request.certificate,
         request.bucket[:NAME_CHARACTERS_MAX],
-        request.key or request.target[:NAME_CHARACTERS_MAX],
+        (request.key or request.target)[:NAME_CHARACTERS_MAX],
     )
 
 

@@ -90,6 +90,9 @@ def test_only_the_known_arguments_of_a_job_are_told() -> None:
     [
         ("leaked xK9mQ2vLp7RtZw4B today", "leaked [redacted] today"),
         ("the password is hunter2", "the password is [redacted]"),
+        ("used password hunter2", "used password [redacted]"),
+        ("rotate secret prod-db-2026, password CHG0012345, trade secret 2026-cv-01234", ""),
+        ("the secret was leaked! GDPR-Art17-Req42-DeV2, DC1-Row2-Rack3-U4-Bay5, NodeDiskIsFullOnN2", ""),
         ("see token=abc", "see token=[redacted]"),
         ("the password was changed for INC-2031-000417, AuditTrailBehind and CertificateAboutToEnd", ""),
         ("Node-3fa7dffb12ca1ae9 lost Reports/2031/Q1/Sales_EU.csv", ""),
@@ -98,3 +101,7 @@ def test_only_the_known_arguments_of_a_job_are_told() -> None:
 def test_reason_loses_what_looks_like_a_secret(typed: str, kept: str) -> None:
     told = json.loads(told_fields(StartJobRequest(arguments={"reason": typed})))
     assert told["arguments"]["reason"] == kept_remark(typed, "test.reason") == (kept or typed)
+
+
+def test_key_that_a_stranger_chose_is_cut() -> None:
+    assert len(act_of(Request(door=Door.S3, key="k" * 8_000), Outcome.FAILED, 0).target) == 1_024
