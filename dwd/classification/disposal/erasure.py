@@ -89,8 +89,11 @@ async def wait_for_collector(job: RunningJob, listing: Listing, owners: Sequence
 
 async def outwait_copies(job: RunningJob) -> None:
     """Waits until whoever read a block before it was collected can write no fragment of it any more."""
+    why = (
+        f"{BLOCK_COPY_SECONDS_MAX:.0f} seconds must pass, so that no repair under way can write the deleted data again"
+    )
     for _ in range(round(BLOCK_COPY_SECONDS_MAX / REPORT_SECONDS) + 1):
-        await job.report(blocker=f"repairs that began earlier may write for {BLOCK_COPY_SECONDS_MAX:.0f} seconds")
+        await job.report(blocker=why)
         await job.wait(REPORT_SECONDS)
 
 

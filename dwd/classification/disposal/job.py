@@ -81,6 +81,7 @@ class DisposalKind:
                 ),
                 "what a lock or a retention keeps stays, and so does what is written after the job has begun",
                 "rewrite the bucket's bundles that hold deleted bytes, and wait until the blocks are collected",
+                "if it lay in blocks, wait three minutes, so that no repair under way can write it again",
                 "have every device read all its volumes and compact those with such bytes, then sign a certificate",
             ),
             warnings=("the bucket's other regions delete it too",) if listing.meta.view.federation() else (),
