@@ -8,25 +8,30 @@ from typing import Any
 from dwd.access.keeping import stored_block
 from dwd.access.public import ALL_BLOCKED
 from dwd.base.compliance import CheckId
+from dwd.base.errors import PermissionDenied
 from dwd.compliance.core.grants import Need
 from dwd.compliance.core.switches import Guard, Switches, place_of, refusal
+from dwd.compliance.guards import switches_of
 from dwd.compliance.register import Register
-from dwd.doors.request import Effect, Request
+from dwd.doors.request import Door, Effect, Request
 from dwd.dr.catalogue.entries import policies
 from dwd.dr.drills.watch import SCHEDULES
 from dwd.dr.parts import DrParts
 from dwd.dr.schedules import schedules
+from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow, Encryption
 
 OUTLETS = {"logging": "PutBucketLogging", "notification": "PutBucketNotificationConfiguration"}
 """The documents by which a bucket tells others the names of its objects, each with the operation that sets it."""
 
 _DELETING = frozenset({"bucket.empty", "class.dispose", "object.delete"})
+_DISPOSAL_DELETES = 1
+"""The steps of a disposal after this one touch no object."""
 _Rule = Callable[[Request, Switches], None]
 
 
 class Safeguards:
-    """Everything is decided from this node's copy of control. Every method raises PermissionDenied."""
+    """Everything is decided from this node's copy of control. Checks raise PermissionDenied."""
 
     def __init__(self, dr: DrParts, register: Register) -> None:
         self._view, self._register = dr.meta.view, register
@@ -68,16 +73,27 @@ class Safeguards:
         """Returns the scenarios that are drilled on a schedule."""
         return [kept.name.removeprefix(SCHEDULES) for kept in self._schedules.known(self._view, SCHEDULES)]
 
+    def missing_grant(self, job: JobRow) -> str:
+        """Returns what a job has to wait for because its starter's grant has ended, or nothing."""
+        kind, _, name = job.asked_by.partition("/")
+        if kind not in {"operator", "token"} or (job.kind == "class.dispose" and job.step > _DISPOSAL_DELETES):
+            return ""
+        starter = Request(door=Door.GRPC, who=job.asked_by, credential=name)
+        try:
+            for access in _accesses(job.kind, {one.name: one.value for one in job.arguments}):
+                self._require_grant(starter, *access, switches_of(self._view))
+        except PermissionDenied as error:
+            return f"{job.asked_by} started it, and needs a grant for it to go on: {error.message}"
+        return ""
+
     def _job(self, request: Request, switches: Switches) -> None:
-        """A job reads, writes and deletes for whoever starts it. Only a restore needs no grant."""
         message: Any = request.message
         said = dict(message.arguments)
         source = target = ""
-        prefix, effects = said.get("prefix", ""), list[Effect]()
+        accesses = _accesses(message.kind, said)
         if message.kind == "bucket.copy":
-            source, _, read = said.get("from", "").partition("/")
-            self._require_grant(request, Effect.READ, source, read, switches)
-            (target, _, prefix), effects = said.get("to", "").partition("/"), [Effect.WRITE]
+            self._require_grant(request, *next(accesses), switches)
+            source, target = (said.get(end, "").partition("/")[0] for end in ("from", "to"))
         elif message.kind == "backup.restore":
             source = said.get("bucket", "")
             target = said.get("to_bucket") or source
@@ -87,14 +103,11 @@ class Safeguards:
                 raise refusal(CheckId.EGRESS, framework, what, hint="back the bucket up instead: backups are encrypted")
         elif message.kind in {"bucket.mirror", "bucket.import"}:
             target = said.get("here", "")
-            effects = [Effect.WRITE] if said.get("delete", "no") == "no" else [Effect.WRITE, Effect.DELETE]
-        elif message.kind in _DELETING:
-            self._require_grant(request, Effect.DELETE, said.get("bucket", ""), prefix, switches)
         if source:
             self.require_inside(source, target, switches)
         require_encrypted(self._view.bucket(target[:64]), switches.guard(target))
-        for effect in effects:
-            self._require_grant(request, effect, target, prefix, switches)
+        for access in accesses:
+            self._require_grant(request, *access, switches)
 
     def _require_grant(self, request: Request, effect: Effect, bucket: str, prefix: str, switches: Switches) -> None:
         if bucket and CheckId.PURPOSE in (guard := switches.guard(bucket)):
@@ -140,6 +153,20 @@ def require_encrypted(row: BucketRow | None, guard: Guard) -> None:
 
 def how_to_encrypt(bucket: str) -> str:
     return f"run `dwctl bucket set {bucket} --encryption on`"
+
+
+def _accesses(kind: str, said: Mapping[str, str]) -> Iterator[tuple[Effect, str, str]]:
+    """Yields what a job does for its starter, with the bucket and the prefix. A restore needs no grant."""
+    if kind == "bucket.copy":
+        for effect, end in ((Effect.READ, "from"), (Effect.WRITE, "to")):
+            bucket, _, prefix = said.get(end, "").partition("/")
+            yield effect, bucket, prefix
+    elif kind == "bucket.import" or (kind == "bucket.mirror" and said.get("outward", "no") == "no"):
+        yield Effect.WRITE, said.get("here", ""), said.get("prefix", "")
+        if said.get("delete", "no") != "no":
+            yield Effect.DELETE, said.get("here", ""), said.get("prefix", "")
+    elif kind in _DELETING:
+        yield Effect.DELETE, said.get("bucket", ""), said.get("prefix", "")
 
 
 def _is_last(request: Request, name: str, names: list[str]) -> bool:

@@ -66,6 +66,7 @@ class LeasedJob:
         self._until = self._written_at + options.lease
         self._lost = ""
         self.fence = Fence(job=row.job, epoch=epoch)
+        self.admitted = False
 
     @property
     def id(self) -> JobId:

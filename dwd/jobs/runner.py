@@ -110,6 +110,8 @@ class JobRunner:
         """The jobs that wait for admission. They take no place of others."""
         self.admission: Callable[[str], Awaitable[str]] = _admitted
         """Returns what a job of that kind has to wait for before it begins, or nothing."""
+        self.missing_right: Callable[[JobRow], str] = lambda _: ""
+        """Returns the right that a job's starter has lost, or nothing. It stops the job at any step."""
 
     async def work(self) -> Progress:
         rows = self._meta.view.live_jobs()
@@ -220,6 +222,8 @@ class JobRunner:
                 _LOST.add(kind=job.kind)
                 _log.info("job left", job=job_name(job.id), kind=job.kind, why=job.lost)
                 return
+            if job.admitted and self._missing_right(job):
+                return  # whoever takes it next waits for that right
             if job.silent_seconds > self._options.stall:
                 _log.warning("a step stands still", job=job_name(job.id), kind=job.kind, step=job.step_name)
                 return
@@ -247,6 +251,7 @@ class JobRunner:
                 await self._insist(job, lambda: kind.cancelled(job))
             else:
                 await self._insist(job, lambda: self._admit(job))
+                job.admitted = True
                 while job.step < len(job.plan.steps):
                     began = self._clock.monotonic()
                     await self._insist(job, lambda: kind.run(job))
@@ -263,16 +268,26 @@ class JobRunner:
             ended, failure = JobState.FAILED, DwError("job.unexpected", told, hint="the runner's log says more")
         await self._end(job, ended, failure)
 
+    def _missing_right(self, job: LeasedJob) -> str:
+        try:
+            row = self._meta.view.job(job.id)
+            return self.missing_right(row) if row else ""
+        except DwError as error:
+            return error.message
+
+    async def _blocker(self, job: LeasedJob) -> str:
+        """Admission holds a job before its first step only: one that is half done is safest when it ends."""
+        return self._missing_right(job) or ("" if job.step or job.cursor else await self.admission(job.kind))
+
     async def _admit(self, job: LeasedJob) -> None:
-        """Holds a job before its first step only: one that is half done is safest when it ends."""
-        if job.step or job.cursor or not (blocker := await self.admission(job.kind)):
+        if not (blocker := await self._blocker(job)):
             return
         self._held.add(job.id)
         try:
             while blocker:
                 await job.report(blocker=blocker)
                 await job.wait(ADMISSION_SECONDS)
-                blocker = await self.admission(job.kind) or ("" if self._has_place() else "other jobs on its node")
+                blocker = await self._blocker(job) or ("" if self._has_place() else "other jobs on its node")
         finally:
             self._held.discard(job.id)
         await job.report()

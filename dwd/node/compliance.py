@@ -45,6 +45,7 @@ def enforcing(background: Background, monitor: Monitor) -> tuple[ComplianceParts
     meta, clock, ring, seam = metadata.client, essentials.clock, essentials.keyring, essentials.seam
     register, sessions = Register(meta=meta, clock=clock, ring=ring), Sessions(meta=meta, clock=clock)
     safeguards = Safeguards(background.dr, register)
+    background.jobs.runner.missing_right = safeguards.missing_grant
     watch = SettingsWatch(node=essentials.identity.node_id, meta=meta, clock=clock, ring=ring, names=CATALOGUE)
     metadata.audit.on_wrong.append(watch.found_wrong)
     canary = Canary(seam=seam, register=register, sessions=sessions, clock=clock)

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+from typing import Any
+
 from dwd.base.compliance import CheckId, Framework, Scope
 from dwd.compliance.core.grants import GrantRole
 from dwd.doors.request import Door, Effect, Request
 from dwd.dr.catalogue.entries import Policy, policies
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.schedules import set_schedule
+from dwd.meta.core.control.job_rows import arguments_of
 from dwd.pb.admin.v1 import backups_pb2, conflicts_pb2, drills_pb2, jobs_pb2, keys_pb2
 from tests.unit.compliance.conftest import Clinic, by_jane, by_operator
 
@@ -95,3 +99,18 @@ async def test_encryption_the_last_policy_and_the_last_drill_stay(clinic: Clinic
             clinic.dr, f"drill/{name}", kind="", arguments={}, timetable=Timetable(cron="daily"), asked_by=""
         )
         assert [await clinic.refused(remove), await clinic.refused(unschedule)] == checks
+
+
+async def test_job_needs_its_starters_grant_as_long_as_it_touches_objects(clinic: Clinic) -> None:
+    def missing(by: str = "operator/op", step: int = 1) -> str:
+        row: Any = SimpleNamespace(
+            kind="class.dispose", arguments=arguments_of({"bucket": "phi"}), asked_by=by, step=step
+        )
+        return clinic.safeguards.missing_grant(row)
+
+    await clinic.enable()
+    await clinic.grant(60, person="op", role=GrantRole.CUSTODIAN)
+    assert not missing()
+    clinic.clock.set_unix_ms(clinic.clock.unix_ms() + 61_000)
+    assert "needs a grant" in missing()
+    assert missing(step=2) == missing("archiver") == ""

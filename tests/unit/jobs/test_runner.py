@@ -397,3 +397,25 @@ def test_secret_in_the_reason_of_a_job_is_not_stored() -> None:
         assert "4111111111111111" not in reason.value
 
     run_mortally(run())
+
+
+def test_job_stops_midway_while_its_starter_lacks_a_right_and_can_still_be_cancelled() -> None:
+    missing = [""]
+
+    async def slow(job: RunningJob) -> None:
+        await job.wait(4)
+
+    async def story(cluster: JobCluster, job: JobId) -> None:
+        for node in cluster.nodes.values():
+            node.runner.missing_right = lambda _: missing[-1]
+        await until(cluster, job, lambda row: row.step > 0)
+        missing.append("a grant")
+        done = pieces(cluster)
+        await asyncio.sleep(20)
+        assert (cluster.job(job).blocker, pieces(cluster)) == ("a grant", done)
+        ask(cluster, JobId(job + 1), JobWish.CANCEL)
+        assert (await cluster.over(JobId(job + 1), seconds=600)).state is JobState.CANCELLED
+        missing.append("")
+        assert (await cluster.over(job, seconds=600)).state is JobState.DONE
+
+    tell(story, meets=slow, jobs=2)
