@@ -9,12 +9,13 @@ Invariants: a check that fails by a bug refuses the request; an observer that fa
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import replace
 from typing import Protocol
 
 import structlog
 
-from dwd.base.errors import DwError, PermissionDenied
+from dwd.base.errors import Busy, DwError, PermissionDenied
 from dwd.doors.request import ALWAYS_RECORDED, CHANGES, Audit, Effect, Request
 
 BROKEN_OFF = "doors.broken_off"
@@ -82,6 +83,12 @@ class Seam:
             await _run(self.quotas, request)
             if request.audit is _STRICT and self.witness is not None and _changes(request):
                 await self.witness.begin(request)
+
+    async def check_again(self, request: Request) -> None:
+        """Raises what a check would raise now for a request that is still at work. It records nothing."""
+        for check in self.checks:
+            with suppress(Busy):  # a rate limit withdraws no right
+                await _run([check], replace(request))
 
     async def release(self, request: Request) -> None:
         """Waits for the record of the outcome, where one is due before the answer. Raises Unavailable."""

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
@@ -33,6 +34,8 @@ USER_KEPT_MAX = 4
 """A user's further result takes the place of the one that they used longest ago."""
 KEPT_SECONDS = 300.0
 """A result stays this long after each fetch."""
+STALLED_SECONDS = 30.0
+"""A result that was not fetched for so long gives way to a user who has less, when the node is full."""
 AGE_SECONDS_MAX = 900.0
 """Fetching must not keep it without end. HIPAA's logoff comes as late."""
 JUDGED_SECONDS = 1.0
@@ -54,6 +57,7 @@ class _Result:
     made_at: float
     """By the clock of the event loop."""
     accesses: Accesses
+    used_at: float = 0.0
     judged_until: float = 0.0
     timer: asyncio.TimerHandle | None = None
     fetched: bool = False
@@ -110,7 +114,7 @@ class Pages:
             or not start
             or result.lines[start - 1 : start] != b"\n"
         ):
-            raise Failure.NO_SUCH_CURSOR.error("this node keeps no such cursor for this token")
+            raise Failure.NO_SUCH_CURSOR.error("this node keeps no such cursor for this token, or it has expired")
         self._drop(name)
         self._keep(name, result)
         request.target = f"query {result.summary.id}"
@@ -118,20 +122,33 @@ class Pages:
         return _page(name, result, start)
 
     def _make_room(self, new: _Result) -> None:
-        """Drops what has been fetched, or is the same user's. It never drops what another user is still fetching."""
+        """Drops what has been fetched, has stalled or is the same user's, and nothing that others are fetching."""
         own = [name for name, one in self._kept.items() if one.user == new.user]
         if len(own) >= USER_KEPT_MAX:
             self._drop(min(own, key=lambda name: not self._kept[name].fetched))
         while len(self._kept) >= KEPT_MAX or sum(one.size for one in (new, *self._kept.values())) > KEPT_BYTES_MAX:
-            spare = next((name for name, one in self._kept.items() if one.fetched), None)
+            spare = next((name for name, one in self._kept.items() if one.fetched), None) or self._stalled(new)
             if spare is None:
                 raise Failure.BUSY.error("this node has no room for another result in pages", hint=_STREAM)
             self._drop(spare)
 
+    def _stalled(self, new: _Result) -> str | None:
+        """Returns a stalled result of the user who has the most, if that is more than the asker has."""
+        held = Counter[str]()
+        for one in self._kept.values():
+            held[one.user] += one.size
+        stalled = {
+            name: held[one.user]
+            for name, one in self._kept.items()
+            if new.made_at - one.used_at >= STALLED_SECONDS and held[one.user] > held[new.user]
+        }
+        return max(stalled, key=stalled.__getitem__, default=None)
+
     def _keep(self, name: str, result: _Result) -> None:
         self._kept[name] = result
         loop = asyncio.get_running_loop()
-        until = min(loop.time() + self._kept_seconds, result.made_at + AGE_SECONDS_MAX)
+        result.used_at = loop.time()
+        until = min(result.used_at + self._kept_seconds, result.made_at + AGE_SECONDS_MAX)
         result.timer = loop.call_at(until, self._drop, name)
 
     def _drop(self, name: str) -> None:

@@ -175,6 +175,7 @@ class QueryService:
             while True:
                 await asyncio.sleep(LOOK_SECONDS)
                 await self._look_at(run)
+                await self._seam.check_again(run.asker.request)
         except Exception as error:  # noqa: BLE001 - a query that cannot be watched does not go on
             run.stop(_told(error, run.entry.id))
 

@@ -42,5 +42,6 @@ class UnsentRows:
                     query.stop(Failure.BUSY.error(message, hint="read or close your unfinished results, or try later"))
 
     def _has_room(self, user: str, size: int) -> bool:
-        fits_node = size <= SMALL_BYTES or self._bytes.total() + size <= BYTES_MAX
+        reserved = BYTES_MAX // 4 if self._bytes[user] > SMALL_BYTES else 0  # for a user who has no large batch yet
+        fits_node = size <= SMALL_BYTES or self._bytes.total() + size <= BYTES_MAX - reserved
         return fits_node and self._bytes[user] + size <= USER_BYTES_MAX

@@ -35,6 +35,10 @@ class Gate(Protocol):
         """See `Asker.remember`."""
         ...
 
+    async def check_again(self, request: Request) -> None:
+        """See `Seam.check_again`."""
+        ...
+
     def passing(
         self, right: Right, bucket: str = "", prefix: str = "", *, audit: Audit = Audit.OFF
     ) -> AbstractAsyncContextManager[Request]:

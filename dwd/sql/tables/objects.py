@@ -10,6 +10,7 @@ from functools import partial
 from dwd.access.actions import Action
 from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, VersionRefused
 from dwd.base.work import Work
+from dwd.doors.request import Request
 from dwd.meta.core.shard.scanning.queries import ROWS_MAX, ObjectColumns, ObjectFact, ScanObjects
 from dwd.meta.records import CALL_SECONDS
 from dwd.meta.scanning import PAGE_BYTES, next_page
@@ -59,6 +60,8 @@ class ObjectScan:
             right: used for right, names in guarded.items() if (used := [one for one in scan.columns if one in names])
         }
         """The columns that a listing does not tell, by the right that they need."""
+        self._requests: list[Request] = []
+        """The requests by which the present range was admitted."""
 
     async def pages(self) -> AsyncGenerator[bytes, None]:
         """Raises PermissionDenied at the first range or object that the asker may not see."""
@@ -96,10 +99,11 @@ class ObjectScan:
         except (PermissionDenied, Conflict) as error:
             advice = f"add bucket <> '{bucket}', or narrow the keys with starts_with(key, ...)"
             raise _advised(error, f"the objects of {bucket}/{prefix} cannot be listed", advice) from error
+        self._requests = [it]
         for right in self._guarded:
             try:
-                async with gate.passing(right, bucket, prefix, audit=it.audit):
-                    pass
+                async with gate.passing(right, bucket, prefix, audit=it.audit) as further:
+                    self._requests.append(further)
             except PermissionDenied as error:
                 raise self._unreadable(error, right, f"{bucket}/{prefix}") from error
         return ScanObjects(
@@ -120,7 +124,9 @@ class ObjectScan:
         return at
 
     async def _page(self, query: ScanObjects, prefix: str) -> tuple[ObjectColumns, ScanObjects | None]:
-        """Judges anew, for a policy may change while a long scan runs."""
+        """Judges again, for a policy may change or a grant may end while a long scan runs."""
+        for request in self._requests:
+            await self._gate.check_again(request)
         at = await self._visit(query.bucket, prefix)
         judged = at.rules is not None and bool(self._guarded)
         try:

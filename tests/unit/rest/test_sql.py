@@ -241,3 +241,11 @@ async def test_each_fetch_is_judged_again_and_recorded(api: Api, monkeypatch: py
         while status == 200:
             status = (await api.page(cursor)).status
     assert status == 403
+
+
+async def test_stalled_result_of_the_user_who_has_most_gives_way(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pages, "KEPT_BYTES_MAX", 3 * len(b"".join(FIVE)))
+    monkeypatch.setattr(pages, "STALLED_SECONDS", 0)
+    bob, eve, dan = (api.rest.tokens.add(user=name) for name in ("bob", "eve", "dan"))
+    cursors = [(await api.cursor(token), token) for token in (bob, eve, eve, dan)]
+    assert [(await api.page(*one)).status for one in cursors] == [200, 404, 200, 200]

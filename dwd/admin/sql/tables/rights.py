@@ -76,6 +76,9 @@ class AskerGate:
     def remember(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
         self._asker.remember(name, judge)
 
+    async def check_again(self, request: Request) -> None:
+        await self._seam.check_again(request)
+
     def reaches(self, bucket: str) -> bool:
         return covers(self._scope, bucket) and reaches(self._asker.scopes, bucket)
 

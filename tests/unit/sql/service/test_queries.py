@@ -376,3 +376,28 @@ async def test_allowance_stops_a_query_in_the_middle_and_holds_on_other_nodes_fo
     assert [await other.ask(), await other.ask(user="bob")] == ["sql.allowance", "done"]
     await asyncio.sleep(DAY_SECONDS)
     assert await other.ask() == "done"
+
+
+@on_a_node
+async def test_lockout_ends_a_query_that_runs(node: Node) -> None:
+    def locked(_request: object) -> None:
+        raise PermissionDenied("test.locked", "the key is locked")
+
+    asyncio.get_running_loop().call_later(2, node.seam.checks.append, locked)
+    assert await node.ask(node.script("x", seconds=20)) == "test.locked"
+
+
+def test_last_room_for_large_rows_is_for_a_user_who_has_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, size in {"SMALL_BYTES": 4, "USER_BYTES_MAX": 20, "BYTES_MAX": 40}.items():
+        monkeypatch.setattr(unsent, name, size)
+
+    @on_a_node
+    async def play(node: Node) -> None:
+        large = node.script("large", batches=(b"[1234567]\n",))
+        async with AsyncExitStack() as stack:
+            for user in ("ann", "ann", "bob"):
+                parts = await stack.enter_async_context(node.queries.run(node.asker(user), Statement(text=large)))
+                _ = await anext(parts), await anext(parts)
+            assert [await node.ask(large, user) for user in ("bob", "eve")] == ["sql.busy", "done"]
+
+    play()

@@ -16,7 +16,7 @@ from dwd.access.facts import RequestFacts
 from dwd.admin.context import OPERATOR
 from dwd.admin.sql.tables.rights import OF_TABLES
 from dwd.admin.sql.tables.scanning import SystemTables
-from dwd.base.errors import DwError, PermissionDenied, Unavailable, VersionRefused
+from dwd.base.errors import Busy, DwError, PermissionDenied, Unavailable, VersionRefused
 from dwd.doors.request import Audit, Door, Effect, Request
 from dwd.doors.seam import Seam
 from dwd.meta.core.control.api_token_rows import TokenScope
@@ -210,3 +210,20 @@ async def test_scan_says_that_an_upgrade_is_under_way_when_an_earlier_daemon_has
 
     with pytest.raises(Unavailable, match="being upgraded"):
         await bench.cells(OWNER, of_objects())
+
+
+@pytest.mark.parametrize("effect", [Effect.LIST, Effect.READ])
+async def test_scan_ends_with_its_grant(bench: Bench, monkeypatch: pytest.MonkeyPatch, effect: Effect) -> None:
+    def slowed(_request: Request) -> None:
+        raise Busy("test.slowed", "that alone ends no scan")
+
+    def ended(request: Request) -> None:
+        if request.effect is effect:
+            raise PermissionDenied("test.grant", "the grant has ended")
+
+    monkeypatch.setattr("dwd.sql.tables.objects.FIRST_PAGE_ROWS", 1)
+    pages = bench.pages(OWNER, of_objects("tags"))
+    await anext(pages)
+    bench.seam.checks += [slowed, ended]
+    with pytest.raises(PermissionDenied, match="has ended"):
+        await anext(pages)
