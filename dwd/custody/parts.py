@@ -78,4 +78,4 @@ class Custody:
                 case _:
                     assert_never(row.kind)
 
-        self.anchors = Anchors(meta=meta, reader=reader, clock=clock, opened=opened)
+        self.anchors = Anchors(meta=meta, reader=reader, clock=clock, opened=opened, years=vault.years)

@@ -58,16 +58,22 @@ class HttpBucket:
         """Yields the key of every version, so also of objects that a delete marker hides."""
         position: tuple[tuple[str, str], ...] = ()
         while True:
-            query = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), *position)
-            answer = await self._dialogue.ask(Request(method="GET", query=query))
-            keys, following = await in_turns(answers.read_versions(answer.document))
-            for key in keys:
-                yield key
-            if not following:
+            versions, position = await self.versions(prefix, position)
+            for one in versions:
+                yield one.key
+            if not position:
                 return
-            if following == position:
-                raise answers.malformed("a listing that does not say how it goes on")
-            position = following
+
+    async def versions(
+        self, prefix: str, position: tuple[tuple[str, str], ...], limit: int = 1_000
+    ) -> tuple[list[answers.ListedVersion], tuple[tuple[str, str], ...]]:
+        """Returns a page of versions and the position of the next, which is empty at the end."""
+        query = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), ("max-keys", str(limit)), *position)
+        answer = await self._dialogue.ask(Request(method="GET", query=query))
+        versions, following = await in_turns(answers.read_versions(answer.document))
+        if following and following == position:
+            raise answers.malformed("a listing that does not say how it goes on")
+        return versions, following
 
     async def find(self, key: str) -> RemoteObject | None:
         try:
@@ -172,16 +178,18 @@ class HttpBucket:
             return False
         return b"ObjectLockEnabled>Enabled<" in answer.document
 
-    async def retain(self, key: str, until_unix_ms: int) -> None:
-        """Locks the current version in compliance mode. A longer retention stays, and a past time does nothing."""
+    async def retain(self, key: str, until_unix_ms: int, *, version: str = "") -> None:
+        """Locks a version or the current one in compliance mode. A longer lock stays, and a past time does nothing."""
         if until_unix_ms <= self._clock.unix_ms():
             return
+        which = (("versionId", version),) if version else ()
+        request = _with_document("PUT", key, "retention", answers.retention(until_unix_ms))
         try:
-            _ = await self._dialogue.ask(_with_document("PUT", key, "retention", answers.retention(until_unix_ms)))
+            _ = await self._dialogue.ask(replace(request, query=(*request.query, *which)))
         except DwError as error:
             if error.retryable:
                 raise
-            head = await self._dialogue.ask(Request(method="HEAD", key=key))
+            head = await self._dialogue.ask(Request(method="HEAD", key=key, query=which))
             if (parse_iso_date(head.headers.get("x-amz-object-lock-retain-until-date", "")) or 0) < until_unix_ms:
                 raise
 

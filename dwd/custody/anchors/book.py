@@ -27,7 +27,9 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import stamp_ms
 from dwd.base.units import KIB
-from dwd.custody.anchors.ports import CALL_SECONDS, Anchor, AnchorRow
+from dwd.custody.anchors.ports import CALL_SECONDS, Anchor, AnchorKind, AnchorRow
+from dwd.custody.anchors.remote import RemoteAnchor
+from dwd.custody.settings import YEARS_MIN
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import Kept, Records
@@ -65,8 +67,15 @@ class Anchors:
     idle_seconds = 30.0
 
     def __init__(
-        self, *, meta: MetaClient, reader: TrailReader, clock: Clock, opened: Callable[[str, AnchorRow], Anchor]
+        self,
+        *,
+        meta: MetaClient,
+        reader: TrailReader,
+        clock: Clock,
+        opened: Callable[[str, AnchorRow], Anchor],
+        years: Callable[[], int] = lambda: YEARS_MIN,
     ) -> None:
+        self._years = years
         self._view, self._reader, self._clock, self._opened = meta.view, reader, clock, opened
         self._records = Records("audit.anchor", AnchorRow, meta=meta, clock=clock)
         self._restart = Restart(meta=meta, clock=clock)
@@ -125,7 +134,27 @@ class Anchors:
         if late := [kept for kept in anchors if self._waiting_since_ms[kept.name] is not None]:
             (root,) = await self._reader.roots((await self._reader.head()).roots, 1)
             await asyncio.gather(*(self._catch_up(kept, root) for kept in late))
+        remotes = (kept for kept in anchors if kept.value.kind is AnchorKind.REMOTE and kept not in late)
+        await asyncio.gather(*map(self._relock, remotes))
         return Progress.IDLE
+
+    async def _relock(self, kept: Kept[AnchorRow]) -> None:
+        """Gives the roots on a remote a retention that was raised, as far as it gets in CALL_SECONDS."""
+        row, anchor = kept.value, self._opened(kept.name, kept.value)
+        if (years := self._years()) > row.years:
+            row = replace(row, years=years, relock_at=())
+        begun, failure = row.relock_at, f"the locks of its roots are not extended to {row.years} years yet"
+        try:
+            async with asyncio.timeout(CALL_SECONDS):
+                while row.relock_at is not None and isinstance(anchor, RemoteAnchor):
+                    row = replace(row, relock_at=await anchor.relock(row.years, row.relock_at), error="")
+        except TimeoutError:
+            row = replace(row, error=f"{failure}: it does not answer in time" if row.relock_at == begun else "")
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            row = replace(row, error=f"{failure}: {error.message}")
+        await self._save(kept, row)
 
     def _of_this_trail(self, kept: Kept[AnchorRow]) -> Kept[AnchorRow]:
         """After a restart the anchor holds no root of the new trail yet."""
@@ -145,6 +174,9 @@ class Anchors:
             raise
         except DwError as error:
             row = replace(kept.value, error=error.message)
+        await self._save(kept, row)
+
+    async def _save(self, kept: Kept[AnchorRow], row: AnchorRow) -> None:
         if row != kept.value:
             with suppress(Conflict):  # it was removed meanwhile
                 await self._records.put(kept.name, row, expected=kept.revision)

@@ -8,9 +8,12 @@ from enum import StrEnum
 from typing import Protocol
 
 from dwd.base.audit.roots import Root
+from dwd.custody.settings import YEARS_MIN
 from dwd.meta.records import numbered
 
 CALL_SECONDS = 20.0
+Position = tuple[tuple[str, str], ...]
+"""A place in a remote's listing of versions. It is empty at the start."""
 
 
 class AnchorKind(StrEnum):
@@ -34,6 +37,9 @@ class AnchorRow:
     """Why the last try failed."""
     restarts: int = 0
     """The anchor takes the roots of the trail that began with this restart, apart from those of earlier ones."""
+    years: int = YEARS_MIN
+    """The roots on a remote are locked for so long, once `relock_at` is None."""
+    relock_at: Position | None = None
 
 
 class Anchor(Protocol):

@@ -7,17 +7,20 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from dwd.base.audit.lines import root_line
 from dwd.base.audit.roots import Root
 from dwd.base.audit.verifier import read_anchor
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import ClusterId
-from dwd.custody.anchors.ports import file_stem, trail_name
+from dwd.base.units import years_seconds
+from dwd.custody.anchors.ports import Position, file_stem, trail_name
 from dwd.objects.bodies import GivenBody
 from dwd.s3client.bucket import HttpBucket
 from dwd.transfer.remotes import Remotes
+
+RELOCK_PAGE = 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,6 +48,19 @@ class RemoteAnchor:
             async for key in keys:
                 with suppress(ValueError):  # somebody keeps something else there
                     yield read_anchor(key)
+
+    async def relock(self, years: int, position: Position) -> Position | None:
+        """Extends the locks of a page of roots, also of trails before a restart. Returns the next position, if any."""
+        bucket, folder = await replace(self, restarts=0)._open()  # noqa: SLF001 - of the same class
+        versions, position = await bucket.versions(folder.removesuffix("/"), position, RELOCK_PAGE)
+        for one in versions:
+            try:
+                read_anchor(one.key)
+            except ValueError:
+                continue
+            until = one.modified_unix_ms + 1000 * years_seconds(years) if one.modified_unix_ms else self.locked_until()
+            await bucket.retain(one.key, until, version=one.version)
+        return position or None
 
     async def _open(self) -> tuple[HttpBucket, str]:
         remote, _, rest = self.place.partition("/")

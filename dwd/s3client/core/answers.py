@@ -59,16 +59,31 @@ def read_listing(data: bytes) -> Work[Listing]:
     )
 
 
-def read_versions(data: bytes) -> Work[tuple[list[str], tuple[tuple[str, str], ...]]]:
-    """Reads ListObjectVersions: the keys of its versions, and the query that goes on, which is empty at the end."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListedVersion:
+    key: str
+    version: str
+    modified_unix_ms: int | None
+
+
+def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
+    """Reads ListObjectVersions: its versions, and the query that goes on, which is empty at the end."""
     tree = yield from read(data, "ListVersionsResult")
     decode: Callable[[str], str] = unquote_plus if text_of(tree, "EncodingType") == "url" else str
-    keys = yield from collect((decode(text_of(one, "Key") or "") for one in children(tree, "Version")), ROWS_A_PIECE)
+    listed = (
+        ListedVersion(
+            key=decode(text_of(one, "Key") or ""),
+            version=text_of(one, "VersionId") or "",
+            modified_unix_ms=parse_iso_date(text_of(one, "LastModified") or ""),
+        )
+        for one in children(tree, "Version")
+    )
+    versions = yield from collect(listed, ROWS_A_PIECE)
     following = (
         ("key-marker", decode(text_of(tree, "NextKeyMarker") or "")),
         ("version-id-marker", text_of(tree, "NextVersionIdMarker") or ""),
     )
-    return keys, following if text_of(tree, "IsTruncated") == "true" else ()
+    return versions, following if text_of(tree, "IsTruncated") == "true" else ()
 
 
 def _listed(said: dict[str, str], decode: Callable[[str], str]) -> RemoteObject:

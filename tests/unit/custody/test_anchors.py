@@ -16,6 +16,7 @@ from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
 from dwd.custody.anchors.book import BEHIND
 from dwd.custody.anchors.ports import AnchorKind, AnchorRow
+from dwd.custody.settings import RETENTION_YEARS
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.documents import OBJECT_LOCK
 from dwd.objects.values import VersionRequest
@@ -55,7 +56,10 @@ def stamping(authority: Authority) -> AnchorRow:
     return AnchorRow(kind=AnchorKind.TIMESTAMP, place=authority.url, authority=authority.certificate.read_bytes())
 
 
-async def test_remote_holds_locked_roots_that_no_delete_marker_hides(kept: Kept) -> None:
+async def test_remote_holds_locked_roots_that_no_delete_marker_hides(
+    kept: Kept, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    renamed: dict[str, str] = {}
     objects, server = kept.node.service, Server(clock=CLOCK, rng=SystemRng())
     await kept.node.meta.control(CreateUser(name=ALICE.user), deadline=soon())
     await objects.create_bucket(ALICE, "far", deadline=soon())
@@ -63,7 +67,7 @@ async def test_remote_holds_locked_roots_that_no_delete_marker_hides(kept: Kept)
 
         async def bucket(_remote: str, name: str) -> HttpBucket:
             keys = FixedCredentials(Keys(access_key=ACCESS_KEY, secret_key=SECRET_KEY))
-            return HttpBucket(server, keys, Place(endpoint=f"http://127.0.0.1:{running.port}"), name)
+            return HttpBucket(server, keys, Place(endpoint=f"http://127.0.0.1:{running.port}"), renamed.get(name, name))
 
         kept, row = (
             Kept(kept.node, remotes=SimpleNamespace(bucket=bucket)),
@@ -81,6 +85,15 @@ async def test_remote_holds_locked_roots_that_no_delete_marker_hides(kept: Kept)
             assert version.object.lock.until_unix_ms > CLOCK.unix_ms() + 2_191 * DAY_MS
             await objects.delete(ALICE, "far", version.object.key, deadline=soon())
         assert await held(kept) == await own(kept, 1, 2)
+        monkeypatch.setattr("dwd.custody.anchors.remote.RELOCK_PAGE", 1, raising=False)
+        await kept.set(RETENTION_YEARS, "10")
+        await kept.anchors.work()
+        versions = (await objects.list_versions(ALICE, VersionRequest(bucket="far"), deadline=soon())).versions
+        assert sum(one.object.lock.until_unix_ms > CLOCK.unix_ms() + 3_650 * DAY_MS for one in versions) == 2
+        renamed["far"] = "gone"
+        await kept.set(RETENTION_YEARS, "11")
+        await kept.anchors.work()
+        assert "not extended to 11 years" in (await kept.anchors.rows())[0].value.error
         await server.close()
 
 
