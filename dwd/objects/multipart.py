@@ -33,7 +33,7 @@ from dwd.objects.listing import upload_info
 from dwd.objects.new_objects import admit
 from dwd.objects.put import kept_headers, shard_precondition
 from dwd.objects.regions_port import Majority, plugged
-from dwd.objects.screening import is_screened, screen_edges, screened_part
+from dwd.objects.screening import is_screened, screen_edges, screen_neighbours, screened_part
 from dwd.objects.upload import Target, Upload
 from dwd.objects.upload_port import Body
 from dwd.objects.values import (
@@ -157,6 +157,11 @@ async def put_part(
         )
 
     receipt = await upload.named_by(propose(context, row, command, deadline=deadline))
+    if encryption is not None and encryption.customer_key and is_screened(context, bucket, key, said):
+        _, near, _ = await _part_page(
+            context, bucket, key, upload_id, after=max(0, number - 2), limit=3, deadline=deadline
+        )
+        await screen_neighbours(context, row, begun, near, encryption.customer_key, deadline=deadline)
     return PartInfo(
         number=number,
         size=stored.size,
@@ -206,10 +211,10 @@ async def complete_upload(
     if claim.customer_key or upload.checksum_kind is not None:  # as S3 has it: checksums want the key once more
         check_customer_key(context.keys, row, key, begun.sealing, claim.customer_key)
     made = await in_turns(complete(upload, parts, stored, claim))
-    judge = await judge_for(context, row, deadline=deadline)
-    if judge is not None:
+    if (judge := await judge_for(context, row, deadline=deadline)) is not None:
         await judge_upload(context, judge, row, begun, made.size, made.chosen[0].number, deadline=deadline)
-    await screen_edges(context, row, begun, [stored[one.number] for one in made.chosen], deadline=deadline)
+    chosen = [stored[one.number] for one in made.chosen]
+    await screen_edges(context, row, begun, chosen, claim.customer_key, deadline=deadline)
     condition, headers = shard_precondition(precondition), decode_headers(begun.headers)
     receipt = await propose(
         context,

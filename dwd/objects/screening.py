@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing, suppress
+from functools import partial
+from itertools import pairwise
 
-from dwd.base.errors import DwError, NotFound, PermissionDenied
+from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import AbortUpload
 from dwd.meta.core.shard.queries import GetPart
@@ -43,17 +45,60 @@ def screened_part(context: Context, upload: UploadRow, body: Body) -> Body:
 
 
 async def screen_edges(
-    context: Context, bucket: BucketRow, upload: UploadRow, parts: Sequence[PartRow], *, deadline: float
+    context: Context,
+    bucket: BucketRow,
+    upload: UploadRow,
+    parts: Sequence[PartRow],
+    customer_key: bytes,
+    *,
+    deadline: float,
 ) -> None:
     """Judges the places where the parts meet. An upload that is refused for them is aborted, so that nothing stays.
 
-    Raises PermissionDenied; NotFound objects.no_such_upload.
+    Raises PermissionDenied; NotFound objects.no_such_upload; InvalidArgument objects.customer_key_needed.
     """
-    screen = context.screen
-    if not (screen and screen.admit(bucket.name, upload.key, decode_headers(upload.headers)) and _can_be_read(upload)):
+    if not is_screened(context, bucket.name, upload.key, decode_headers(upload.headers)):
         return
+    if customer_key or _can_be_read(upload):
+        await _admit(context, bucket, upload, _edges(context, bucket, upload, parts, customer_key, deadline), deadline)
+    elif any(left.number + 1 != right.number for left, right in pairwise(parts)):
+        message = "this upload skips part numbers, so the search for card numbers needs its SSE-C key to complete it"
+        raise InvalidArgument("objects.customer_key_needed", message, hint="send the key with this request too")
+
+
+async def screen_neighbours(
+    context: Context,
+    bucket: BucketRow,
+    upload: UploadRow,
+    parts: Sequence[PartRow],
+    customer_key: bytes,
+    *,
+    deadline: float,
+) -> None:
+    """Judges where parts with consecutive numbers meet, while the customer's key is at hand. Raises as `screen_edges`.
+
+    Call it after a part is committed. Then at least one of two parts that arrive together sees the other.
+    """
+    read = partial(read_part, context, bucket, upload, customer_key=customer_key, deadline=deadline)
+
+    async def edges(left: PartRow, right: PartRow) -> AsyncIterator[bytes | None]:
+        yield None
+        yield await read(left.number, max(0, left.size - EDGE_BYTES), EDGE_BYTES)
+        yield await read(right.number, 0, EDGE_BYTES)
+        if right.size > EDGE_BYTES:  # a smaller part can only be the last
+            yield None
+
+    for left, right in pairwise(parts):
+        if left.number + 1 == right.number:
+            await _admit(context, bucket, upload, edges(left, right), deadline)
+
+
+async def _admit(
+    context: Context, bucket: BucketRow, upload: UploadRow, edges: AsyncIterator[bytes | None], deadline: float
+) -> None:
     try:
-        await screen.admit_edges(bucket.name, _edges(context, bucket, upload, parts, deadline))
+        if context.screen is not None:
+            await context.screen.admit_edges(bucket.name, edges)
     except PermissionDenied:
         with suppress(DwError):  # what is left is collected as abandoned
             abort = AbortUpload(bucket=bucket.name, key=upload.key, upload=upload.upload)
@@ -62,7 +107,15 @@ async def screen_edges(
 
 
 async def read_part(
-    context: Context, bucket: BucketRow, upload: UploadRow, number: int, offset: int, length: int, *, deadline: float
+    context: Context,
+    bucket: BucketRow,
+    upload: UploadRow,
+    number: int,
+    offset: int,
+    length: int,
+    *,
+    customer_key: bytes = b"",
+    deadline: float,
 ) -> bytes:
     """Returns up to `length` bytes of a part. Raises NotFound objects.no_such_upload."""
     query = GetPart(
@@ -71,24 +124,32 @@ async def read_part(
     answer = await context.meta.read(query, deadline=deadline)
     if answer.object is None:
         raise NotFound("objects.no_such_upload", f"the upload of {bucket.name}/{upload.key} is over")
-    unsealer = Unsealer(context.keys, bucket, upload.key, upload.sealing, b"")
+    if offset >= answer.object.size:
+        return b""
+    unsealer = Unsealer(context.keys, bucket, upload.key, upload.sealing, customer_key)
     span = ByteRange(start=offset, end=min(offset + length, answer.object.size))
     async with aclosing(Reader(context, answer.object, answer, span, unsealer).chunks()) as chunks:
         return b"".join([chunk async for chunk in chunks])
 
 
 async def _edges(
-    context: Context, bucket: BucketRow, upload: UploadRow, parts: Sequence[PartRow], deadline: float
+    context: Context,
+    bucket: BucketRow,
+    upload: UploadRow,
+    parts: Sequence[PartRow],
+    customer_key: bytes,
+    deadline: float,
 ) -> AsyncIterator[bytes | None]:
     found: dict[int, tuple[bytes | None, ...]] = {}
+    piece = partial(read_part, context, bucket, upload, customer_key=customer_key, deadline=deadline)
 
     async def read(part: PartRow) -> None:
         whole = part.size <= 2 * EDGE_BYTES
         length = part.size if whole else EDGE_BYTES
-        head = await read_part(context, bucket, upload, part.number, 0, length, deadline=deadline)
+        head = await piece(part.number, 0, length)
         found[part.number] = (head,)
         if not whole:
-            tail = await read_part(context, bucket, upload, part.number, part.size - length, length, deadline=deadline)
+            tail = await piece(part.number, part.size - length, length)
             found[part.number] = (head, None, tail)
 
     for at in range(0, len(parts), PARTS_AT_ONCE):

@@ -7,12 +7,14 @@ from dataclasses import replace
 
 import pytest
 
+from dwd.base.errors import InvalidArgument
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import MIB
 from dwd.classification.proposals import KIND, Proposals
 from dwd.classification.screening import CARD_NUMBER, UNCLASSIFIED
 from dwd.objects.bodies import GivenBody
-from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
+from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.values import Claim, CompletedPart, CopySource, ObjectHeaders
 from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.object_node import ObjectNode
 from tests.unit.classification.acting import CARD, MASKED, OWNER, keys, label, put, refused, setting
@@ -122,3 +124,32 @@ async def test_detectors_propose_once_and_only_when_asked(node: ObjectNode) -> N
     await put(node, "lab/c", HL7)
     await examined()
     assert [one.dismissed_by for one in await proposals.all()] == ["operator/ann"]
+
+
+async def test_card_number_across_parts_is_found_under_a_customers_key(node: ObjectNode) -> None:
+    await setting(node, "compliance.pci")
+    service, own = node.service, Encryption(mode=EncryptionMode.CUSTOMER_KEY, customer_key=bytes(32))
+
+    async def send(parts: dict[int, bytes], key: bytes = b"") -> None:
+        begun = await service.create_upload(
+            OWNER, "bkt", "a", headers=ObjectHeaders(), checksum_kind=None, encryption=own, deadline=soon()
+        )
+        place = (OWNER, "bkt", "a", begun.upload_id)
+        put = {
+            n: await service.put_part(*place, n, GivenBody(parts[n]), encryption=own, deadline=soon()) for n in parts
+        }
+        named = tuple(CompletedPart(number=n, etag=put[n].etag) for n in sorted(put))
+        await service.complete_upload(*place, named, claim=Claim(customer_key=key), deadline=soon())
+
+    left, right = b" " * (5 * MIB) + CARD[:7].encode(), CARD[7:].encode()
+    for parts, key in (
+        ({1: left, 2: right}, b""),
+        ({2: right + b" " * 99, 1: left}, b""),
+        ({1: left, 3: right}, own.customer_key),
+    ):
+        with refused(CARD_NUMBER):
+            await send(parts, key)
+    assert (await service.list_uploads(OWNER, "bkt", deadline=soon())).uploads == ()
+    with pytest.raises(InvalidArgument, match="skips part numbers"):
+        await send({1: left, 3: right})
+    await send({1: left, 2: right + b"0000 is the rest of a longer id"})
