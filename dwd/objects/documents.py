@@ -8,7 +8,7 @@ from dwd.access.actions import Action
 from dwd.base.audit.acts import TEXT_BYTES_MAX
 from dwd.base.classification import CLASSIFICATION
 from dwd.base.classification import VERSION as CLASSIFICATION_VERSION
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.pacts import not_offered
 from dwd.base.redaction import redact_text
@@ -25,6 +25,7 @@ from dwd.objects.values import Caller
 
 _SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION}
 """Kinds that nodes of an earlier version of control would not go by."""
+_REPLACES_VERSION = 17
 _WITH_WEBHOOKS = "notification"
 """The path of a webhook may be its secret."""
 FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION})
@@ -89,12 +90,19 @@ async def keep_document(
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
     if federation and pact and (what := hindrance(federation.charter, pact, {kind: document})):
         raise not_offered(bucket, what)
-    before = replaces
-    if before is None and is_serving():
-        before = await kept_document(context, bucket, kind, deadline=deadline)
-    await context.meta.set_bucket_document(
-        bucket, kind, document, fenced=kind in FENCED, replaces=replaces, deadline=deadline
-    )
+    before, looks = replaces, replaces is None and is_serving()
+    while True:  # until the deadline; the record must name the document that this change has really replaced
+        if looks:
+            before = await kept_document(context, bucket, kind, deadline=deadline)
+            replaces = before if context.meta.version(CONTROL_GROUP) >= _REPLACES_VERSION else None
+        try:
+            await context.meta.set_bucket_document(
+                bucket, kind, document, fenced=kind in FENCED, replaces=replaces, deadline=deadline
+            )
+            break
+        except Conflict as error:
+            if not looks or error.code != "meta.document_changed":
+                raise
     if before is not None:
         changed(kind, _told(kind, before), _told(kind, document))
     await fresh_bucket(context, bucket, deadline=deadline)

@@ -53,8 +53,11 @@ async def set_acl(
         return  # so it is already; clients that copy lists along with objects say it again
     owner = decode_object(decode_headers(found.headers).access, rules.owner).owner
     wanted = await list_wanted(context, rules, wish, owner, deadline=deadline)
+    before = decode_headers(found.headers)
 
     def change(headers: ObjectHeaders) -> ObjectHeaders:
+        nonlocal before
+        before = headers
         if decode_object(headers.access, rules.owner).owner != owner:
             raise Conflict("objects.object_replaced", "somebody else wrote the object in this very moment")
         return replace(headers, access=access_of(ObjectRules(owner=owner, acl=wanted), rules.owner))
@@ -62,8 +65,7 @@ async def set_acl(
     await describe(
         context, caller, bucket, key, change, version=version, action=Action.PUT_OBJECT_ACL, deadline=deadline
     )
-    headers = decode_headers(found.headers)
-    changed("acl", headers.access, change(headers).access)
+    changed("acl", before.access, change(before).access)
 
 
 async def explain(

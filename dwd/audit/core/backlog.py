@@ -121,3 +121,8 @@ def crash_note(now_ms: int) -> Act:
         "counts of refusals of its last minute may be missing"
     )
     return Act(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=CRASH_ACTION, detail=detail)
+
+
+def worker_crash_note(now_ms: int, number: int) -> Act:
+    detail = f"gateway worker {number} of this node did not stop in order: its last refusals may be missing"
+    return Act(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=CRASH_ACTION, detail=detail)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from copy import copy
 from functools import cache
 from typing import Any
@@ -53,7 +53,7 @@ class Api:
 
     async def call(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
         """Calls a method such as "Jobs/SetJob". Raises PermissionDenied, InvalidArgument and what the method does."""
-        call, behaviour = await self._admitted(peer, role, method)
+        call, behaviour = await self._admitted(peer, role, method, fields)
         with calling(peer):
             return await calls.unary(self._seam, call, _request(method, fields), behaviour)
 
@@ -72,7 +72,7 @@ class Api:
         async with shared.asking:
             if self._clock.monotonic() >= shared.until:
                 try:
-                    call, behaviour = await self._admitted(peer, role, method)
+                    call, behaviour = await self._admitted(peer, role, method, fields)
                     with calling(peer), self._seam.refusing(call):
                         shared.answer = await behaviour(_request(method, fields))
                 except PermissionDenied:  # each viewer's refusal has a record of its own
@@ -90,7 +90,7 @@ class Api:
 
     async def stream(self, peer: Peer, role: Role, method: str, fields: Fields) -> AsyncGenerator[Any, None]:
         """Yields the answers of a method that streams them."""
-        call, behaviour = await self._admitted(peer, role, method)
+        call, behaviour = await self._admitted(peer, role, method, fields)
         async with aclosing(calls.streaming(self._seam, call, _request(method, fields), behaviour)) as answers:
             while True:
                 with calling(peer):
@@ -101,14 +101,24 @@ class Api:
 
     async def send(self, peer: Peer, role: Role, method: str, requests: AsyncIterator[Fields]) -> Any:
         """Calls a method that takes a stream of requests."""
-        call, behaviour = await self._admitted(peer, role, method)
-        messages = (_request(method, fields) async for fields in requests)
-        with calling(peer):
-            return await calls.uploading(self._seam, call, messages, behaviour)
+        first = await anext(requests)
+        call, behaviour = await self._admitted(peer, role, method, first)
 
-    async def _admitted(self, peer: Peer, role: Role, method: str) -> tuple[Request, Callable[[Any], Any]]:
+        async def messages() -> AsyncIterator[Any]:
+            yield _request(method, first)
+            async for fields in requests:
+                yield _request(method, fields)
+
+        with calling(peer):
+            return await calls.uploading(self._seam, call, messages(), behaviour)
+
+    async def _admitted(
+        self, peer: Peer, role: Role, method: str, fields: Fields
+    ) -> tuple[Request, Callable[[Any], Any]]:
         call = calls.call_of(self.visit, method)
         identify(call, peer, role)
+        with suppress(DwError):  # a refusal comes before a complaint about the fields
+            calls.describe(call, _request(method, fields))
         with self._seam.refusing(call):
             require_method(role, PREFIX + method)
         if not METHODS[PREFIX + method].without_control:

@@ -52,7 +52,7 @@ async def test_sign_ins_acts_and_refusals_of_the_console_are_recorded(watched: W
         ("operator/ann", "console:SignIn ok"),
         ("operator/eve", "console:SignIn ok"),
         ("operator/ann", "admin:CreateBucket new ok"),
-        ("operator/eve", "admin:CreateBucket refused access.role"),
+        ("operator/eve", "admin:CreateBucket hers refused access.role"),
         ("operator/ann", "console:Visit refused console.csrf"),
         ("operator/ann", "console:SignOut ok"),
         ("", "console:SignIn refused test.locked"),

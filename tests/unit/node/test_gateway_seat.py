@@ -30,4 +30,7 @@ async def test_stop_does_not_wait_out_the_patience_for_a_silent_worker(monkeypat
         seat: seats.Seat = seats.Seat(
             1, lambda: nullcontext(child), patient, lambda: None, clock=SystemClock(), tasks=tasks
         )
+        crashed: list[int] = []
+        seat.on_crash = crashed.append
         await seat.run()
+    assert crashed == [1]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import AsyncIterator, Iterable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 from dwd.admin import operators, tokens
@@ -15,7 +15,7 @@ from dwd.admin.rpc.door import calls
 from dwd.admin.rpc.door.grpc_door import identify
 from dwd.admin.rpc.dr.runbook_lint import known_verbs, request_of
 from dwd.base.documents import as_document
-from dwd.base.errors import NotFound, PermissionDenied
+from dwd.base.errors import DwError, NotFound, PermissionDenied
 from dwd.doors.request import Audit, Door, Effect, Request
 from dwd.doors.seam import Seam
 from dwd.dr.core.admin_port import Actor, Verbs
@@ -85,6 +85,8 @@ class LocalAdmin:
 
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
         call = self._call_of(actor, method)
+        with suppress(DwError):  # a refusal comes before a complaint about the fields
+            calls.describe(call, request_of(method, request))
         with self._seam.refusing(call):
             require_method(actor.role, PREFIX + method)
         freshness = self._context.meta.freshness

@@ -13,6 +13,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
 from dwd.admin.gateway_workers import GatewayWorker, GatewayWorkerState
+from dwd.audit.core.backlog import worker_crash_note
 from dwd.base.ids import CONTROL_GROUP
 from dwd.gateway.server import S3Server
 from dwd.meta.core.control.state import Part
@@ -65,7 +66,7 @@ class Crew:
                 own = sockets[number - 1 :: limits.workers]
                 start = partial(started, build, partial(self._orders, number, own, board), desk, essentials.clock)
                 seat = Seat(number, start, limits, changed, clock=essentials.clock, tasks=pulses)
-                self._seats[seat] = own
+                self._seats[seat], seat.on_crash = own, self._note_crash
                 stack.callback(self._metadata.client.view.watch(seat.wake, frozenset({Part.TOPOLOGY})))
                 stack.callback(desk.watch_routes(seat.wake))
                 stack.callback(increments.before_export(seat.gather))
@@ -80,6 +81,9 @@ class Crew:
                     while own:
                         own.pop().close()
                 _ = await asyncio.wait(runs)
+
+    def _note_crash(self, number: int) -> None:
+        self._metadata.trail.note(worker_crash_note(self._essentials.clock.unix_ms(), number))
 
     def _board(self, stack: AsyncExitStack) -> Board:
         board, databases = Board(), self._metadata.databases

@@ -58,6 +58,8 @@ class Seat:
         self._last_end = ""
         self.state = GatewayWorkerState.STARTING
         self.replaced = 0
+        self.on_crash: Callable[[int], None] = lambda _: None
+        """Is told the number of a worker that has served, and ends without being drained."""
 
     async def run(self) -> None:
         """Returns after `stop`, once the worker has ended."""
@@ -117,6 +119,8 @@ class Seat:
         while True:
             self._woken.clear()
             if reason := await self._pulse(child):
+                if self.state is not GatewayWorkerState.STARTING:
+                    self.on_crash(self._number)
                 return reason
             if reason := self._why_leave(child):
                 self._become(GatewayWorkerState.DRAINING)
