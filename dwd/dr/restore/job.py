@@ -100,8 +100,6 @@ class RestoreKind:
         record = await history.record_of(self._parts, job.id)
         proof = record.proof
         await self.cancelled(job)
-        for attempt in (*record.earlier.jobs, job.id):
-            await attempts.end(self._parts, attempt)
         whole = proof is not None and not (proof.spared or proof.kept or proof.left_out or proof.unsaved)
         if proof is None or record.manifest_root not in {"", proof.saved_root}:
             raise Corrupt(
@@ -109,6 +107,8 @@ class RestoreKind:
             )
         if whole and proof.restored_root != proof.saved_root:
             raise Corrupt("restore.unproven", "what was read back does not have the saved root", hint="restore again")
+        for attempt in (*record.earlier.jobs, job.id):
+            await attempts.end(self._parts, attempt)
         await self._keep(job, replace(record, ended_unix_ms=self._parts.clock.unix_ms()))
         await history.trim(self._parts)
         if proof.unsaved:

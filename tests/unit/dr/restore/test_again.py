@@ -232,3 +232,14 @@ async def test_rollback_ends_the_attempts_and_is_refused_for_a_trail_that_1_1_ca
     await site.parts.records(KEY_KIND, Founding).put("current", Founding(node=1, at_ms=1, former=former))
     with pytest.raises(SafetyRefused, match=r"rotated key.*new folder"):
         await way_back.way_back(18)
+
+
+async def test_deletions_stay_known_when_the_last_check_of_a_restore_fails(site: Site, fresh: Site) -> None:
+    await site.put("k", b"saved")
+    await site.back_up()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Prover, "prove", AsyncMock(side_effect=lambda _items, proof: proof))
+        assert (await fresh.node.ended(await fresh.start())).error_code == "restore.unproven"
+    await fresh.delete("k")
+    await fresh.restore()
+    assert await fresh.get("k") is None
