@@ -28,9 +28,9 @@ class Outlook:
     A look before a cut and one after it thus name every bucket that has versions at the cut.
     """
 
-    def __init__(self, parts: DrParts, scope: Scope) -> None:
+    def __init__(self, parts: DrParts, scope: Scope, *, archiving: bool = False) -> None:
         self.control = SavedControl()
-        self._parts, self._scope = parts, scope
+        self._parts, self._scope, self._archiving = parts, scope, archiving
         self._keys = ObjectKeys(parts.ring, self)
         self.revision = self._records_revision = -1
         self._latest = self.control
@@ -76,7 +76,8 @@ class Outlook:
     def opened(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None] | None:
         """Takes the cluster's wrapping off the data key and the inline bytes.
 
-        Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket was never seen.
+        Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket was never seen, so
+        that a run takes a new base. While archiving, that counts as damage: a gap would cost all other buckets too.
         """
         for row in self._rows.get(image.bucket, {}).values():
             try:
@@ -86,8 +87,10 @@ class Outlook:
             except (Corrupt, NotFound, VersionRefused):  # it may belong to another bucket of that name
                 continue
         # A scanned row has no stamp. If its bucket was replaced during the scan, the history has the row again.
-        if not image.stamp or any(
-            one.name == image.bucket and one.created <= image.stamp for one in self._latest.buckets
+        if (
+            self._archiving
+            or not image.stamp
+            or any(one.name == image.bucket and one.created <= image.stamp for one in self._latest.buckets)
         ):
             return None
         raise history_lost(f"no key opens {image.bucket}/{image.key}: its bucket was deleted")

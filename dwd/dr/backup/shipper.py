@@ -56,7 +56,7 @@ class Shipper:
         self.serves = (policy, track.archive)
         self._parts, self._name, self._policy, self._track = parts, name, policy, track
         self._hold = Hold(parts, track.hold, shards_of(parts, track.source.scope))
-        self._outlook = Outlook(parts, track.source.scope)
+        self._outlook = Outlook(parts, track.source.scope, archiving=True)
         self._pace = Pace(parts, bytes_per_second=policy.bytes_per_second, gives_way=False)
         self._opened: tuple[int, Repository] | None = None
         self._shipped: tuple[Stamp, SavedControl] | None = None
