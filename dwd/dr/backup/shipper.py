@@ -10,6 +10,7 @@ Invariants:
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 from dwd.base.errors import Conflict, WrongShard
 from dwd.base.ids import GroupId, Stamp, stamp_ms
@@ -111,7 +112,7 @@ class Shipper:
             reached: dict[GroupId, Stamp] = {}
             for stream, shards in streams_of(self._track.source, self._hold.shards).items():
                 since = max(rows[shard].since for shard in shards)  # a trim may have reached only some of them
-                reached |= dict.fromkeys(shards, await self._ship_stream(writer, stream, shards, since, cut))
+                reached |= dict.fromkeys(shards, await self._ship_stream(visit, writer, stream, shards, since, cut))
             visit.shipped[hold_folder(self._name, self._track.archive)] = min(reached.values())
         for through in set(reached.values()):
             shards = tuple(shard for shard, stamp in reached.items() if stamp == through)
@@ -122,7 +123,7 @@ class Shipper:
         return behind
 
     async def _ship_stream(
-        self, writer: Writer, stream: int, shards: tuple[GroupId, ...], since: Stamp, cut: Stamp
+        self, visit: gate.Visit, writer: Writer, stream: int, shards: tuple[GroupId, ...], since: Stamp, cut: Stamp
     ) -> Stamp:
         """Writes one segment, and returns the stamp at which it ends."""
         copier = Copier(self._parts, self._outlook, writer.blobs, self._pace)
@@ -136,7 +137,7 @@ class Shipper:
         segment = Segment(
             policy=self._name, hold=self._track.archive, shard=stream, after=since, last=reached, watermark=reached
         )
-        await writer.ship(segment, changes)
+        await writer.ship(segment, changes, partial(gate.announce, self._parts, self._policy.repo, visit))
         if loss := loss_among(one.after for one in changes if one.after):
             await amend(self._parts, self._name, segment.hold, lambda old: replace(old, loss=old.loss or loss))
         return reached

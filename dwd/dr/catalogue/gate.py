@@ -6,13 +6,14 @@ later `reopen`.
 
 Invariants:
 * the gate closes only while no other job and no visitor has a claim, and nobody gains one while it is closed;
-* `generation` rises whenever it closes. What was read of the index under another generation must be read again.
+* `generation` rises whenever it closes. What was read of the index under another generation must be read again;
+* a visitor calls `announce` before it writes a segment that names packs. Prunes spare those even if its claim lapses.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 
@@ -31,6 +32,7 @@ from dwd.meta.records import Records
 VISIT_MS = 120_000
 RENEW_SECONDS = 30.0
 ARCHIVES_MAX = 64
+PENDING_MAX = 64
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,6 +42,15 @@ class Withdrawal:
     remove: tuple[int, ...] = ()
     end: tuple[int, ...] = ()
     packs: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PendingSegment:
+    """A segment that may still be written, at any time. `files` are its packs, or one file that lists them."""
+
+    visitor: str
+    path: str
+    files: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,14 +67,17 @@ class Gate:
     """The runs that have left for a prune, each with the tree and the control that it goes on from."""
     owed: Withdrawal | None = None
     """What a prune has decided on, and could not write for lack of room."""
+    pending: tuple[PendingSegment, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Visit:
     """What the visitor adds to `shipped` is recorded when it leaves."""
 
     generation: int
+    visitor: str
     shipped: dict[str, int] = field(default_factory=dict)
+    pending: PendingSegment | None = None
 
 
 def gates(parts: DrParts) -> Records[Gate]:
@@ -123,6 +137,10 @@ async def visit(parts: DrParts, repo: str, visitor: str) -> AsyncIterator[Visit]
         return replace(gate, visitors={**gate.visitors, visitor: parts.clock.unix_ms() + VISIT_MS})
 
     def went(gate: Gate) -> Gate:
+        path = stay.pending.path if stay.pending else ""
+        overtaken = any(path.startswith(folder) for folder, _ in gate.shipped.items() - entered.shipped.items())
+        if gate.generation == stay.generation and not overtaken:  # or else a prune may have passed the segment's place
+            gate = _without(gate, [stay.pending])
         return replace(gate, visitors={name: until for name, until in gate.visitors.items() if name != visitor})
 
     def finished(gate: Gate) -> Gate:
@@ -132,7 +150,7 @@ async def visit(parts: DrParts, repo: str, visitor: str) -> AsyncIterator[Visit]
         return replace(went(gate), shipped={folder: at for folder, at in highest.items() if evicted.get(folder) != at})
 
     entered = await _change(parts, repo, came)
-    stay = Visit(entered.generation)
+    stay = Visit(entered.generation, visitor)
     renewing = parts.objects.tasks.spawn(_renew(parts, repo, visitor), name="backup.visit")
     try:
         try:
@@ -143,8 +161,25 @@ async def visit(parts: DrParts, repo: str, visitor: str) -> AsyncIterator[Visit]
     except Exception:
         await _change(parts, repo, went)
         raise
-    if (await _change(parts, repo, finished)).generation != stay.generation:
-        raise Busy("backup.pruning", f"repository {repo} was pruned meanwhile", hint="try again")
+    _require_unpruned(await _change(parts, repo, finished), repo, stay)
+
+
+async def announce(parts: DrParts, repo: str, stay: Visit, path: str, files: tuple[str, ...]) -> None:
+    """Has prunes spare the files of the visit's next segment. Raises Busy if the gate has closed since it began."""
+    new = PendingSegment(visitor=stay.visitor, path=path, files=files)
+
+    def announced(gate: Gate) -> Gate:
+        _require_unpruned(gate, repo, stay)
+        return replace(gate, pending=(*_without(gate, [stay.pending, new]).pending, new)[-PENDING_MAX:])
+
+    await _change(parts, repo, announced)
+    stay.pending = new
+
+
+async def forget_pending(parts: DrParts, repo: str, job: RunningJob, segments: Collection[PendingSegment]) -> None:
+    """Drops announcements of segments that no backup would need."""
+    if segments:
+        await _change(parts, repo, lambda gate: _without(gate, segments), fence=job.fence)
 
 
 async def close(parts: DrParts, repo: str, job: RunningJob) -> None:
@@ -242,6 +277,15 @@ def _living(parts: DrParts, gate: Gate, over: set[JobId]) -> Gate:
         visitors={name: until for name, until in gate.visitors.items() if until > parts.clock.unix_ms()},
         closed_by=None if gate.closed_by in over else gate.closed_by,
     )
+
+
+def _without(gate: Gate, segments: Collection[PendingSegment | None]) -> Gate:
+    return replace(gate, pending=tuple(one for one in gate.pending if one not in segments))
+
+
+def _require_unpruned(gate: Gate, repo: str, stay: Visit) -> None:
+    if gate.generation != stay.generation:
+        raise Busy("backup.pruning", f"repository {repo} was pruned meanwhile", hint="try again")
 
 
 def _require_open(gate: Gate, repo: str) -> None:

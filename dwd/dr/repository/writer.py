@@ -15,7 +15,7 @@ Hazard: a prune must not run while a writer or an uncommitted tree is in use. Op
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from dwd.base.errors import Busy, InvalidArgument
@@ -44,6 +44,10 @@ from dwd.dr.repository.spool import END, Spool
 from dwd.runtime.abreast import abreast
 
 CALLS_AT_ONCE = 8
+ANNOUNCED_PACKS_MAX = 2
+"""More packs than this are announced by a file in `partial/`, which lists them as the head of a segment does."""
+Announce = Callable[[str, tuple[str, ...]], Awaitable[None]]
+"""Takes the path of a segment that is about to be written, and the files that prunes must spare for it."""
 
 
 async def open_writer(repository: Repository, cluster: str, *, refresh: bool = True) -> Writer:
@@ -128,7 +132,7 @@ class Writer:
         await self._retain([manifest.path], cut)
         return manifest
 
-    async def ship(self, segment: Segment, changes: Sequence[SavedChange]) -> None:
+    async def ship(self, segment: Segment, changes: Sequence[SavedChange], announce: Announce | None = None) -> None:
         """Archives changes, in the order of the history, after their blobs were put. It can be repeated."""
         if segment.last < segment.after or (changes and segment.last == segment.after):
             raise InvalidArgument("repository.bad_segment", f"the positions of {segment.path} do not rise")
@@ -136,6 +140,10 @@ class Writer:
         packs = await self.blobs.packs_of(_blobs_of(one.after for one in changes if one.after is not None))
         control = self._controls.get((segment.policy, segment.hold), Stamp(0))
         plain = await asyncio.to_thread(encode_segment, packs, control, changes)
+        if announce and len(packs) > ANNOUNCED_PACKS_MAX:
+            await announce(segment.path, (await self.store("partial", encode_segment(packs, control, ())),))
+        elif announce and packs:
+            await announce(segment.path, packs)
         await self._check_still_owner()
         for pack in packs if self.repository.config.generation != self._generation else ():
             if not await self.blobs.is_usable(pack):

@@ -15,6 +15,7 @@ from dwd.dr.repository.core.damage import damaged, missing, unlisted
 from dwd.dr.repository.core.segments import (
     ControlEntry,
     Segment,
+    archived_at,
     control_before,
     control_folder,
     hold_folder,
@@ -93,6 +94,7 @@ class Census:
         self._repository, self._tick = repository, tick
         self._named: dict[tuple[str, int], int] = {}
         self._walked: set[int] = set()
+        self._oldest: list[Manifest] = []
         self._archive_listed = False
         self._database = ScratchDatabase(repository.scratch, _SCHEMA)
 
@@ -132,6 +134,7 @@ class Census:
             await self._mark([manifest], manifest.id)
             if manifest.number not in ending and not await self._is_ended(manifest):
                 archives.setdefault(hold_folder(manifest.policy, manifest.hold), []).append(manifest)
+        self._oldest = [bases[0] for bases in archives.values()]
         for folder, bases in archives.items():
             while len(bases) > 1 and bases[0].number in self._walked:
                 del bases[0]
@@ -139,14 +142,22 @@ class Census:
                 await self._walk(base, until, min(until, promised.get(folder, 0)))
             await self._mark_rest(bases)
 
+    def would_need(self, path: str) -> bool:
+        """Returns whether a segment of that name belongs to an archive of the last `mark`."""
+        entry = archived_at(path)
+        return entry is not None and any(follows(entry, base) for base in self._oldest)
+
     async def mark_unfinished(self, files: Iterable[str]) -> None:
-        """Notes what a run has saved so far, after `take_stock`. Damage to it is for that run to find."""
+        """Notes what runs and shipments have saved so far, after `take_stock`. Damage to it is for them to find."""
         for path in files:
             paths = [path]
             if path.startswith("trees/"):
                 with suppress(Corrupt):
                     tree = await self._repository.tree(path)
                     paths += [*tree.packs, *(page.path for page in tree.pages)]
+            elif path.startswith("partial/"):
+                with suppress(Corrupt):
+                    paths += packs_needed(await self._repository.load(path))
             statement = "UPDATE files SET first = ?2, last = ?2 WHERE path = ?1 AND first IS NULL"
             await self._run(statement, ((one, "a run that waits") for one in paths))
 

@@ -84,11 +84,14 @@ class PruneKind:
             pruning = await self._mark(job, repository, census)
             await census.take_stock()
             await census.note_condemned()
-            waiting = (await gate.claims(parts, name)).waiting
-            await census.mark_unfinished([path for files in waiting.values() for path in files])
+            claims = await gate.claims(parts, name)
+            pending = {one for one in claims.pending if census.would_need(one.path)}
+            unfinished = (*claims.waiting.values(), *(one.files for one in pending))
+            await census.mark_unfinished([path for files in unfinished for path in files])
             _require_sound(census, pruning)
             await _require_held_readable(repository)
             await self._withdraw(job, repository, census, pruning)
+            await gate.forget_pending(parts, name, job, set(claims.pending) - pending)
         except DwError as error:
             await gate.reopen(parts, name, job)
             if not error.retryable:

@@ -17,7 +17,7 @@ from dwd.dr.catalogue.entries import Repo, repos
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.repository.blobs import BlobWriter
 from dwd.dr.repository.chain import read_chain
-from dwd.dr.repository.core.segments import hold_folder
+from dwd.dr.repository.core.segments import Segment, archived_at, hold_folder
 from dwd.dr.repository.targets.directory import DirectoryTarget
 from dwd.dr.schedules import Schedule, Scheduler, schedules
 from dwd.dr.upkeep.census import Census
@@ -78,6 +78,36 @@ async def test_no_segment_names_a_pack_that_was_pruned_meanwhile(keep: Keep, mon
             await keep.ship("b")
     assert await keep.ship("c") in await keep.restorable()
     await keep.done("backup.verify", repo="r")
+
+
+@pytest.mark.parametrize("listed_max", [2, 0])
+async def test_a_prune_spares_the_packs_of_a_segment_that_a_frozen_archiver_may_still_write(
+    keep: Keep, monkeypatch: pytest.MonkeyPatch, listed_max: int
+) -> None:
+    await keep.retain(continuous=True, last=1)
+    await keep.back_up("a")
+    put = DirectoryTarget.put
+
+    async def frozen(target: DirectoryTarget, path: str, pieces: Any) -> bool:
+        for _ in range(2 * isinstance(archived_at(path), Segment)):
+            await keep.done("backup.prune", repo="r")
+        return await put(target, path, pieces)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(gate, "VISIT_MS", -60_000)
+        patch.setattr("dwd.dr.repository.writer.ANNOUNCED_PACKS_MAX", listed_max, raising=False)
+        patch.setattr(DirectoryTarget, "put", frozen)
+        with pytest.raises(Busy):
+            await keep.ship("b")
+    assert await keep._noted() in await keep.restorable()
+    await keep.done("backup.verify", repo="r")
+
+    await keep.ship("c")
+    assert len((await gate.claims(keep.parts, "r")).pending) == 1
+    await keep.back_up()
+    await keep.done("backup.prune", repo="r", forget="b1")
+    assert not (await gate.claims(keep.parts, "r")).pending
+    assert not keep.files("partial")
 
 
 async def test_a_long_visit_keeps_its_claim(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
