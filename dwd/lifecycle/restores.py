@@ -1,4 +1,7 @@
-"""Copies of archived objects that have had their days: the objects go back to where their class is kept."""
+"""Copies of archived objects that have had their days: the objects go back to where their class is kept.
+
+So do those whose blocks a backup's hold shared when they moved (`dwd.meta.core.shard.deferred_moves`).
+"""
 
 from __future__ import annotations
 
@@ -64,7 +67,8 @@ class RestoreWorker:
         until_ms = 0 if row is None or row.marker else decode_more(row.headers).restored_until_ms
         if until_ms > now_ms:
             return
-        if bucket is None or row is None or not until_ms:
+        deferred = one.until_unix_ms < 0 and row and not row.marker and decode_more(row.headers).storage_class
+        if bucket is None or row is None or not (until_ms or deferred):
             gone = Moved(key=one.key, version=one.version, seen=LogIndex(0), headers=b"")
             command = RestoreVersion(
                 bucket=one.bucket, key=one.key, bucket_epoch=0, version=gone, storage_class=STANDARD, until_unix_ms=0

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import BLOCKS_PER_ROW_MAX
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import classes, drain, extents, references, versions
+from dwd.meta.core.shard import classes, deferred_moves, drain, extents, references, versions
 from dwd.meta.core.shard.class_commands import MOVED_MAX, ClassCommand, Moved, MoveVersions, SettleBlocks
 from dwd.meta.core.shard.objects import Present
 from dwd.meta.core.shard.state import Shard, check_facts
@@ -33,26 +33,31 @@ def _move_versions(shard: Shard, command: MoveVersions, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, count=moved)
 
 
-def move(shard: Shard, bucket: str, one: Moved, storage_class: str, at: At, *, shared: bool = False) -> bool:
+def move(
+    shard: Shard, bucket: str, one: Moved, storage_class: str, at: At, *, shared: bool = False, again: bool = False
+) -> bool:
     """Say anew what is said of a version, and for which class its blocks are; with `shared` also those that copies
-    share. False: it changed meanwhile.
+    share. A deferred move that is made `again` is not deferred once more. False: it changed meanwhile.
     """
     key = one.key.encode()
     found = versions.find(shard.tx, bucket, key, one.version)
     if found is None or found.marker or found.content.changed != one.seen:
         return False
     versions.describe(shard, bucket, key, found, one.headers, at)
-    _reclass(shard, found.content, storage_class, shared=shared)
+    if not _reclass(shard, found.content, storage_class, shared=shared) and not (shared or again):
+        deferred_moves.defer(shard.tx, bucket, key, one.version, at)
     return True
 
 
-def _reclass(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> None:
+def _reclass(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> bool:
+    """Returns whether all blocks are known to follow. For a manifest, only later commands find that out."""
     if content.blocks is not None:
-        references.reclass(shard, extents.names(content.blocks), storage_class, shared=shared)
-    elif content.manifest is not None:
+        return references.reclass(shard, extents.names(content.blocks), storage_class, shared=shared)
+    if content.manifest is not None:
         row = shard.tx.row("SELECT refs FROM manifests WHERE manifest = ?", (content.manifest,))
         if row is not None and (shared or row[0] == 1):
             drain.queue(shard, drain.DrainKind.CLASS, f"{storage_class} {content.manifest}")
+    return content.manifest is None
 
 
 def _settle_blocks(shard: Shard, command: SettleBlocks, at: At) -> Receipt:

@@ -44,17 +44,25 @@ def release(shard: Shard, name: BlockId, at: At) -> None:
         foreign.change_refs(shard.tx, name, -1)
 
 
-def reclass(shard: Shard, names: Iterable[BlockId], storage_class: str, *, shared: bool = False) -> None:
+def reclass(shard: Shard, names: Iterable[BlockId], storage_class: str, *, shared: bool = False) -> bool:
     """Gives another class to the blocks that extents of one object name. A block that others name too stays as it is,
     unless it is to change for all who have `shared` it. One of another shard always stays.
+
+    Returns whether none stayed.
     """
+    whole = True
     for name, own in Counter(names).items():
         disown(shard, name)
         if member := members.find(shard.tx, name):
             if shared or member.refs == own:
                 members.reclass(shard, name, storage_class)
+            else:
+                whole = False
         elif (row := blocks.find_named(shard.tx, name)) and (shared or row[blocks.REFS] == own):
             classes.note(shard.tx, (BlockId(row[0]),), storage_class, due=True)
+        else:
+            whole = False
+    return whole
 
 
 def claim(shard: Shard, name: BlockId) -> None:

@@ -26,7 +26,7 @@ class RestoreVersion:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Restored:
-    """A version that has a copy here until then. `version` is its name."""
+    """A version that has a copy here until then, or below 0 a deferred move. `version` is its name."""
 
     bucket: str
     key: str

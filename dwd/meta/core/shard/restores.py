@@ -1,6 +1,6 @@
 """Archived versions that have copies on this cluster for a while: from version 11 on.
 
-    restores   bucket, key, version | until
+    restores   bucket, key, version | until      (below 0: dwd.meta.core.shard.deferred_moves)
 
 From that version on a shard also looks once at each block that was stored for a class (dwd.meta.core.shard.blocks): the
 class may have a depot, which no upload writes to itself.
@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import classes, moves, versions
+from dwd.meta.core.shard import classes, deferred_moves, moves, versions
 from dwd.meta.core.shard.read_objects import page_limit
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.restore_commands import (
@@ -41,12 +41,13 @@ def restore_version(shard: Shard, command: RestoreVersion, at: At) -> Receipt:
         return Receipt(index=at.index, stamp=at.stamp)
     shard.admit_copy(command.bucket, key, command.bucket_epoch)
     comes_back = bool(command.until_unix_ms)
-    if not moves.move(shard, command.bucket, one, command.storage_class, at, shared=comes_back):
+    (until,) = shard.tx.row(f"SELECT until FROM restores WHERE {_ROW}", row) or (0,)
+    if not moves.move(shard, command.bucket, one, command.storage_class, at, shared=comes_back, again=until < 0):
         return Receipt(index=at.index, stamp=at.stamp)
     if command.until_unix_ms:
         shard.tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (*row, command.until_unix_ms))
-    else:
-        shard.tx.run(f"DELETE FROM restores WHERE {_ROW}", row)
+    else:  # the move may just have put a deferred one in its place
+        shard.tx.run(f"DELETE FROM restores WHERE {_ROW} AND until = ?", (*row, until))
     return Receipt(index=at.index, stamp=at.stamp, count=1)
 
 
@@ -58,9 +59,9 @@ def _due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
     if not classes.know_depots(reader):
         return RestoresAnswer(restored=(), next_unix_ms=0)
     rows = reader.rows(
-        "SELECT bucket, key, version, until FROM restores INDEXED BY restores_until WHERE until <= ?"
+        "SELECT bucket, key, version, until FROM restores INDEXED BY restores_until WHERE until > ? AND until <= ?"
         f" AND {bounds.own_rows(reader)} ORDER BY until, bucket, key, version LIMIT ?",
-        (query.before_unix_ms, page_limit(query.limit)),
+        (deferred_moves.due_above(reader), query.before_unix_ms, page_limit(query.limit)),
     )
     found = tuple(Restored(bucket=b, key=k.decode(), version=v, until_unix_ms=until) for b, k, v, until in rows)
     following = reader.row("SELECT min(until) FROM restores WHERE until > ?", (query.before_unix_ms,))

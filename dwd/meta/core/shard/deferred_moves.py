@@ -1,0 +1,33 @@
+"""Moves between storage classes that are repeated once, because a backup's hold may have shared their blocks.
+
+Such a version has a row in `restores`, whose `until` is the negated stamp of the move. The row is due when the holds
+have given up all that was deleted before that stamp. The version then goes to its class as at the end of a restore.
+Releases before VERSION take such a row for a restore that is over, and remove it.
+"""
+
+from __future__ import annotations
+
+from dwd.meta.core.shard.drain import DrainKind
+from dwd.meta.core.tx import INTEGER_MAX, At, Reader, Tx, has_version
+
+VERSION = 19
+_OLDEST = "SELECT min((SELECT min(stamp) FROM history WHERE hold = holds.hold)) FROM holds"
+
+
+def defer(tx: Tx, bucket: str, key: bytes, version: int, at: At) -> None:
+    """Notes a move that may have left shared blocks behind, unless no deleted version has blocks any more."""
+    held = "SELECT 1 FROM history INDEXED BY history_inline WHERE bucket IS NULL AND inline_id IS NULL LIMIT 1"
+    if has_version(tx, VERSION) and (tx.row(held) or _is_releasing(tx)):
+        tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (bucket, key, version, -at.stamp))
+
+
+def due_above(reader: Reader) -> int:
+    """Returns the `until` up to which rows still have to wait."""
+    if not has_version(reader, VERSION):
+        return -INTEGER_MAX
+    return 0 if _is_releasing(reader) else -int((reader.row(_OLDEST) or (0,))[0] or INTEGER_MAX)
+
+
+def _is_releasing(reader: Reader) -> bool:
+    """Returns whether a manifest that was given up still refers to its blocks."""
+    return reader.row("SELECT 1 FROM drains WHERE kind = ? LIMIT 1", (DrainKind.MANIFEST,)) is not None
