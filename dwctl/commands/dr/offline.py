@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
+from collections import Counter
 from collections.abc import AsyncIterator, Coroutine, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
@@ -100,20 +101,19 @@ class Opened:
                 self._sink.value(document, f"{modified}\t{size}\t{_shown(name)}")
         return []
 
-    async def extract(self, choice: Choice, directory: Path, *, use_disabled_keys: bool = False) -> list[str]:
+    async def extract(self, choice: Choice, directory: Path, *, skip_disabled_keys: bool = False) -> list[str]:
         count = size = failed = 0
-        troubles = []
+        troubles, by_disabled_key = [], Counter[str]()
         async with _repository(self._location, self._identity) as repository:
             view, scope = await self._view(repository, choice)
             extraction.prepare(directory)
-            try:
-                disabled = set() if use_disabled_keys else await extraction.disabled_keys(Reader(repository), view)
-            except (Corrupt, NotFound, VersionRefused) as error:
-                disabled = set()
-                self._sink.note(f"it is not known which named keys are disabled: {error.message}")
+            disabled = await self._disabled_keys(Reader(repository), view, required=skip_disabled_keys)
             async for one in extraction.current_objects(view, scope):
                 try:
-                    extraction.require_enabled(one, disabled)
+                    if (key := extraction.named_key_of(one)) in disabled:
+                        by_disabled_key[key] += 1
+                        if skip_disabled_keys:
+                            continue
                     file = await extraction.extract(view, one, directory)
                 except (Corrupt, PermissionDenied, VersionRefused) as error:
                     failed += 1
@@ -123,6 +123,9 @@ class Opened:
                 count, size = count + 1, size + one.content.size
                 if file.parent == directory / extraction.ODD_KEYS:
                     self._sink.note(f"{_shown(one.name)} is {file}")
+        fate = "left out" if skip_disabled_keys else "included, as --skip-disabled-keys was not passed"
+        for key, number in by_disabled_key.items():
+            self._sink.note(f"key {key} is disabled: {counted(number, 'object')} under it {fate}")
         if choice.bucket and not count + failed:
             message = f"{choice.bucket}/{choice.prefix} held nothing to extract at {time_of(view.stamp)}"
             raise NotFound("restore.not_in_backup", message, hint="see --objects, or name an earlier time with --at")
@@ -155,6 +158,15 @@ class Opened:
                 labels.append(inventory.label)
                 self._sink.note(inventory.label)
         self._sink.value({"directory": str(to), "volumes": labels}, f"wrote {counted(len(labels), 'volume')} to {to}")
+
+    async def _disabled_keys(self, reader: Reader, view: View, *, required: bool) -> set[str]:
+        try:
+            return await extraction.disabled_keys(reader, view)
+        except (Corrupt, NotFound, VersionRefused) as error:
+            if required:
+                raise
+            self._sink.note(f"it is not known which named keys are disabled: {error.message}")
+            return set()
 
     async def _view(self, repository: Repository, choice: Choice) -> tuple[View, Scope]:
         reader, scope = Reader(repository), Scope(bucket=choice.bucket, prefix=choice.prefix)

@@ -25,8 +25,8 @@ def open_(
     at: Annotated[str, typer.Option(help="Take the objects as of this time; default: latest.")] = "",
     bucket: Annotated[str, typer.Option(help="Only the objects of this bucket.")] = "",
     prefix: Annotated[str, typer.Option(help="Only the keys of that bucket that begin so.")] = "",
-    use_disabled_keys: Annotated[
-        bool, typer.Option("--use-disabled-keys", help="Extract objects under disabled named keys too.")
+    skip_disabled_keys: Annotated[
+        bool, typer.Option("--skip-disabled-keys", help="Extract no objects under disabled named keys.")
     ] = False,
     as_json: JsonFlag = False,
 ) -> None:
@@ -40,7 +40,7 @@ def open_(
         raise InvalidArgument("backup.arguments", "--verify reads the whole repository", hint="leave the others out")
     opened, choice = offline.Opened(location, identity, output(as_json)), offline.Choice(backup, at, bucket, prefix)
     if extract:
-        work = opened.extract(choice, extract, use_disabled_keys=use_disabled_keys)
+        work = opened.extract(choice, extract, skip_disabled_keys=skip_disabled_keys)
     elif objects or any(choice):
         work = opened.list_objects(choice)
     else:

@@ -26,6 +26,7 @@ from dwd.dr.repository.core.values import Gap, Manifest, Tree, Window, number_in
 from dwd.dr.repository.repository import Repository
 from dwd.dr.repository.spool import Spool
 from dwd.dr.repository.view import View
+from dwd.meta.core.control.rows import Standing
 
 _HINT = "`dwctl backup list` shows what can be restored"
 
@@ -151,14 +152,24 @@ class Reader:
         return manifest, stamp
 
 
-async def newest_control(reader: Reader, manifest: Manifest) -> SavedControl:
-    """Returns the last control that any policy has saved. Raises NotFound, Corrupt for the policy of this backup."""
-    newest, stamp = await reader.latest(policy=manifest.policy)
-    for policy in {one.policy for one in await reader.manifests()} - {manifest.policy}:
-        with suppress(Corrupt, NotFound, VersionRefused):
-            newest, stamp = max((newest, stamp), await reader.latest(policy=policy), key=lambda one: one[1])
-    paths = await control_paths(reader.repository, newest, stamp, Stamp(0)) if newest.positions else [newest.control]
-    return await asyncio.to_thread(from_json, SavedControl, await reader.repository.load(paths[-1]))
+async def named_key_states(reader: Reader, manifest: Manifest) -> dict[str, Standing]:
+    """Returns the last state that any writer and policy has saved of each named key. A later writer may lack keys.
+
+    Raises NotFound, Corrupt and VersionRefused for the policy of this backup.
+    """
+    repository = reader.repository
+
+    async def saved(base: Manifest, stamp: Stamp) -> tuple[Stamp, tuple[tuple[str, Standing], ...]]:
+        paths = await control_paths(repository, base, stamp, Stamp(0)) if base.positions else [base.control]
+        return stamp, (await asyncio.to_thread(from_json, SavedControl, await repository.load(paths[-1]))).named_keys
+
+    own, stamp = await reader.latest(policy=manifest.policy)
+    found = [await saved(own, stamp)]
+    for last in {(one.cluster, one.policy): one for one in await reader.manifests()}.values():
+        if last.number != own.number:
+            with suppress(Corrupt, NotFound, VersionRefused):
+                found.append(await saved(last, (await reach(repository, last))[0]))
+    return {name: state for _, keys in sorted(found, key=lambda one: one[0]) for name, state in keys}
 
 
 def _chosen(manifests: Sequence[Manifest], policy: str, scope: Scope | None) -> list[Manifest]:

@@ -20,7 +20,7 @@ from dwd.dr.core.saved import UNSAVED_NAMES_MAX, VersionName
 from dwd.dr.core.saved_control import SavedBucket, SavedControl
 from dwd.dr.repository.archive import FOR_EVER
 from dwd.dr.repository.core.content_root import content_root
-from dwd.dr.repository.reader import newest_control
+from dwd.dr.repository.reader import named_key_states
 from dwd.dr.restore import attempts, history, records
 from dwd.dr.restore.core.items import Item, check_name, fitted
 from dwd.dr.restore.core.wish import KIND, Which, parse_wish, time_of
@@ -185,12 +185,12 @@ class RestoreKind:
         if not lacking:
             return control
         try:
-            newest = await newest_control(await self._sources.reader(source.wish.repo), source.view.manifest)
+            newest = await named_key_states(await self._sources.reader(source.wish.repo), source.view.manifest)
         except (Corrupt, NotFound, VersionRefused) as error:
             settings.notes.append(f"named keys that were disabled after the instant are not known: {error.message}")
             return control
         keys = dict(control.named_keys)
-        for name, standing in newest.named_keys:
+        for name, standing in newest.items():
             if name in lacking and keys[name] is Standing.ENABLED is not standing:
                 keys[name] = standing
                 settings.notes.append(f"named key {name} was disabled later, and stays so: `dwctl keyring enable`")

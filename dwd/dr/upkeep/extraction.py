@@ -17,7 +17,7 @@ from pathlib import Path
 from dwd.base.errors import AlreadyExists, Corrupt, PermissionDenied
 from dwd.base.versions import is_displaced
 from dwd.dr.core.saved import SavedVersion, Scope, VersionName
-from dwd.dr.repository.reader import Reader, newest_control
+from dwd.dr.repository.reader import Reader, named_key_states
 from dwd.dr.repository.view import View
 from dwd.meta.core.control.rows import Standing
 from dwd.objects.core.packing import SEALED, PackedBlock
@@ -67,15 +67,14 @@ async def plain_bytes(view: View, version: SavedVersion) -> AsyncIterator[Buffer
 
 
 async def disabled_keys(reader: Reader, view: View) -> set[str]:
-    """Returns the named keys that were disabled when the repository was last written. Raises as `newest_control`."""
-    control = await newest_control(reader, view.manifest)
-    return {name for name, standing in control.named_keys if standing is not Standing.ENABLED}
+    """Returns the named keys that were last saved as disabled. Raises as `named_key_states`."""
+    states = await named_key_states(reader, view.manifest)
+    return {name for name, state in states.items() if state is not Standing.ENABLED}
 
 
-def require_enabled(version: SavedVersion, disabled: set[str]) -> None:
-    """Raises PermissionDenied for a version under one of these keys. It prevents mistakes, and stops no attacker."""
-    if (name := decode_sealing(version.content.sealing).name) in disabled:
-        raise PermissionDenied("backup.key_disabled", f"its key {name} is disabled; --use-disabled-keys overrides that")
+def named_key_of(version: SavedVersion) -> str:
+    """Returns the name of the key that encrypts a version, or nothing. Raises Corrupt, VersionRefused."""
+    return decode_sealing(version.content.sealing).name
 
 
 def prepare(directory: Path) -> None:

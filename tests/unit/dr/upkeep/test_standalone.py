@@ -12,8 +12,13 @@ import pytest
 
 from dwd.admin.keys import create_named_key
 from dwd.admin.rpc.keys import KeysServicer
+from dwd.base.ids import stamp_of
+from dwd.base.json_form import to_json
 from dwd.base.versions import Versioning
 from dwd.dr.catalogue.entries import policies
+from dwd.dr.core.saved import Scope
+from dwd.dr.core.saved_control import SavedControl
+from dwd.dr.repository.writer import open_writer
 from dwd.meta.core.control.rows import AtRest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.pb.admin.v1.keys_pb2 import SetNamedKeyRequest
@@ -80,13 +85,13 @@ async def test_plain_bytes_come_back_across_an_air_gap(
     assert pack.name in (await backup("open", copy, "--verify")).document["findings"][0]
 
 
-async def test_objects_under_a_key_that_was_disabled_since_are_extracted_only_on_demand(
+async def test_objects_under_a_key_that_was_disabled_since_are_extracted_with_a_warning(
     keep: Keep, dwctl: Callable[..., Ran], tmp_path: Path
 ) -> None:
-    async def extracted(folder: str, *more: str) -> tuple[int, list[str]]:
+    async def extracted(folder: str, *more: str) -> tuple[int, list[str], bool]:
         words = ("backup", "open", keep.directory, "--identity", key, "--backup", "b1", "--extract", tmp_path / folder)
         ran = await asyncio.to_thread(dwctl, *map(str, words), *more)
-        return ran.code, sorted(one.name for one in (tmp_path / folder / BUCKET).iterdir())
+        return ran.code, sorted(one.name for one in (tmp_path / folder / BUCKET).iterdir()), "payroll" in ran.err
 
     parts = keep.parts
     context: Any = SimpleNamespace(dr=parts, meta=parts.meta, deadline=soon, keyring=lambda: parts.ring)
@@ -97,7 +102,13 @@ async def test_objects_under_a_key_that_was_disabled_since_are_extracted_only_on
     reply = await KeysServicer(context).SetNamedKey(SetNamedKeyRequest(name="payroll"), context)
     await policies(parts).put("other", keep.policy)
     await keep.done("backup.run", policy="other")
+    repository = (await keep.reader()).repository
+    await repository.take_over("heir")  # it has never had that key
+    cut = stamp_of(parts.clock.unix_ms() + 1_000)
+    await (await open_writer(repository, "heir")).commit(
+        "", policy="other", scope=Scope(), hold=cut, cut=cut, positions={}, control=to_json(SavedControl())
+    )
 
-    assert await extracted("out") == (1, ["plain"])
-    assert await extracted("all", "--use-disabled-keys") == (0, ["plain", "salary"])
+    assert await extracted("all") == (0, ["plain", "salary"], True)
+    assert await extracted("out", "--skip-disabled-keys") == (0, ["plain"], True)
     assert "repositories of this cluster: r" in reply.warning
