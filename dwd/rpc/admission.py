@@ -42,8 +42,10 @@ class Door(Protocol):
         """Returns what is to run for each admitted call. It is asked once for a method."""
         ...
 
-    async def refuse(self, method: str, context: Any, peer: Peer | None, error: DwError) -> DwError:
-        """Is told of a call that was not admitted. Returns the error for its caller."""
+    async def refuse(
+        self, method: str, context: Any, peer: Peer | None, error: DwError, message: Any = None
+    ) -> DwError:
+        """Is told of a call that was not admitted, with its message if read. Returns the error for its caller."""
         ...
 
 

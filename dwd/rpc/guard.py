@@ -144,7 +144,7 @@ class Guard(grpc.aio.ServerInterceptor):
             started = self._clock.monotonic()
             status = "OK"
             try:
-                peer = await self._admit(method, context)
+                peer = await self._admit(method, context, request)
                 try:
                     return await behaviour(request, context)
                 finally:
@@ -167,7 +167,7 @@ class Guard(grpc.aio.ServerInterceptor):
             status = "OK"
             stream: LiveCall | None = None
             try:
-                peer = await self._admit(method, context)
+                peer = await self._admit(method, context, request)
                 try:
                     stream = LiveCall(peer, _own_task(), method)
                     self._live.add_stream(stream)
@@ -195,7 +195,7 @@ class Guard(grpc.aio.ServerInterceptor):
 
         return answer
 
-    async def _admit(self, method: str, context: Context) -> Peer:
+    async def _admit(self, method: str, context: Context, request: Any) -> Peer:
         """Raises DwError; when it returns, the call is counted and must be left."""
         peer: Peer | None = None
         try:
@@ -208,7 +208,7 @@ class Guard(grpc.aio.ServerInterceptor):
         except DwError as error:
             if self.door is None:
                 raise
-            raise await self.door.refuse(method, context, peer, error) from None
+            raise await self.door.refuse(method, context, peer, error, request) from None
         return peer
 
     def _enter(self, peer: Peer, method: str) -> None:

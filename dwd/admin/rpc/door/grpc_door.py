@@ -5,12 +5,16 @@ Invariant: what a node passes on is not told again, for the node where it came i
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import secrets
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from typing import Any
 from urllib.parse import unquote
+
+from google.protobuf import descriptor_pool, message_factory
+from google.protobuf.message import DecodeError, Message
 
 from dwd.admin.access import METHODS, PREFIX, role_name
 from dwd.admin.rpc.door import calls
@@ -22,6 +26,8 @@ from dwd.rpc.admission import Behaviour
 from dwd.rpc.guard import peer_of
 from dwd.security.api_tokens import id_in_header
 from dwd.security.peers import Peer, PeerKind
+
+MESSAGE_SECONDS = 1.0
 
 
 def identify(request: Request, peer: Peer, role: Role | None) -> None:
@@ -65,7 +71,9 @@ class GrpcDoor:
 
         return answers if inspect.isasyncgenfunction(behaviour) else answer
 
-    async def refuse(self, method: str, context: Any, peer: Peer | None, error: DwError) -> DwError:
+    async def refuse(
+        self, method: str, context: Any, peer: Peer | None, error: DwError, message: Any = None
+    ) -> DwError:
         is_node = peer is not None and peer.kind is PeerKind.NODE
         if is_node and not isinstance(error, PermissionDenied):
             return error
@@ -73,9 +81,12 @@ class GrpcDoor:
         try:
             if not is_node:
                 await self._seam.screen(request)
+            if request.role and error.code == "access.role":
+                await _describe(request, message, context)
         except DwError as screened:
             error = screened
-        self._seam.refuse(request, error)
+        finally:  # also if the caller leaves meanwhile
+            self._seam.refuse(request, error)
         return error
 
     async def _screened(self, method: str, context: Any) -> Request:
@@ -111,6 +122,19 @@ class GrpcDoor:
             with suppress(DwError):
                 return self._role_of(peer)
         return None
+
+
+async def _describe(request: Request, message: Any, context: Any) -> None:
+    """Notes what an operator was refused. A stream, or a call with a token, has not been read yet."""
+    with suppress(TimeoutError, DecodeError, KeyError):
+        if not isinstance(message, Message):
+            async with asyncio.timeout(MESSAGE_SECONDS):
+                message = await context.read()
+        if isinstance(message, bytes):
+            method = descriptor_pool.Default().FindMethodByName(PREFIX[1:] + request.action.replace("/", "."))
+            message = message_factory.GetMessageClass(method.input_type).FromString(message)
+        if isinstance(message, Message):
+            calls.describe(request, message)
 
 
 def _address(peer: str) -> str:
