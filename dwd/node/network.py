@@ -20,7 +20,6 @@ from dwd.node.data_marker import read_marker
 from dwd.node.directory import Membership
 from dwd.node.essentials import Essentials
 from dwd.node.paths import load_peers, save_peers
-from dwd.node.peer_releases import require_compatible_peers
 from dwd.observability.metrics import Audience, gauge
 from dwd.rpc.admission import Limits
 from dwd.rpc.bulk.dialer import BulkDialer
@@ -30,6 +29,7 @@ from dwd.rpc.channels import Channels, Directory
 from dwd.rpc.routes.service import RoutingService
 from dwd.rpc.routes.table import Route, Routes
 from dwd.rpc.server import RpcServer
+from dwd.upgrade.rpc.peer_releases import require_compatible_peers
 
 OPERATORS_LEFT = gauge(
     "dwd.operators.certificate.left",
