@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Protocol
@@ -174,6 +174,8 @@ class RegionParts:
     throttle: Throttle
     anti_entropy: AntiEntropy
     leaving: DropCopiesKind
+    warnings: Callable[[], Iterable[str]]
+    """Returns lines for `dwctl status`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

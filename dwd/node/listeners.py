@@ -102,7 +102,8 @@ class Listeners:
             for servicer in services:
                 network.server.add(servicer.register)
             _follow_keyring(essentials, metadata, stack)
-            rest = rest_server(essentials, metadata, background.objects, services, queries, health, admin_tls)
+            diverted = background.regions.why_diverted
+            rest = rest_server(essentials, metadata, background.objects, services, queries, health, admin_tls, diverted)
             mount_console(rest, settings, admin_context, services, seam)
             background.workers.add(await stack.enter_async_context(siem_courier(essentials, metadata, admin_context)))
             add_usher(essentials, admin_context, metadata.trail)

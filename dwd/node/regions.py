@@ -6,7 +6,7 @@ Outside of a federation none of it runs. The workers start when control gets its
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
@@ -21,7 +21,7 @@ from dwd.base.regions import Federation
 from dwd.conflicts.worker import OPEN, Resolver
 from dwd.custody.anchors.region import hold_roots_of_others
 from dwd.failover.gate import Gate
-from dwd.failover.isolation import Isolation
+from dwd.failover.isolation import Isolation, WhenCutOff, when_cut_off
 from dwd.failover.lookout import Lookout
 from dwd.failover.parts import FailoverParts
 from dwd.failover.warden import Warden
@@ -119,6 +119,7 @@ class NodeRegions:
             sender=sender,
             strong=switch,
             leaving=DropCopiesKind(meta=meta, links=current, clock=clock),
+            warnings=self._warnings,
         )
         self._make_others(objects, links, ring, purged, current)
 
@@ -138,7 +139,7 @@ class NodeRegions:
         )
         self._seeded = SeedWatch(meta=meta, links=current, clock=clock)
         objects.regions.lenders = Borrower(objects, links)
-        objects.regions.lease = Isolation(meta.view, clock)
+        self._isolation = objects.regions.lease = Isolation(meta.view, clock)
         census = Census(meta=meta, links=links, clock=clock)
         objects.quotas.abroad, objects.regions.copies = census.abroad, census
         Lender(objects, sender.courier).serve(current)
@@ -209,6 +210,16 @@ class NodeRegions:
         except Unavailable as error:
             return error.message
         return "" if self._first_check.is_set() else STARTING
+
+    def why_diverted(self, federation: Federation) -> str:
+        """Returns why load balancers should send clients to another region, if they should."""
+        if when_cut_off(self._view, federation) is WhenCutOff.SERVE:
+            return ""
+        return self._isolation.why_diverted(federation) or self._watermarks.why_unconfirmed()
+
+    def _warnings(self) -> Iterator[str]:
+        if why := self._watermarks.why_unconfirmed():
+            yield why
 
     def _once(self, holds: Callable[[Federation], bool], act: Callable[[], object]) -> None:
         def begin() -> None:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from dwd.base.version import VERSION
 from dwd.config.values import Address
-from dwd.failover.isolation import Isolation
+from dwd.base.regions import Federation
 from dwd.node.essentials import Essentials
 from dwd.node.metadata import Metadata
 from dwd.node.tls import ReloadingTls
@@ -35,6 +35,7 @@ def rest_server(
     queries: Queries,
     health: Health,
     tls: ReloadingTls | None,
+    why_diverted: Callable[[Federation], str],
 ) -> RestServer:
     """Make the server of the REST API, not started yet. `servicers` are those of the admin API."""
     view = metadata.client.view
@@ -43,7 +44,7 @@ def rest_server(
         health,
         lambda: None if view.topology_or_none() is None else view.federation(),
         weight.percent,
-        Isolation(view, essentials.clock).why_diverted,
+        why_diverted,
     )
     authenticator = Authenticator(ControlTokens(view, metadata.client.freshness), essentials.clock)
     sql = sql_endpoints(queries, authenticator, Pages())

@@ -114,6 +114,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
     reply.reasons.extend(restores.status_lines(context.dr))
+    reply.reasons.extend(context.regions.warnings())
     if reply.health == "healthy" and (is_urgent(reply.nodes, reply.authorities) or restores.why_pending(context.dr)):
         reply.health = "degraded"
     return reply

@@ -35,9 +35,10 @@ from dwd.runtime.abreast import abreast
 
 ASK_SECONDS = 3.0
 RETRY_SECONDS = 0.2
+CONFIRM_SECONDS = 1.0
 UPTIMES_MAX = 32
 UNNOTED_MS_MAX = 15_000
-"""A busy region notes its uptime every 10 s. An entry that is much later may be of another start."""
+"""A region notes its uptime within 10 s of a change. So what it had not noted at a stop is no older than this."""
 
 _log = structlog.get_logger("dwd.geo")
 
@@ -64,10 +65,13 @@ class Watermark:
         return in_uptime and changed <= self.delivered
 
     def stopped_at(self, unix_ms: int) -> Watermark:
-        """Returns it with its last uptime reaching to the last entry that the disks had at the next start."""
-        if not self.uptimes or not 0 < unix_ms - self.uptimes[-1].until_unix_ms <= UNNOTED_MS_MAX:
+        """Returns it with the last seconds up to the last entry that a node's disks had at its next start."""
+        earlier = tuple(one for one in self.uptimes if one.from_unix_ms <= unix_ms)
+        if not earlier or earlier[-1].until_unix_ms >= unix_ms:
             return self
-        return replace(self, uptimes=(*self.uptimes[:-1], replace(self.uptimes[-1], until_unix_ms=unix_ms)))
+        last = Uptime(from_unix_ms=max(earlier[-1].until_unix_ms, unix_ms - UNNOTED_MS_MAX), until_unix_ms=unix_ms)
+        noted = replace(self, uptimes=earlier).extended(last).uptimes
+        return replace(self, uptimes=(*noted, *self.uptimes[len(earlier) :]))
 
     def extended(self, latest: Uptime) -> Watermark:
         """Returns it with one more uptime, which takes in those that it overlaps."""
@@ -110,6 +114,7 @@ class Watermarks:
         self._started_unix_ms = clock.unix_ms()
         self._checked: set[RegionId] = set()
         """The peers that this node has asked since it started. Disks change only while it is stopped."""
+        self._started_alone = False
         links.serve(TellWatermark, self._answer)
 
     def behind(self) -> dict[Region, Behind]:
@@ -130,23 +135,39 @@ class Watermarks:
 
     async def require_confirmed(self) -> None:
         """Raises Unavailable unless some peer has been asked, and this region is purged."""
-        peers = [one for one in self._federation().peers() if one.state is not RegionState.FENCED]
-        if peers and not self._checked:
+        if self._is_alone():
             await self._check_all()
-        if peers and not self._checked:
+        if self._is_alone():
             raise Unavailable("federation.unreachable", "no other region has answered since this node started")
         self._refuse(lambda one: not one.purged)
 
+    def why_unconfirmed(self) -> str:
+        """Returns a reason from a start at which no peer answered, until one does or all are failed over."""
+        if not (self._started_alone and self._is_alone()):
+            return ""
+        return (
+            f"the disks of region {self._federation().own.name} are unconfirmed and may be old: "
+            "no other region that stores objects has answered since this node started"
+        )
+
     async def check_at_start(self, done: asyncio.Event) -> None:
-        """Waits for control, and then asks each peer once."""
+        """Waits for control, asks each peer once, and sets `done`. It then goes on asking until one has answered."""
         while not done.is_set():
             try:
                 await self._meta.read(GetCharter(), deadline=self._soon())
             except DwError:
                 await asyncio.sleep(RETRY_SECONDS)
             else:
+                with suppress(DwError):  # a control group that takes no writes must not hold reads up
+                    for peer in self._peers():  # on every node, since each knows when its own replicas stopped
+                        await self.note_uptime(peer)
                 await self._check_all()
                 done.set()
+        self._started_alone = True
+        while self._is_alone():
+            await asyncio.sleep(CONFIRM_SECONDS)
+            await self._check_all()
+        self._started_alone = False
 
     async def check(self, peer: Region, *, deadline: float) -> WatermarkAnswer | None:
         """Returns None unless the peer proves that the disks are old. Then every node is told by a record."""
@@ -205,9 +226,15 @@ class Watermarks:
             with suppress(DwError):
                 await self.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS)
 
-        federation = self._federation()
-        peers = () if federation.own.witness else federation.peers()
+        peers = self._peers()
         await abreast(peers, check, at_once=len(peers))
+
+    def _is_alone(self) -> bool:
+        return not self._checked and any(one.state is not RegionState.FENCED for one in self._peers())
+
+    def _peers(self) -> tuple[Region, ...]:
+        federation = self._federation()
+        return () if federation.own.witness or federation.own.state is RegionState.REMOVED else federation.peers()
 
     async def _ask(self, peer: Region, watermark: Watermark, deadline: float) -> WatermarkAnswer:
         try:

@@ -38,10 +38,10 @@ SETTLE_SECONDS = worker.TELL_SECONDS + 2 * worker.LOOK_SECONDS
 """Virtual time in which changes travel, and a watermark is told."""
 
 
-def in_two_regions(scenario: Scenario) -> Callable[[Path], None]:
+def in_two_regions(scenario: Scenario, *, witness: bool = False) -> Callable[[Path], None]:
     async def live(root: Path, wan: Wan) -> None:
-        regions = all_regions()[:2]
-        eu, us = sites = [Site(region, (b"",), root / region.name, wan) for region in regions]
+        regions = (*all_regions()[:2], *(one for one in all_regions() if witness and one.witness))
+        eu, us, *_ = sites = [Site(region, (b"",), root / region.name, wan) for region in regions]
         try:
             for site in sites:
                 await site.initialise()
@@ -153,6 +153,21 @@ async def test_a_write_of_the_last_moment_before_the_copy_stays_deleted(eu: Site
 
 
 @in_two_regions
+async def test_a_write_that_ended_a_rest_just_before_the_copy_stays_deleted(eu: Site, us: Site, net: Nemesis) -> None:
+    await asyncio.sleep(3 * SETTLE_SECONDS)
+    net.cut(eu, us)
+    await put(us, "last")
+    old = us.back_up()
+    net.heal(eu, us)
+    await asyncio.sleep(SETTLE_SECONDS)
+    await delete(eu, "last")
+    await forget_deletions(eu, us)
+    old()
+    await caught_up(us)
+    assert keys(us) == set()
+
+
+@in_two_regions
 async def test_unsent_writes_stay_when_the_right_disks_follow_the_wrong_ones(eu: Site, us: Site, net: Nemesis) -> None:
     await put(eu, "deleted")
     await asyncio.sleep(SETTLE_SECONDS)
@@ -226,6 +241,29 @@ async def test_a_paused_region_is_not_level_until_it_is_resumed(eu: Site, us: Si
     await asyncio.sleep(SETTLE_SECONDS)
     await caught_up(us)
     assert keys(us) == {"lost"}
+
+
+@pytest.mark.parametrize("witness", [False, True])
+def test_a_region_that_starts_alone_is_unconfirmed_until_a_peer_answers(tmp_path: Path, witness: bool) -> None:
+    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
+        await put(us, "deleted")
+        restore = us.back_up()
+        await asyncio.sleep(2)
+        await delete(eu, "deleted")
+        await asyncio.sleep(2)
+        net.cut(eu, us)
+        restore()
+        await put(us, "alone")
+        federation = us.meta.view.federation()
+        (warning,) = us.parts.warnings()
+        assert "disks of region us are unconfirmed" in warning
+        assert (us.regions.why_not_ready(), us.regions.why_diverted(federation)) == ("", warning if witness else "")
+        net.heal(eu, us)
+        await caught_up(us)
+        assert (list(us.parts.warnings()), us.regions.why_diverted(federation)) == ([], "")
+        assert keys(eu) == keys(us) == {"alone"}
+
+    in_two_regions(scenario, witness=witness)(tmp_path)
 
 
 def test_a_clash_holds_nothing_up_before_buckets_can_merge(tmp_path: Path) -> None:
