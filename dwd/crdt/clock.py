@@ -31,6 +31,11 @@ def dot_at(stamp: int, region: RegionId) -> Stamp:
     return Stamp(stamp & ~REGION_ID_MAX | region)
 
 
+def lowest_dot(region: RegionId) -> Stamp:
+    """Returns a dot of the region that is below those of all writes."""
+    return dot_at(1 << REGION_BITS, region)
+
+
 def next_dot(newest: int, now: Stamp, region: RegionId) -> Stamp:
     """Returns the dot of a write at `now`. `newest` is the highest dot that was made or merged here."""
     return dot_at(max(newest, now) + (1 << REGION_BITS), region)

@@ -7,7 +7,7 @@ its job before it asks, so two regions never rely on each other.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import ClassVar
 
@@ -17,18 +17,17 @@ from dwd.base.regions import Region
 from dwd.crdt.clock import covers
 from dwd.crdt.register import NO_DOT
 from dwd.federation.ports import Ask, Links
-from dwd.geo.courier import LOCAL_SECONDS, Courier
-from dwd.geo.messages import Acknowledgement
+from dwd.geo.courier import LOCAL_SECONDS
 from dwd.geo.receiver import unknown_bucket
 from dwd.geo.sharing import drop_job, shares_of
 from dwd.meta.core.control.queries import GetBucket
-from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO
-from dwd.meta.core.shard.shared.commands import STEP_ROWS, DropCopies
+from dwd.meta.core.shard.shared.commands import STEP_ROWS, Copy, DropCopies
 from dwd.meta.core.shard.shared.queries import FindEntries
 from dwd.meta.core.shard.shared.rows import Slot
 from dwd.meta.core.shard.shared.survey_queries import Sighting
 from dwd.meta.core.since import require_version
+from dwd.meta.view import ControlView
 from dwd.objects.borrowed import open_seeding
 from dwd.objects.context import Context
 
@@ -88,30 +87,20 @@ class AskAboutCopies(Ask[CopiesAnswer]):
     leaving: bool = False
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AskForWinner(Ask[Acknowledgement]):
-    """Asks for one turn of `Courier.carry` towards a region that has left the bucket, and holds the loser."""
-
-    bucket: str
-    identity: int
-    slot: Slot
-
-
 class CopyCheck:
-    """Answers `AskAboutCopies` and `AskForWinner`."""
+    """Answers `AskAboutCopies`."""
 
-    def __init__(self, context: Context, courier: Callable[[Region, BucketRow], Courier]) -> None:
-        self._meta, self._clock, self._courier = context.meta, context.clock, courier
+    def __init__(self, context: Context) -> None:
+        self._meta, self._clock = context.meta, context.clock
 
     def serve(self, links: Links) -> None:
         """Begins to answer other regions."""
         links.serve(AskAboutCopies, self._copies)
-        links.serve(AskForWinner, self._winner)
 
     async def _copies(self, asker: Region, ask: AskAboutCopies) -> CopiesAnswer:
         if len(ask.slots) > STEP_ROWS:
             raise InvalidArgument("geo.malformed", f"at most {STEP_ROWS} versions are asked about at once")
-        await self._whole_bucket(asker, ask.bucket, ask.identity)
+        await self._require_whole(asker, ask.bucket, ask.identity)
         view, found = self._meta.view, dict[Slot, Held]()
         if ask.leaving:
             await self._require_left(asker, ask.bucket)
@@ -133,7 +122,7 @@ class CopyCheck:
                     edits=one.notes.seen,
                     horizon=horizon,
                 )
-        await self._whole_bucket(asker, ask.bucket, ask.identity)  # it was whole for all the time of the reading
+        await self._require_whole(asker, ask.bucket, ask.identity)  # it was whole for all the time of the reading
         return CopiesAnswer(held=tuple(found[slot] for slot in ask.slots))
 
     async def _require_left(self, asker: Region, bucket: str) -> None:
@@ -146,10 +135,7 @@ class CopyCheck:
         if follows:
             raise Unavailable("geo.settings_behind", f"the regions do not agree yet on which of them hold {bucket}")
 
-    async def _winner(self, asker: Region, ask: AskForWinner) -> Acknowledgement:
-        return await self._courier(asker, await self._whole_bucket(asker, ask.bucket, ask.identity)).carry(ask.slot)
-
-    async def _whole_bucket(self, asker: Region, name: str, identity: int) -> BucketRow:
+    async def _require_whole(self, asker: Region, name: str, identity: int) -> None:
         if asker.witness:
             raise PermissionDenied("federation.witness", "a witness has no say over objects")
         row = (await self._meta.read(GetBucket(name=name), deadline=self._soon())).bucket
@@ -163,7 +149,14 @@ class CopyCheck:
         own, settings = federation.own, view.replication(name)
         if not settings.holds_all(own) or open_seeding(view, own, settings, name) or drop_job(view, name):
             raise Conflict(NOT_WHOLE, f"region {own.name} does not hold all of bucket {name} yet")
-        return row
 
     def _soon(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS
+
+
+def drops(view: ControlView, bucket: str, copies: Iterable[Copy]) -> dict[GroupId, DropCopies]:
+    """Returns the command for each shard that has some of the copies."""
+    by_group: defaultdict[GroupId, list[Copy]] = defaultdict(list)
+    for copy in copies:
+        by_group[view.group_of(bucket, copy.slot.key)].append(copy)
+    return {group: DropCopies(bucket=bucket, copies=tuple(some)) for group, some in by_group.items()}

@@ -2,27 +2,25 @@
 
 Invariants:
 * nothing is dropped until a whole pass has found every version safe to drop, and each page is compared again;
-* no tombstone is made, so the holders hear nothing of it.
+* nothing is fetched into this region, and nothing is deleted in a holder.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+import json
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
-from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION
 from dwd.crdt.clock import covers
 from dwd.federation.ports import Links
-from dwd.geo.copies import NOT_WHOLE, AskAboutCopies, AskForWinner, Held
+from dwd.geo.copies import NOT_WHOLE, AskAboutCopies, Held, drops
 from dwd.geo.courier import ASK_SECONDS, LOCAL_SECONDS
 from dwd.geo.lag import backlogs
-from dwd.geo.quorum import until_taken
 from dwd.geo.sharing import DROP_COPIES, drop_job, readable_replication
 from dwd.geo.tree import Trees
 from dwd.jobs.book import JobBook
@@ -30,6 +28,7 @@ from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.shard.shared.commands import Copy, DropCopies
+from dwd.meta.core.shard.shared.rows import Slot
 from dwd.meta.core.shard.shared.survey_queries import Delivery, Sighting
 from dwd.meta.core.since import require_version
 from dwd.meta.usage import usage
@@ -73,14 +72,20 @@ class DropCopiesKind:
         )
 
     async def run(self, job: RunningJob) -> None:
-        bucket, done = job.arguments["bucket"], 0
+        bucket, done, after = job.arguments["bucket"], 0, None
+        if job.cursor:
+            done, key, name = json.loads(job.cursor)
+            after = Slot(key=key, name=name)
         first = (await self._holders(bucket))[0]
-        async for page in self._trees.pages(first, bucket, self._meta.view.shared_bucket(bucket)):
-            await self._compare(bucket, page, first, forced=job.plan.details == FORCED)
+        async for page in self._trees.pages(first, bucket, self._meta.view.shared_bucket(bucket), after):
+            if losers := await self._compare(bucket, page, first, forced=job.plan.details == FORCED):
+                await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
+                raise _waiting(f"{losers[0].slot.key!r} is in conflict with a write of another region")
             if job.step_name == DROP:
-                await self._drop(job, bucket, page)
+                await self._drop(job, bucket, (Copy(slot=one.slot, changed=one.changed) for one in page))
             done += sum(not one.deleted for one in page)
-            await job.report(done=done)
+            last = page[-1].slot
+            await job.report(done=done, cursor=json.dumps([done, last.key, last.name], ensure_ascii=False).encode())
 
     async def verify(self, job: RunningJob) -> None:
         bucket = job.arguments["bucket"]
@@ -108,9 +113,10 @@ class DropCopiesKind:
             raise _waiting(f"a region of bucket {bucket} is fenced or removed")
         return holders
 
-    async def _compare(self, bucket: str, page: Sequence[Sighting], first: Region, *, forced: bool) -> None:
-        """Raises Unavailable unless each version is in all holders, or was delivered and has been deleted there.
+    async def _compare(self, bucket: str, page: Sequence[Sighting], first: Region, *, forced: bool) -> list[Copy]:
+        """Returns the versions that have lost against a holder's write which had not seen them.
 
+        Raises Unavailable unless each other one is in all holders, or was delivered and has been deleted there.
         Raises Conflict for one of which no holder can know.
         """
         holders = await self._holders(bucket)
@@ -119,6 +125,7 @@ class DropCopiesKind:
                 raise _waiting(f"{one.slot.key!r} has not reached region {first.name}")
         versions = [one for one in page if not one.deleted]
         answers = [await self._ask(holder, bucket, versions) for holder in holders]
+        losers = []
         for one, *helds in zip(versions, *answers, strict=True):
             is_gone = not any(held.lives for held in helds)
             if is_gone and not (forced or any(held.dot or held.may_have_deleted(one) for held in helds)):
@@ -129,10 +136,11 @@ class DropCopiesKind:
                 )
             for holder, held in zip(holders, helds, strict=True):
                 if _displaces(held, one):
-                    await self._fetch_winner(holder, bucket, one)
-                    raise _waiting(f"{one.slot.key!r} is in conflict with a write of another region")
+                    losers.append(Copy(slot=one.slot, changed=one.changed, withdrawn=True, lost_to=held.dated))
+                    break
                 if not (_includes(held, one) or (is_gone and not held.dot)):
                     raise _waiting(f"region {holder.name} lacks {one.slot.key!r}")
+        return losers
 
     async def _ask(self, holder: Region, bucket: str, versions: Sequence[Sighting]) -> list[Held]:
         identity, slots = self._meta.view.shared_bucket(bucket), tuple(one.slot for one in versions)
@@ -145,17 +153,9 @@ class DropCopiesKind:
             raise _waiting(error.message) from error
         return [held for _, held in answer.paired(versions)]
 
-    async def _fetch_winner(self, holder: Region, bucket: str, loser: Sighting) -> None:
-        """Merging it here makes a conflict record of the loser, which then travels to the holders."""
-        ask = AskForWinner(bucket=bucket, identity=self._meta.view.shared_bucket(bucket), slot=loser.slot)
-        await until_taken(partial(self._links.ask, holder, ask, deadline=self._clock.monotonic() + ASK_SECONDS))
-
-    async def _drop(self, job: RunningJob, bucket: str, page: Sequence[Sighting]) -> None:
-        by_group: defaultdict[GroupId, list[Copy]] = defaultdict(list)
-        for one in page:
-            by_group[self._meta.view.group_of(bucket, one.slot.key)].append(Copy(slot=one.slot, changed=one.changed))
-        for group, copies in by_group.items():
-            await job.shard(group, DropCopies(bucket=bucket, copies=tuple(copies)))
+    async def _drop(self, job: RunningJob, bucket: str, copies: Iterable[Copy]) -> None:
+        for group, command in drops(self._meta.view, bucket, copies).items():
+            await job.shard(group, command)
 
     def _soon(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS

@@ -120,9 +120,11 @@ class Trees:
             page = SightingsAnswer(sightings=tuple(both[: survey.PAGE_ROWS]), more=more)
         return page
 
-    async def pages(self, other: Region, bucket: str, identity: int) -> AsyncIterator[tuple[Sighting, ...]]:
-        """Yields all entries of a bucket, as they stand with the other region."""
-        ask, more = TellSightings(bucket=bucket, identity=identity, leaves=tuple(range(LEAVES)), after=None), True
+    async def pages(
+        self, other: Region, bucket: str, identity: int, after: Slot | None = None
+    ) -> AsyncIterator[tuple[Sighting, ...]]:
+        """Yields the entries of a bucket in the order of leaves, as they stand with the other region."""
+        ask, more = TellSightings(bucket=bucket, identity=identity, leaves=tuple(range(LEAVES)), after=after), True
         while more and (page := await self.sightings(other, ask)).sightings:
             yield page.sightings
             ask, more = replace(ask, after=page.sightings[-1].slot), page.more

@@ -143,7 +143,7 @@ class NodeRegions:
         census = Census(meta=meta, links=links, clock=clock)
         objects.quotas.abroad, objects.regions.copies = census.abroad, census
         Lender(objects, sender.courier).serve(current)
-        CopyCheck(objects, sender.courier).serve(current)
+        CopyCheck(objects).serve(current)
         hold_roots_of_others(links, meta, clock)
         Receiver(objects, Doubts(meta, purged, clock)).serve(purged)
         Levels(context=objects, links=current, sender=sender, lag=self.parts.lag).serve()

@@ -11,6 +11,7 @@ import pytest
 
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.versions import Versioning
+from dwd.geo.copies import AskAboutCopies
 from dwd.geo.leaving import STEPS
 from dwd.geo.messages import Offer
 from dwd.objects.borrowed import open_seeding
@@ -35,6 +36,7 @@ async def drop(site: Site, *, force: bool = False) -> None:
     job.shard = lambda group, command: site.meta.shard(group, command, deadline=soon())
     for job.step in range(len(STEPS)):
         await kind.run(job)
+        job.cursor = b""
     await kind.verify(job)
 
 
@@ -105,8 +107,10 @@ async def test_a_write_that_lost_after_the_region_had_left_becomes_a_conflict_fi
     assert not eu.rows("SELECT 1 FROM displaced")
     with pytest.raises(Unavailable, match="in conflict"):
         await drop(ap)
+    assert not ap.rows("SELECT 1 FROM objects"), "the winner stays out of the region"
     await world.converge()
     await drop(ap)
+    assert await eu.get("k") == b"winner"
     assert (ap.rows(ROWS), eu.rows("SELECT size FROM displaced")) == ([], [(len(b"loser"),)])
 
 
@@ -119,6 +123,31 @@ async def test_a_bucket_moves_back_to_the_region_that_wrote_it(world: World) -> 
         await move(world, *names)
         await world.eventually(lambda left=left: dropped(left))
     assert await eu.get("k") == b"1"
+
+
+@pytest.mark.slow
+async def test_a_step_goes_on_where_it_was_interrupted(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail_once(_from: str, _to: str, request: object) -> object:
+        if isinstance(request, AskAboutCopies):
+            asked.extend(request.slots)
+            if len(asked) == 3:
+                raise Unavailable("federation.unreachable", "away")
+        return request
+
+    (eu, _, ap), asked = world.sites, []
+    for key in "abc":
+        await eu.put(key, b"1")
+    await world.converge()
+    await move(world, "eu")
+    await world.converge()
+    kind, arguments = ap.parts.leaving, {"bucket": BUCKET}
+    job = SoloJob(await kind.plan(arguments, force=False), arguments)
+    monkeypatch.setattr("dwd.meta.core.shard.shared.survey.PAGE_ROWS", 1)
+    world.wires.meddle = fail_once
+    with pytest.raises(Unavailable, match="away"):
+        await kind.run(job)
+    await kind.run(job)
+    assert (job.done, asked[3:]) == (3, [asked[2]])
 
 
 async def dropped(site: Site) -> bool:

@@ -240,32 +240,6 @@ class AskAboutCopies(_message.Message):
 Global___AskAboutCopies: _TypeAlias = AskAboutCopies  # noqa: Y015
 
 @_typing.final
-class AskForWinner(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    BUCKET_FIELD_NUMBER: _builtins.int
-    IDENTITY_FIELD_NUMBER: _builtins.int
-    SLOT_FIELD_NUMBER: _builtins.int
-    bucket: _builtins.str
-    identity: _builtins.int
-    @_builtins.property
-    def slot(self) -> _shared_pb2.Slot: ...
-    def __init__(
-        self,
-        *,
-        bucket: _builtins.str = ...,
-        identity: _builtins.int = ...,
-        slot: _shared_pb2.Slot | None = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["slot", b"slot"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "identity", b"identity", "slot", b"slot"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___AskForWinner: _TypeAlias = AskForWinner  # noqa: Y015
-
-@_typing.final
 class Uptime(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

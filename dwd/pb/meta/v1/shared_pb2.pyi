@@ -619,7 +619,11 @@ class Copy(_message.Message):
 
     SLOT_FIELD_NUMBER: _builtins.int
     CHANGED_FIELD_NUMBER: _builtins.int
+    WITHDRAWN_FIELD_NUMBER: _builtins.int
+    LOST_TO_FIELD_NUMBER: _builtins.int
     changed: _builtins.int
+    withdrawn: _builtins.bool
+    lost_to: _builtins.int
     @_builtins.property
     def slot(self) -> Global___Slot: ...
     def __init__(
@@ -627,10 +631,12 @@ class Copy(_message.Message):
         *,
         slot: Global___Slot | None = ...,
         changed: _builtins.int = ...,
+        withdrawn: _builtins.bool = ...,
+        lost_to: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["slot", b"slot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "slot", b"slot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "lost_to", b"lost_to", "slot", b"slot", "withdrawn", b"withdrawn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -10,7 +10,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.pacts import Pact
 from dwd.base.versions import Versioning
-from dwd.crdt.register import Register
+from dwd.crdt.register import NO_DOT, Register
 from dwd.meta.core.shard.rows import Room
 from dwd.meta.core.shard.shared.conflict_commands import CloseConflict
 from dwd.meta.core.shard.shared.rows import Content, Debt, Slot
@@ -82,6 +82,10 @@ class Copy:
 
     slot: Slot
     changed: Stamp
+    withdrawn: bool = False
+    """It goes even if it is owed, unless it is locked. The tombstone in its place loses against every write."""
+    lost_to: Stamp = NO_DOT
+    """With this, a withdrawn object becomes a conflict record."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
