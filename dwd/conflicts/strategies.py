@@ -47,6 +47,8 @@ def plan_for(  # noqa: PLR0911 - a table
     record: ConflictRecord, settings: Replication, charter: Charter, versioning: Versioning
 ) -> Plan:
     """Returns what the bucket's strategy wants done. Raises NotFound for a region that the charter lacks yet."""
+    if record.loser.is_unvoted:
+        return Plan(words="needs an operator: old disks took it without a vote")
     if record.is_early:
         return Plan(words="waits for the winner to arrive")
     due_unix_ms = stamp_ms(record.recorded) + settings.conflict_keep_days * DAY_MS

@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from dwd.base.ids import Stamp
-from dwd.crdt.clock import Vector, covers, vector_of
+from dwd.crdt.clock import Vector, covers, lowest_dot, region_of, vector_of
 from dwd.crdt.notes import UNEDITED, Notes, merge_notes
 
 NO_DOT = Stamp(0)
@@ -52,6 +52,11 @@ class Register:
     def rank(self) -> tuple[Stamp, Stamp]:
         """Its place among the writes of its slot. Rulings stand between their winner and the next client's write."""
         return self.dated, self.dot
+
+    @property
+    def is_unvoted(self) -> bool:
+        """Whether this conflict record lost to no write: old disks took it without a vote into a strong bucket."""
+        return self.lost_to == lowest_dot(region_of(self.dot))
 
     @property
     def newest(self) -> Stamp:

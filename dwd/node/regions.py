@@ -100,7 +100,7 @@ class NodeRegions:
             context=objects, links=purged, throttle=throttle, tasks=tasks, wake=partial(workers.wake, Sender.name)
         )
         switch, self._keeper, self._memory = serve_strong(
-            objects, links=links, council=council, gate=gate, sender=sender, rng=rng
+            objects, links=links, council=council, gate=gate, sender=sender, watermarks=watermarks, rng=rng
         )
         self.parts = RegionParts(
             links=links,
@@ -135,6 +135,7 @@ class NodeRegions:
             watermarks=self._watermarks,
             accounts=self._settler,
             anti_entropy=self.parts.anti_entropy,
+            learn_pacts=self.parts.strong.learn_pacts,
             clock=clock,
         )
         self._seeded = SeedWatch(meta=meta, links=current, clock=clock)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from dwd.base.regions import Federation
 from dwd.base.version import VERSION
 from dwd.config.values import Address
-from dwd.base.regions import Federation
 from dwd.node.essentials import Essentials
 from dwd.node.metadata import Metadata
 from dwd.node.tls import ReloadingTls

@@ -6,6 +6,7 @@ from dwd.base.clock import Rng
 from dwd.failover.gate import Gate
 from dwd.federation.council import Council
 from dwd.federation.ports import Links
+from dwd.geo.rollback.watermarks import Watermarks
 from dwd.geo.sender import Sender
 from dwd.objects.context import Context
 from dwd.strong.assembly import Assembly
@@ -20,7 +21,7 @@ from dwd.strong.writing import Writing
 
 
 def serve_strong(
-    objects: Context, *, links: Links, council: Council, gate: Gate, sender: Sender, rng: Rng
+    objects: Context, *, links: Links, council: Council, gate: Gate, sender: Sender, watermarks: Watermarks, rng: Rng
 ) -> tuple[Switch, Keeper, Memory]:
     """Begins to answer requests and other regions. Returns what operators call, and the workers."""
     meta = objects.meta
@@ -36,6 +37,7 @@ def serve_strong(
         council=council,
         reading=reading,
         memory=memory,
+        watermarks=watermarks,
         follow=gate.follow,
     )
     Voter(meta=meta, assembly=assembly, memory=memory).serve()

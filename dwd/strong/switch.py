@@ -3,6 +3,7 @@
 Invariants:
 * a pact becomes active only after every shard of every region refuses plain writes, and all earlier ones have reached
   all holders, whose trees are equal. So all holders start from the same objects;
+* by then each region has told the holders a watermark. So they notice all disks that would take plain writes;
 * a pact ends only after no voter takes drafts any more, and every holder shows all that was accepted.
 """
 
@@ -21,6 +22,7 @@ from dwd.federation.ports import Links
 from dwd.geo import sharing
 from dwd.geo.comparison import Comparison, Findings
 from dwd.geo.lag import backlogs
+from dwd.geo.rollback.watermarks import Watermarks
 from dwd.geo.tree import Trees
 from dwd.meta.core.control.shared.charter import encode_charter
 from dwd.meta.core.shard.shared.entries import not_shared
@@ -50,11 +52,12 @@ class Switch:
         council: Council,
         reading: Reading,
         memory: Memory,
+        watermarks: Watermarks,
         follow: Callable[[bytes, Region], Awaitable[Federation]],
     ) -> None:
         self._meta, self._clock, self._links = context.meta, context.clock, links
         self._assembly, self._council, self._reading, self._follow = assembly, council, reading, follow
-        self._memory = memory
+        self._memory, self._watermarks = memory, watermarks
         assembly.serve(AskPactReadiness, self._answer)
 
     async def turn_on(self, bucket: str, settings: Replication, *, deadline: float) -> None:
@@ -120,6 +123,14 @@ class Switch:
         if not await self._assembly.is_founded(pact):
             await self._unsent(self._assembly.federation(), pact, deadline)
 
+    async def learn_pacts(self, peer: Region) -> None:
+        """Has every shard follow the pacts that the peer knows. A majority confirms those that are still opening."""
+        assembly = self._assembly
+        await self._council.greet(peer, assembly.federation().charter, deadline=assembly.soon())
+        if any(one.state is PactState.OPENING for one in assembly.federation().charter.pacts):
+            await self._council.change(lambda charter: charter, deadline=assembly.soon())
+        await self._follow(encode_charter(assembly.federation().charter), peer)
+
     async def _require_all(self, charter: Charter, pact: Pact, deadline: float) -> None:
         if why := await self._ask_all(charter, pact, 0, deadline):
             raise Unavailable(
@@ -151,7 +162,11 @@ class Switch:
         if pact is None or pact.state is PactState.ACTIVE or federation.own.witness:
             return PactReadiness(obstacle="")
         judge = self._unsent if pact.state is PactState.OPENING else self._unshown
-        return PactReadiness(obstacle=await judge(federation, pact, self._assembly.soon()))
+        obstacle = await judge(federation, pact, self._assembly.soon())
+        if pact.state is PactState.OPENING and not obstacle:
+            for holder in self._assembly.other_holders(pact):
+                await self._watermarks.advance(holder)
+        return PactReadiness(obstacle=obstacle)
 
     async def _unsent(self, federation: Federation, pact: Pact, deadline: float) -> str:
         view, row = self._meta.view, self._meta.view.bucket(pact.bucket)

@@ -59,7 +59,9 @@ class Voter:
         return VoterReply(granted=vote.accepted < vote.promised == command.ballot, vote=vote)
 
     async def _enact(self, asking: Region, request: AskToEnact) -> VoterReply:
-        self._admit(asking, request, request.command.bucket, request.command.era)
+        pact = self._admit(asking, request, request.command.bucket, request.command.era)
+        if self._assembly.federation().own.number in pact.holders:  # a write without a vote would pass for a later one
+            await self._assembly.require_founded(pact)
         return VoterReply(granted=(await self._meta.keyed(request.command, deadline=self._assembly.soon())).existed)
 
     async def _news(self, asking: Region, request: AskNews) -> NewsPage:

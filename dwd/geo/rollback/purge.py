@@ -2,36 +2,40 @@
 
 Invariants:
 * a version goes only if it had reached the peer, and the peer holds the whole bucket. What was never sent stays;
-* its tombstone ranks right after it, so it deletes no other write in any region.
+* its tombstone ranks right after it, so it deletes no other write in any region;
+* in a strong bucket versions are withdrawn instead, since only a vote may give a key a later dot.
 
 Hazard: a peer that has lost an old version without noticing is taken to have deleted it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, PermissionDenied
-from dwd.base.ids import stamp_ms, stamp_of
+from dwd.base.ids import CONTROL_GROUP, stamp_ms, stamp_of
+from dwd.base.pacts import Pact, PactState
 from dwd.base.regions import Region
-from dwd.base.versions import NULL_VERSION
-from dwd.crdt.clock import next_dot
-from dwd.crdt.register import Ruling, overwrite
+from dwd.base.versions import NULL_VERSION, is_displaced
+from dwd.crdt.clock import covers, lowest_dot, next_dot, region_of
+from dwd.crdt.register import NO_DOT, Ruling, overwrite
 from dwd.federation.ports import Links
 from dwd.geo.comparison import Comparison, Findings
-from dwd.geo.copies import BUCKET_GONE, NOT_WHOLE, AskAboutCopies, Held
+from dwd.geo.copies import BUCKET_GONE, NOT_WHOLE, AskAboutCopies, Held, drops
 from dwd.geo.courier import ASK_SECONDS, LOCAL_SECONDS
 from dwd.geo.receiver import MERGES_AT_ONCE, find_entries
 from dwd.geo.rollback.watermarks import Watermark
 from dwd.geo.tree import Trees
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.shared.commands import MergeRemote
-from dwd.meta.core.shard.shared.rows import SharedEntry
+from dwd.meta.core.shard.shared.commands import DROP_COPIES_VERSION, Copy, MergeRemote
+from dwd.meta.core.shard.shared.rows import HERE, SharedEntry
 from dwd.meta.core.shard.shared.survey_queries import Delivery, Sighting
+from dwd.meta.core.shard.strong.commands import GetPactMarks
 from dwd.observability.metrics import Audience, counter
 from dwd.runtime.abreast import abreast
 
@@ -45,7 +49,7 @@ _PURGED = counter(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Purge:
-    """Purges one bucket. The accounts of the peer have been merged before."""
+    """Purges one bucket. The charter and the accounts of the peer have been merged before."""
 
     meta: MetaClient
     links: Links
@@ -60,7 +64,9 @@ class Purge:
         """Raises DwError where the bucket has to be tried again."""
         view, name = self.meta.view, self.row.name
         settings = view.replication(name)
-        if not (settings.holds(self.own) and settings.holds_all(self.peer)) or view.pact(name):
+        if (pact := view.pact(name)) and pact.state is not PactState.OPENING and settings.holds(self.peer):
+            await self._with_voter(pact).withdraw_unvoted(pact)
+        if not (settings.holds(self.own) and settings.holds_all(self.peer)):
             return
         try:
             await self._ask(())
@@ -71,6 +77,60 @@ class Purge:
                     await self._delete([one for one in page if self._was_delivered(one)])
             elif error.code != NOT_WHOLE:
                 raise
+
+    async def withdraw_unvoted(self, pact: Pact) -> None:
+        """Takes back what disks from before the pact have written without a vote. Objects become conflict records."""
+        name, trees = self.row.name, Trees(self.meta, self.clock)
+        if (await self.meta.read_key(name, "", GetPactMarks(bucket=name, era=pact.era), deadline=self._soon())).founded:
+            return
+        await trees.nodes(name, self.identity)  # raises until every version has its entry
+        async for page in trees.pages(self.peer, name, self.identity):
+            if copies := await self._unvoted(page):
+                if any(copy.lost_to for copy in copies):
+                    text = (
+                        f"Writes and deletions that old disks took in the strong bucket {name} are withdrawn; "
+                        f"`dwctl geo conflict list {name}` shows the objects"
+                    )
+                    kind = "region.writes_withdrawn"
+                    key = f"{kind}/{pact.era}/{self.heard.number}"
+                    event = RecordEvent(kind=kind, text=text, severity=Severity.WARNING, key=key)
+                    await self.meta.control(event, deadline=self._soon())
+                await self._withdraw(copies)
+
+    def _with_voter(self, pact: Pact) -> Purge:
+        """A peer that came after the pact may not have the earlier objects yet, so a voter is asked in its place."""
+        federation = self.meta.view.federation()
+        voters = [one for one in (federation.peers() if federation else ()) if one.number in pact.holders]
+        if self.peer.number in pact.holders or not voters:
+            return self
+        return replace(self, peer=max(voters, key=lambda one: one.takes_writes), heard=Watermark())
+
+    async def _unvoted(self, page: Sequence[Sighting]) -> list[Copy]:
+        """Every write from before the pact had reached the peer, which has seen it or forgotten its deletion."""
+        lowest = lowest_dot(self.own.number)
+        own = (one for one in page if region_of(one.dot) == self.own.number and not is_displaced(one.slot.name))
+        unsent = [one for one in own if one.delivery is not Delivery.ACKNOWLEDGED and one.dot != lowest]
+        found = await find_entries(self.meta, self.row.name, (one.slot for one in unsent), deadline=self._soon())
+        if not (unsent := [one for one in unsent if one.slot in found and found[one.slot].source == HERE]):
+            return []
+        try:
+            unsent = [one for one, held in await self._ask(unsent) if not covers((held.dot, *held.vector), one.dot)]
+        except Conflict as error:
+            if error.code != NOT_WHOLE:  # it may be waiting for this region, and sends again what it has
+                raise
+        return [
+            Copy(
+                slot=one.slot,
+                changed=one.changed,
+                withdrawn=True,
+                lost_to=NO_DOT if self.heard.covers(one.changed) else lowest,
+            )
+            for one in unsent
+        ]
+
+    async def _withdraw(self, copies: Iterable[Copy]) -> None:
+        for group, command in drops(self.meta.view, self.row.name, copies).items():
+            await self.meta.shard(group, command, deadline=self._soon())
 
     async def _compare(self) -> None:
         comparison = Comparison(
@@ -109,6 +169,11 @@ class Purge:
         return one.delivery is Delivery.ACKNOWLEDGED or sent_later
 
     async def _delete(self, gone: Sequence[Sighting]) -> None:
+        if self.meta.view.pact(self.row.name):
+            if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION:
+                await self._withdraw(Copy(slot=one.slot, changed=one.changed, withdrawn=True) for one in gone)
+                _PURGED.add(len(gone))
+            return
         found = await find_entries(self.meta, self.row.name, (one.slot for one in gone), deadline=self._soon())
         same = [found[one.slot] for one in gone if one.slot in found and found[one.slot].changed == one.changed]
         await abreast(same, self._bury, at_once=min(len(same), MERGES_AT_ONCE))

@@ -6,6 +6,7 @@ again, until a comparison finds that nothing is missing. Clients are refused dur
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -49,7 +50,10 @@ class _Peer:
 
 
 class RollbackWatch:
-    """Implements `Worker`, on the leader of control. A region at rest tells nothing."""
+    """Implements `Worker`, on the leader of control. A region at rest tells nothing.
+
+    `learn_pacts` returns once every shard knows which buckets a peer takes to be strong.
+    """
 
     name = "geo.rollback"
 
@@ -61,10 +65,12 @@ class RollbackWatch:
         watermarks: Watermarks,
         accounts: AccountReceiver,
         anti_entropy: AntiEntropy,
+        learn_pacts: Callable[[Region], Awaitable[None]],
         clock: Clock,
     ) -> None:
         self._meta, self._links, self._clock = meta, links, clock
         self._watermarks, self._accounts, self._anti_entropy = watermarks, accounts, anti_entropy
+        self._learn_pacts = learn_pacts
         self._peers: dict[RegionId, _Peer] = {}
         self.idle_seconds = LOOK_SECONDS
 
@@ -136,6 +142,7 @@ class RollbackWatch:
             await self._end(peer, f"This region has caught up with region {peer.name}")
 
     async def _purge(self, own: Region, peer: Region, heard: Watermark, state: _Peer) -> None:
+        await self._learn_pacts(peer)
         await self._accounts.fetch(peer)
         view, clashing = self._meta.view, await self._accounts.clashing()
         for row in view.buckets():

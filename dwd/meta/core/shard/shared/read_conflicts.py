@@ -16,8 +16,9 @@ from dwd.meta.core.shard.ranges import successor
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.shared import conflict_commands as asked
 from dwd.meta.core.shard.shared import entries, losers
+from dwd.meta.core.shard.shared.commands import DROP_COPIES_VERSION
 from dwd.meta.core.shard.shared.rows import Slot
-from dwd.meta.core.tx import Reader
+from dwd.meta.core.tx import Reader, has_version
 
 _PAGE = """
 SELECT key, stamp FROM displaced WHERE bucket = ?1 AND key >= ?2 AND key < ?3 AND (key > ?4 OR stamp < ?5)
@@ -74,13 +75,14 @@ def find(reader: Reader, bucket: str, slot: Slot) -> asked.ConflictRecord | None
     loser, current = entry.register, unadopted if holding is None else holding.register
     winner = None if contested is None else contested.register
     superseded = partial(losers.is_superseded, reader, bucket, slot.key)
+    is_early = winner is not None and (winner.dated < loser.lost_to or winner.rank <= loser.rank)
     return asked.ConflictRecord(
         loser=loser,
         loser_row=lost,
         current=current,
         current_row=latest,
         recorded=entry.changed,
-        is_early=winner is not None and (winner.dated < loser.lost_to or winner.rank <= loser.rank),
+        is_early=is_early and not (loser.is_unvoted and has_version(reader, DROP_COPIES_VERSION)),
         is_overtaken=winner is None or is_overtaken(loser, winner) or superseded(loser),
         is_current_overtaken=current is not None and restores(current) and superseded(current),
     )

@@ -1,0 +1,88 @@
+"""A holder of a strong bucket is started on old disks."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from dwd.base.errors import Unavailable
+from dwd.base.replication import Replication
+from dwd.meta.core.shard.shared.conflict_commands import Keep
+from dwd.objects.bodies import GivenBody
+from dwd.objects.values import ObjectHeaders
+from tests.sim.regions.decisions import open_cases
+from tests.sim.regions.nemesis import Nemesis
+from tests.sim.regions.site import Site
+from tests.twins.regions import BUCKET, USER
+from tests.unit.geo.test_rollback import SETTLE_SECONDS, caught_up, delete, forget_deletions, in_two_regions, keys, put
+
+pytestmark = pytest.mark.slow
+
+
+async def make_strong(site: Site) -> None:
+    await site.parts.strong.turn_on(BUCKET, Replication(), deadline=site.soon())
+    assert not await site.parts.strong.finish(BUCKET, patience_seconds=10, deadline=site.soon())
+
+
+def sizes(site: Site, table: str) -> dict[str, int]:
+    return dict(site.rows(f"SELECT CAST(key AS TEXT), size FROM {table}"))
+
+
+@in_two_regions
+async def test_plain_writes_on_disks_from_before_the_pact_replace_nothing(eu: Site, us: Site, net: Nemesis) -> None:
+    await put(eu, "old", "kept", "gone")
+    await delete(eu, "gone")
+    await forget_deletions(eu, us)
+    restore = us.back_up()
+    await make_strong(eu)
+    await put(eu, "voted")
+    await asyncio.sleep(SETTLE_SECONDS)
+    net.cut(eu, us)
+    restore()
+    for key in ("old", "voted", "new"):
+        await us.objects.put(USER, BUCKET, key, GivenBody(b"x"), headers=ObjectHeaders(), deadline=us.soon())
+    await delete(us, "kept")
+    net.heal(eu, us)
+    await asyncio.sleep(SETTLE_SECONDS)
+    await caught_up(us)
+    for site in (eu, us):
+        assert sizes(site, "objects") == {"old": 3, "kept": 4, "voted": 5}
+        assert sizes(site, "displaced") == {"old": 1, "voted": 1, "new": 1}
+        assert (await site.objects.head(USER, BUCKET, "voted", deadline=site.soon())).size == 5
+    assert us.rows("SELECT 1 FROM events WHERE kind = 'region.writes_withdrawn'", control=True)
+    await forget_deletions(eu)
+    cases = await open_cases(eu)
+    for case in cases:
+        await case.keep_one(Keep.CURRENT, deadline=eu.soon())
+    assert (len(cases), sizes(eu, "displaced")) == (3, {})
+
+
+@in_two_regions
+async def test_disks_from_a_moment_before_the_pact_are_noticed(eu: Site, us: Site, net: Nemesis) -> None:
+    restore = us.back_up()
+    us.workers.pause("geo.rollback")
+    await make_strong(eu)
+    restore()
+    with pytest.raises(Unavailable, match="was started on old disks"):
+        await put(us, "k")
+
+
+@in_two_regions
+async def test_old_disks_revive_nothing_in_a_strong_bucket(eu: Site, us: Site, net: Nemesis) -> None:
+    await put(eu, "kept", "deleted before")
+    await asyncio.sleep(2)
+    before = us.back_up()
+    await delete(eu, "deleted before")
+    await make_strong(eu)
+    await put(eu, "deleted after")
+    await asyncio.sleep(2)
+    after = us.back_up()
+    await asyncio.sleep(2)
+    await delete(eu, "deleted after")
+    await forget_deletions(eu, us)
+    for restore in (after, before):
+        restore()
+        await caught_up(us)
+        assert keys(eu) == keys(us) == {"kept"}
+        assert (await us.objects.head(USER, BUCKET, "kept", deadline=us.soon())).size == 4
