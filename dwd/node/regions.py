@@ -221,6 +221,7 @@ class NodeRegions:
     def _warnings(self) -> Iterator[str]:
         if why := self._watermarks.why_unconfirmed():
             yield why
+        yield from self._keeper.unused.warnings()
 
     def _once(self, holds: Callable[[Federation], bool], act: Callable[[], object]) -> None:
         def begin() -> None:

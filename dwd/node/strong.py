@@ -16,6 +16,7 @@ from dwd.strong.memory import Memory
 from dwd.strong.proposer import Proposer
 from dwd.strong.reading import Reading
 from dwd.strong.switch import Switch
+from dwd.strong.unused_votes import UnusedVotes
 from dwd.strong.voter import Voter
 from dwd.strong.writing import Writing
 
@@ -41,6 +42,7 @@ def serve_strong(
         follow=gate.follow,
     )
     Voter(meta=meta, assembly=assembly, memory=memory).serve()
+    unused = UnusedVotes(meta, objects.clock)
     objects.regions.strong_reads = reading
-    objects.regions.strong_writes = Writing(meta=meta, proposer=proposer, carriage=carriage)
-    return switch, Keeper(context=objects, proposer=proposer, reading=reading, switch=switch), memory
+    objects.regions.strong_writes = Writing(meta=meta, proposer=proposer, carriage=carriage, unused=unused)
+    return switch, Keeper(context=objects, proposer=proposer, reading=reading, switch=switch, unused=unused), memory

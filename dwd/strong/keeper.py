@@ -18,6 +18,7 @@ from dwd.strong.core.decrees import Motion
 from dwd.strong.proposer import Proposer
 from dwd.strong.reading import Reading
 from dwd.strong.switch import Switch
+from dwd.strong.unused_votes import UnusedVotes
 
 DRAFT_MS_MAX = 6 * 3_600_000
 """A draft without a verdict is withdrawn after so long. That takes a vote, so a wrong clock can only fail a write."""
@@ -31,9 +32,12 @@ class Keeper:
     name = "strong.keep"
     idle_seconds = 10.0
 
-    def __init__(self, *, context: Context, proposer: Proposer, reading: Reading, switch: Switch) -> None:
+    def __init__(
+        self, *, context: Context, proposer: Proposer, reading: Reading, switch: Switch, unused: UnusedVotes
+    ) -> None:
         self._meta, self._clock = context.meta, context.clock
         self._proposer, self._reading, self._switch = proposer, reading, switch
+        self.unused = unused
 
     async def work(self) -> Progress:
         failures: list[DwError] = []
@@ -59,13 +63,14 @@ class Keeper:
         chores: list[Callable[[float], Awaitable[bool]]] = []
         chores += [partial(self._tidy, group) for group in meta.shards() if meta.leads(group)]
         if federation is not None and meta.leads(CONTROL_GROUP):
+            chores.append(self._forget_counts)
             for pact in federation.charter.pacts:
                 if federation.own.number not in pact.holders:
                     continue
                 if pact.state is not PactState.ACTIVE:
                     chores.append(partial(self._advance, pact))
                 if pact.state is not PactState.OPENING:
-                    chores.append(partial(self._found, pact))
+                    chores += [partial(self._found, pact), partial(self._count, pact)]
                     chores += [partial(self._catch_up, pact, one) for one in terms.voters(federation.charter, pact)]
         return chores
 
@@ -74,6 +79,14 @@ class Keeper:
 
     async def _found(self, pact: Pact, deadline: float) -> bool:
         await self._switch.found(pact, deadline=deadline)
+        return False
+
+    async def _count(self, pact: Pact, deadline: float) -> bool:
+        await self.unused.count(pact, deadline)
+        return False
+
+    async def _forget_counts(self, _deadline: float) -> bool:
+        await self.unused.forget_ended()
         return False
 
     async def _catch_up(self, pact: Pact, voter: Region, deadline: float) -> bool:

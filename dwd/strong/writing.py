@@ -29,13 +29,15 @@ from dwd.strong.carriage import Carriage
 from dwd.strong.core import decrees
 from dwd.strong.core.decrees import Motion
 from dwd.strong.proposer import Proposer, contended
+from dwd.strong.unused_votes import UnusedVotes
 
 
 class Writing:
     """Implements `StrongWrites`."""
 
-    def __init__(self, *, meta: MetaClient, proposer: Proposer, carriage: Carriage) -> None:
+    def __init__(self, *, meta: MetaClient, proposer: Proposer, carriage: Carriage, unused: UnusedVotes) -> None:
         self._meta, self._proposer, self._carriage = meta, proposer, carriage
+        self._unused = unused
 
     async def write(self, pact: Pact, row: BucketRow, change: Change, *, once: Once | None, deadline: float) -> Receipt:
         if pact.state is not PactState.ACTIVE:
@@ -44,6 +46,10 @@ class Writing:
             raise not_offered(row.name, "versioning")
         command, seen = await self._draftable(pact, change, deadline)
         key, condition = command.key, command.precondition
+        if (once is not None or not isinstance(command, DeleteObject)) and (full := self._unused.refusal(pact)):
+            footing = await self._proposer.footing(pact, key, deadline=deadline)
+            if not footing.promised and footing.shown.etag is None:
+                raise full
         if once is not None:  # what is remembered is a draft, which means nothing outside of its pact
             once = replace(once, key=hashlib.sha256(once.key + pact.era.to_bytes(8)).digest())
         try:
@@ -101,24 +107,35 @@ class Writing:
         """Returns whether there was an object before. Other requests may be moving a `resumable` draft too."""
         moved = asyncio.Event()
         try:
-            fate = await self._fate(pact, row, key, motion, moved, deadline)
+            fate = await self._fate(pact, row, key, motion, moved, resumable=resumable, deadline=deadline)
         except InvariantViolation:
             raise
         except DwError as error:
             if resumable or moved.is_set():
                 message = f"the write may or may not take effect: {error.message}"
                 raise OutcomeUnknown("geo.quorum_incomplete", message, hint="send it again, or read the key") from error
-            with suppress(DwError):  # else the keeper withdraws it
-                await self._meta.keyed(DropDraft(bucket=row.name, key=key, draft=motion.draft), deadline=deadline)
+            await self._drop(row, key, motion.draft, deadline)
             raise
         _require_done(fate)
         return fate is Fate.DONE_ON_OBJECT
 
     async def _fate(
-        self, pact: Pact, row: BucketRow, key: str, motion: Motion, moved: asyncio.Event, deadline: float
+        self,
+        pact: Pact,
+        row: BucketRow,
+        key: str,
+        motion: Motion,
+        moved: asyncio.Event,
+        *,
+        resumable: bool,
+        deadline: float,
     ) -> Fate:
         footing = await self._proposer.footing(pact, key, motion.draft, deadline=deadline)
         motion = replace(motion, etag=footing.draft_etag, withdrawn=not footing.has_draft)
+        is_read = not (resumable or footing.promised or decrees.changes(footing.shown, motion))
+        if is_read and await self._proposer.current(pact, key, deadline=deadline) is None:
+            await self._drop(row, key, motion.draft, deadline)  # a vote would leave a row in every voter
+            return decrees.judge(footing.shown, motion)
         if motion.etag is not None:
             await self._carriage.secure(pact, row, key, motion.draft, deadline=deadline)
         chosen = await self._proposer.decide(pact, key, motion, moved=moved.set, deadline=deadline)
@@ -128,6 +145,10 @@ class Writing:
         if fate is None:
             raise contended()
         return fate
+
+    async def _drop(self, row: BucketRow, key: str, draft: Stamp, deadline: float) -> None:
+        with suppress(DwError):  # else the keeper withdraws it
+            await self._meta.keyed(DropDraft(bucket=row.name, key=key, draft=draft), deadline=deadline)
 
 
 def _require_done(fate: Fate) -> None:

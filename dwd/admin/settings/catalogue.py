@@ -23,6 +23,7 @@ from dwd.settings.frameworks import ENABLED
 from dwd.sharding.core.rules import SETTINGS as SHARD_SETTINGS
 from dwd.slo.core.slo_settings import HOLD_RISKY_WORK, TIME_ZONE
 from dwd.sql.service.settings import SETTINGS as SQL_SETTINGS
+from dwd.strong.unused_votes import DELETED_KEYS_MAX
 from dwd.survival.core.dead import AUTOPILOT, GRACE
 
 _DECLARED: tuple[AnySetting, ...] = (
@@ -56,6 +57,7 @@ _DECLARED: tuple[AnySetting, ...] = (
     TIER,
     TIME_ZONE,
     VERSION_MAX,
+    DELETED_KEYS_MAX,
     WHEN_CUT_OFF,
 )
 CATALOGUE = {setting.name: setting for setting in sorted(_DECLARED, key=lambda setting: setting.name)}

@@ -59,11 +59,16 @@ def amended(decree: Decree, motion: Motion) -> Decree:
     verdicts = (*decree.verdicts, DraftVerdict(draft=motion.draft, fate=fate))
     floor = max((decree.floor, *(verdict.draft for verdict in verdicts[:-VERDICTS_MAX])))
     decree = replace(decree, verdicts=verdicts[-VERDICTS_MAX:], floor=floor)
-    if refusal(fate) is not None or (motion.etag is None and decree.etag is None):
+    if not changes(decree, motion):
         return decree
     seen = vector_of((decree.dot, *decree.vector) if decree.dot else ())
     dot = max(motion.draft, next_dot(max(seen, default=0), NO_DOT, region_of(motion.draft)))
     return replace(decree, dot=dot, vector=seen, etag=motion.etag, draft=motion.draft)
+
+
+def changes(decree: Decree, motion: Motion) -> bool:
+    """Returns whether the motion writes or deletes an object where the decree holds."""
+    return refusal(judge(decree, motion)) is None and (motion.etag is not None or decree.etag is not None)
 
 
 def judge(decree: Decree, motion: Motion) -> Fate:

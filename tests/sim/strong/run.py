@@ -114,6 +114,7 @@ class _World:
         await first.parts.strong.turn_on(BUCKET, Replication(), deadline=first.soon())
         await self._finish()
         await self._clients.act(first, Verb.PUT, KEYS[1])
+        await self._miss_first_vote()
         restore()
         for _ in range(int(PATIENCE_SECONDS)):
             if self._forgetful.meta.view.pact(BUCKET) is None:
@@ -164,6 +165,11 @@ class _World:
     async def recover(self) -> None:
         """Once all regions are back and requests under way have ended, each votes and has all bytes."""
         await self._relearned()
+        for site in self._holders:
+            reshaping.trim(site)  # the purge of old disks waits for that
+        for _ in range(int(PATIENCE_SECONDS)):
+            if any(site.regions.why_not_ready() for site in self._holders):
+                await asyncio.sleep(1)
         await asyncio.sleep(2 * LATE_SECONDS_MAX)
         await self._must(self._holders, Verb.GET)
 
@@ -223,6 +229,15 @@ class _World:
                 findings.append(("unchosen", f"a shard has shown {one}"))
         for finding in findings:
             self._report.fail(*finding)
+
+    async def _miss_first_vote(self) -> None:
+        """A holder that has no row of a key must not judge a condition by its own object."""
+        first, last, key = self._holders[0], self._holders[-1], KEYS[2]
+        self._isolate(last)
+        await self._clients.act(first, Verb.DELETE, key)
+        await asyncio.sleep(1)
+        self._heal()
+        await self._clients.act(last, Verb.PUT_IF_NONE, key, plain=True)
 
     async def _must(self, sites: list[Site], *verbs: Verb) -> None:
         for site, verb, key in ((site, verb, key) for site in sites for verb in verbs for key in KEYS):

@@ -88,6 +88,7 @@ async def test_nonsense_of_a_voter_chooses_nothing_and_spoils_no_other_key(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     eu, handlers = world.sites[0], world.wires.ends["ap"]._handlers
+    await eu.put("d", b"1")
     await make_strong(world)
     await eu.put("k", b"1")
     honest, future = handlers[AskToVote], stamp_of(CLOCK.unix_ms() + DAY_MS)

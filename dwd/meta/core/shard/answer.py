@@ -43,7 +43,14 @@ from dwd.meta.core.shard.scanning.queries import ScanObjects
 from dwd.meta.core.shard.shared import read as read_shared
 from dwd.meta.core.shard.shared.queries import SharedQuery
 from dwd.meta.core.shard.strong import read as read_strong
-from dwd.meta.core.shard.strong.commands import GetPactChores, ListNews, ListVotes, SiftNews, StrongQuery
+from dwd.meta.core.shard.strong.commands import (
+    CountUnusedVotes,
+    GetPactChores,
+    ListNews,
+    ListVotes,
+    SiftNews,
+    StrongQuery,
+)
 from dwd.meta.core.tx import Reader
 
 LONG = (
@@ -75,6 +82,7 @@ LONG = (
     InspectVersions,
     ListNews,
     ListVotes,
+    CountUnusedVotes,
     SiftNews,
     GetPactChores,
     FindMedian,

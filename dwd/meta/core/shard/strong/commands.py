@@ -13,6 +13,8 @@ from dwd.meta.core.shard.strong.rows import Decree, KeyNews, KeyVote, NamedVote,
 
 NEWS_MAX = 200
 VOTES_MAX = 200
+COUNTED_VOTES_MAX = 10_000
+COUNT_VOTES_VERSION = 19
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,6 +115,23 @@ class ListVotes(Query[VotesPage]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class UnusedVotesPage:
+    """`last` is the key to go on after, and empty at the end of the shard."""
+
+    rows: int
+    last: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CountUnusedVotes(Query[UnusedVotesPage]):
+    """Asks how many of the next COUNTED_VOTES_MAX rows name no object. It needs COUNT_VOTES_VERSION."""
+
+    bucket: str
+    era: int
+    after: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class GetPactMarks(Query[PactMarks]):
     """Asks what MarkPact has set."""
 
@@ -186,5 +205,5 @@ class GetPactChores(Query[PactChores]):
 
 StrongKeyedCommand = CastVote | EnactDecree | DropDraft
 StrongCommand = StrongKeyedCommand | ClearNews | AdoptVotes | MarkPact | SweepPacts
-PactQuery = GetVote | GetFooting | ListNews | SiftNews | ListVotes | GetPactMarks
+PactQuery = GetVote | GetFooting | ListNews | SiftNews | ListVotes | CountUnusedVotes | GetPactMarks
 StrongQuery = PactQuery | GetPactChores

@@ -19,6 +19,10 @@ OLD_DRAFTS_MAX = 8
 """Of one pact in one answer."""
 _NEWS = "SELECT key, ballot FROM news WHERE era = ? AND region = ? AND key >= ? AND key < ? ORDER BY key LIMIT ?"
 _VOTED = "SELECT key FROM votes WHERE era = ? AND key >= ? AND key < ? ORDER BY key LIMIT ?"
+_UNUSED = """
+SELECT count(*), count(json_extract(decree, '$[2]')), max(key)
+FROM (SELECT key, decree FROM votes WHERE era = ? AND key >= ? AND key < ? ORDER BY key LIMIT ?)
+"""
 _SHOWN = "SELECT 1 FROM votes WHERE era = ? AND key = ? AND shown >= ?"
 _OLD = "SELECT key, stamp FROM drafts WHERE bucket = ? AND key >= ? AND key < ? AND stamp < ? ORDER BY key LIMIT ?"
 
@@ -33,7 +37,7 @@ def answer(reader: Reader, query: commands.StrongQuery) -> object:
     return _of_pact(reader, query)
 
 
-def _of_pact(reader: Reader, query: commands.PactQuery) -> object:
+def _of_pact(reader: Reader, query: commands.PactQuery) -> object:  # noqa: PLR0911 - a table
     match query:
         case commands.GetVote():
             return votes.find(reader, query.era, query.key)
@@ -48,6 +52,8 @@ def _of_pact(reader: Reader, query: commands.PactQuery) -> object:
             return commands.NewsPage(news=tuple(unshown))
         case commands.ListVotes():
             return _votes(reader, query)
+        case commands.CountUnusedVotes():
+            return _unused(reader, query)
         case commands.GetPactMarks():
             return pacts.marks(reader, query.era)
         case _:
@@ -58,6 +64,12 @@ def _votes(reader: Reader, query: commands.ListVotes) -> commands.VotesPage:
     own = bounds.stretch(reader, query.bucket, b"", query.after.encode())
     keys = [key.decode() for (key,) in reader.rows(_VOTED, (query.era, *own, commands.VOTES_MAX))]
     return commands.VotesPage(votes=tuple(NamedVote(key=key, vote=votes.find(reader, query.era, key)) for key in keys))
+
+
+def _unused(reader: Reader, query: commands.CountUnusedVotes) -> commands.UnusedVotesPage:
+    own = bounds.stretch(reader, query.bucket, b"", query.after.encode())
+    ((rows, used, last),) = reader.rows(_UNUSED, (query.era, *own, commands.COUNTED_VOTES_MAX))
+    return commands.UnusedVotesPage(rows=rows - used, last=last.decode() if rows == commands.COUNTED_VOTES_MAX else "")
 
 
 def _footing(reader: Reader, query: commands.GetFooting) -> commands.Footing:

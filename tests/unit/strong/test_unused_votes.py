@@ -1,0 +1,56 @@
+"""The rows that voters keep for keys without an object."""
+
+from __future__ import annotations
+
+import asyncio
+from unittest.mock import patch
+
+import pytest
+
+from dwd.base.errors import NotFound, PermissionDenied
+from dwd.meta.core.control.commands import SetSetting
+from dwd.objects.bodies import GivenBody
+from dwd.objects.values import ObjectHeaders, Precondition
+from dwd.strong.keeper import Keeper
+from dwd.strong.unused_votes import DELETED_KEYS_MAX
+from tests.sim.regions.nemesis import Nemesis
+from tests.sim.regions.site import Site
+from tests.twins.regions import BUCKET, USER
+from tests.unit.geo.test_rollback import delete, in_two_regions, put
+from tests.unit.strong.test_strong_old_disks import make_strong
+
+
+@in_two_regions
+async def test_a_request_that_changes_nothing_leaves_no_row(eu: Site, us: Site, net: Nemesis) -> None:
+    await make_strong(eu)
+    await delete(eu, "never written")
+    condition, body = Precondition(if_match=("*",)), GivenBody(b"1")
+    with pytest.raises(NotFound):
+        await eu.objects.put(
+            USER, BUCKET, "k", body, headers=ObjectHeaders(), precondition=condition, deadline=eu.soon()
+        )
+    assert not any(site.rows("SELECT 1 FROM votes UNION SELECT 1 FROM drafts") for site in (eu, us))
+
+
+@in_two_regions
+async def test_deleted_keys_are_counted_and_bounded_until_the_pact_ends(eu: Site, us: Site, net: Nemesis) -> None:
+    await put(eu, "earlier")
+    await make_strong(eu)
+    await us.meta.control(SetSetting(name=DELETED_KEYS_MAX.name, value="2"), deadline=us.soon())
+    await put(eu, "a", "b", "c")
+    await delete(eu, "a", "c")
+    with patch("dwd.meta.core.shard.strong.commands.COUNTED_VOTES_MAX", 2):
+        await asyncio.sleep(3 * Keeper.idle_seconds)
+    assert ["bkt remembers 2 deleted keys" in line for line in us.parts.warnings()] == [True]
+    with pytest.raises(PermissionDenied, match="takes no new keys"):
+        await put(us, "new")
+    await put(us, "a", "b", "earlier")
+    await delete(us, "a", "b", "new")
+
+    await eu.parts.strong.turn_off(eu.meta.view.pact(BUCKET), deadline=eu.soon())
+    await eu.parts.strong.finish(BUCKET, patience_seconds=10, deadline=eu.soon())
+    await make_strong(eu)
+    await put(us, "new")
+    await asyncio.sleep(1.5 * Keeper.idle_seconds)
+    assert us.rows("SELECT key FROM votes") == [(b"new",)]
+    assert not us.rows("SELECT 1 FROM records WHERE path LIKE 'strong-%'", control=True)
