@@ -25,8 +25,9 @@ def other_home(upload: str, federation: Federation | None) -> Region | None:
     if federation is None or (marked := _MARKED.fullmatch(upload)) is None:
         return None
     home = next((one for one in federation.peers() if one.number == int(marked[1], 16)), None)
-    return (
-        home
-        if home and (home.takes_writes or Federation(own=home, charter=federation.charter).is_switching())
-        else None
-    )
+    return home if home and keeps_uploads(home, federation) else None
+
+
+def keeps_uploads(region: Region, federation: Federation) -> bool:
+    """Returns whether the uploads that began in the region go on."""
+    return region.takes_writes or Federation(own=region, charter=federation.charter).is_switching()

@@ -47,6 +47,7 @@ from dwd.geo.rollback.worker import RollbackWatch
 from dwd.geo.seeded import SeedWatch
 from dwd.geo.sender import Sender
 from dwd.geo.throttle import Throttle
+from dwd.geo.uploads import UploadLister
 from dwd.jobs.book import JobBook
 from dwd.meta.core.control.state import Part
 from dwd.node.essentials import Essentials
@@ -143,6 +144,7 @@ class NodeRegions:
         self._isolation = objects.regions.lease = Isolation(meta.view, clock)
         census = Census(meta=meta, links=links, clock=clock)
         objects.quotas.abroad, objects.regions.copies = census.abroad, census
+        objects.regions.uploads = UploadLister(meta=meta, links=current, clock=clock)
         Lender(objects, sender.courier).serve(current)
         CopyCheck(objects).serve(current)
         hold_roots_of_others(links, meta, clock)

@@ -65,7 +65,10 @@ async def list_uploads(
         after_upload=after_upload,
         limit=min(limit, LIST_PAGE_MAX),
     )
-    answer = await context.meta.list_uploads(query, deadline=deadline)
+    if context.regions.uploads is not None and (federation := context.meta.view.federation()):
+        answer = await context.regions.uploads.page(federation, query, deadline=deadline)
+    else:
+        answer = await context.meta.list_uploads(query, deadline=deadline)
     infos = (upload_info(row, at.owner_of(decode_more(row.headers))) for row in answer.uploads)
     uploads = await converted(infos)
     return UploadPage(uploads=uploads, prefixes=answer.prefixes, truncated=answer.truncated)

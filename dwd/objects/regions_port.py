@@ -19,6 +19,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import DeleteSeen, Precondition
 from dwd.meta.core.shard.put import Draftable
 from dwd.meta.core.shard.shared.rows import Content
+from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
 from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.objects.at_rest import Unsealer
 from dwd.objects.core.ranges import ByteRange
@@ -74,6 +75,14 @@ class Copies(Protocol):
 
     async def lie_in(self, region: Region, bucket: str, *, deadline: float) -> bool:
         """Returns whether the region has objects of the bucket. Raises Unavailable where it does not answer."""
+        ...
+
+
+class Uploads(Protocol):
+    """The multipart uploads that go on through this region, wherever they began."""
+
+    async def page(self, federation: Federation, query: ListUploads, *, deadline: float) -> UploadsAnswer:
+        """Leaves out the regions that do not answer. Raises as `MetaClient` does."""
         ...
 
 
@@ -148,6 +157,7 @@ class RegionsSocket:
     port: OtherRegions | None = None
     lenders: Lenders | None = None
     copies: Copies | None = None
+    uploads: Uploads | None = None
     strong_reads: StrongReads | None = None
     strong_writes: StrongWrites | None = None
     lease: Lease | None = None
