@@ -47,7 +47,7 @@ class Freshness:
         self._clock = clock
         self._confirmed: tuple[float, int] | None = None
         """When the newest confirmation began: monotonic seconds, Unix milliseconds."""
-        self._waited_in_vain = self._patient_until = float("-inf")
+        self._refused_at = self._outwaited_at = self._patient_until = float("-inf")
 
     def doors_open(self) -> None:
         """Has the first requests after a start wait for the node to reach its cluster, instead of being refused."""
@@ -71,20 +71,23 @@ class Freshness:
     async def ensure(self) -> None:
         """Does what `require` does, but a copy that is merely old is confirmed first, which takes WAIT_SECONDS at
         most where no leader is heard. However many callers do so at once, the host confirms them together. Where that
-        was in vain just now, none of them waits.
+        was in vain just now, none of them waits, unless a leader is heard again.
         """
         now = self._clock.monotonic()
         deadline = now + WAIT_SECONDS
-        if now - self._waited_in_vain < CONFIRM_SECONDS:
+        if now - self._refused_at < CONFIRM_SECONDS:
             deadline = now
         if self._confirmed is None:
             deadline = max(deadline, self._patient_until)
+        awaits_leader = now - self._outwaited_at >= CONFIRM_SECONDS
         while not self.is_fresh() and self._host.serves(CONTROL_GROUP):
-            if deadline > now and self._is_led():
+            if awaits_leader and self._is_led():
                 deadline = max(deadline, min(self._clock.monotonic() + ANSWER_SECONDS, now + LED_WAIT_SECONDS))
             left = deadline - self._clock.monotonic()
             if left <= 0:
-                self._waited_in_vain = self._clock.monotonic()
+                self._refused_at = self._clock.monotonic()
+                if self._refused_at - now >= LED_WAIT_SECONDS:
+                    self._outwaited_at = self._refused_at
                 break
             await self._confirm(left)
             if not self.is_fresh():

@@ -201,6 +201,7 @@ async def test_first_callers_wait_for_the_cluster_when_the_doors_have_just_opene
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(freshness, "WAIT_SECONDS", 0.0)
+    monkeypatch.setattr(freshness, "LED_WAIT_SECONDS", 0.0)
     async with running(tmp_path, 1) as nodes:
         (node,) = nodes.values()
         started = Freshness(node.host, CLOCK)
@@ -225,3 +226,20 @@ async def test_caller_outwaits_a_slow_leader_but_no_missing_one(leader: int, hin
     host: Any = SimpleNamespace(read_index=read_index, serves=lambda _: True, status=lambda _: status)
     with nullcontext() if is_served else pytest.raises(Unavailable, match="too old"):
         await Freshness(host, clock).ensure()
+
+
+async def test_callers_wait_again_when_the_leader_is_back_after_a_refusal() -> None:
+    clock, status = MovedClock(), SimpleNamespace(leader_node=0, hindered="", quarantined=None, failed=None)
+
+    async def read_index(_group: GroupId, *, deadline: float) -> LogIndex:
+        clock.pass_seconds(2)
+        if not status.leader_node:
+            raise Unavailable("raft.no_leader", "there is none")
+        return LogIndex(1)
+
+    copy = Freshness(SimpleNamespace(read_index=read_index, serves=lambda _: True, status=lambda _: status), clock)
+    with pytest.raises(Unavailable, match="too old"):
+        await copy.ensure()
+    status.leader_node = 1
+    await copy.ensure()
+    assert copy.is_fresh()
