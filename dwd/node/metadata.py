@@ -133,6 +133,7 @@ def _transport(essentials: Essentials, network: Network) -> GrpcTransport:
         introduce=partial(network.introduce, essentials),
     )
     transport.register(network.server)
+    network.routes.is_overloaded = transport.gaps.is_overloaded
     return transport
 
 

@@ -61,7 +61,7 @@ class Clients:
             region=self.s3["region"],
             access_key_id=self.s3["access_key"],
             secret_access_key=self.s3["secret_key"],
-            client_options={"allow_http": True},
+            client_options={"allow_http": True, "timeout": "5min"},
         )
 
     def aws(self, *words: str, endpoint: str = "") -> str:

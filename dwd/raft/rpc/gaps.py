@@ -16,6 +16,8 @@ TURNS_A_FRAME = 4
 LATE_SECONDS = 0.01
 GAP_MS_MIN, GAP_MS_MAX = 80, 400
 """Below the first a node keeps up anyway. The second leaves room for two heartbeats in an election timeout."""
+OVERLOADED_MS, OVERLOADED_LOOKS = 200, 40
+"""A node that asks for such a gap counts as overloaded for so many looks, since some of its turns are still short."""
 
 
 class Gaps:
@@ -25,10 +27,21 @@ class Gaps:
         self.own_ms = 0
         self.asked_ms: dict[NodeId, int] = {}
         """What the last frame of each peer asked for."""
+        self._overloaded: dict[NodeId, int] = {}
 
     def seconds_for(self, node: NodeId) -> float:
         """Returns the pause after a frame to the node."""
         return min(self.asked_ms.get(node, 0), GAP_MS_MAX) / 1000
+
+    def is_overloaded(self, node: NodeId) -> bool:
+        """Returns whether that node or this one is so slow that a silence between them says little about the link."""
+        return node in self._overloaded
+
+    def look(self) -> None:
+        self._overloaded = {node: left - 1 for node, left in self._overloaded.items() if left > 1}
+        for node, asked_ms in self.asked_ms.items():
+            if max(self.own_ms, asked_ms) >= OVERLOADED_MS:
+                self._overloaded[node] = OVERLOADED_LOOKS
 
     async def measure(self, late_seconds: float) -> None:
         """Times some turns of the loop, if a timer was so late that they may be long."""

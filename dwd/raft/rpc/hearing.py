@@ -37,6 +37,7 @@ class Hearing:
             self.look()
 
     def look(self) -> None:
+        self.gaps.look()
         for node in self.heard | self._looks.keys():
             steady, silent = self._looks.pop(node, (0, 0))
             if node in self.heard:

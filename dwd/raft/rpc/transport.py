@@ -51,7 +51,8 @@ class GrpcTransport:
         self._epochs = epochs
         self._versions = versions
         self._hearing = Hearing(partial(channels.suspect, suddenly=True))
-        self._encoder = Encoder(node, lambda: epochs.current, lambda: self._hearing.gaps.own_ms)
+        self.gaps = self._hearing.gaps
+        self._encoder = Encoder(node, lambda: epochs.current, lambda: self.gaps.own_ms)
         self._service = RaftService(node, epochs, self._announce, introduce, versions, self._hearing)
         self._lanes: dict[NodeId, tuple[PeerLane, PeerLane]] = {}
         self._tasks = Tasks("raft.transport", _failed)
@@ -114,7 +115,7 @@ class GrpcTransport:
                 encoder=self._encoder,
                 versions=self._versions,
                 on_broken=handler.broken,
-                pause=partial(self._hearing.gaps.seconds_for, node),
+                pause=partial(self.gaps.seconds_for, node),
             )
             for name in ("urgent", "appends")
         )

@@ -40,6 +40,10 @@ LOSSY_TESTS = 3
 """A route whose open connection works is left only if so many more new connections fail."""
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 16.0
 """Between two tests of a node that stays silent. The pause doubles while no route is found."""
+OVERLOADED_SECONDS = 30.0
+"""While either end is overloaded, the open connection gets so long first, since handshakes would starve it.
+On a broken link its pings end it much sooner.
+"""
 RETURN_SECONDS, RETURN_TESTS = 2.0, 3
 """The direct route is tested so often while another is in use, and taken again after so many successes in a row."""
 POOR_PEERS, POOR_SECONDS = 3, 10.0
@@ -99,6 +103,7 @@ class Routes:
         self._watchers: list[Callable[[], None]] = []
         self._tasks = Tasks("rpc.routes", log_failure)
         self.channels = Channels(credential, self, on_silence=self.suspect)
+        self.is_overloaded: Callable[[NodeId], bool] = lambda _: False
 
     def address(self, node_id: NodeId) -> str:
         direct, peer = self._direct.address(node_id), self._peers.get(node_id)
@@ -156,7 +161,10 @@ class Routes:
                 tells, peer.is_urgent, peer.tells = peer.tells, False, False
                 with suppress(NotFound):  # this node is not yet in its own directory
                     self.channels.expect_loss(self._direct.address(node), self._direct.address(self._own))
-                await self._test(node, peer, suspected=tells)
+                if self.is_overloaded(node) and await self._still_answers(node, Lane.URGENT, OVERLOADED_SECONDS):
+                    peer.failures, peer.tested_at = 0, self._clock.monotonic()
+                else:
+                    await self._test(node, peer, suspected=tells)
                 peer.is_suspected = peer.is_urgent
                 continue
             with suppress(TimeoutError):
@@ -202,7 +210,7 @@ class Routes:
             tests, paths = {first: (present, self._clock.monotonic())}, {self._path(present)}
             if await _first_success([first], HEAD_START_SECONDS):
                 return present
-            still_open = tasks.spawn(self._answers_on_open_connection(node), name="test")
+            still_open = tasks.spawn(self._still_answers(node, Lane.BULK, TEST_SECONDS), name="test")
             routes, winner = (present, *self._others(node, present, peer.failures)), None
             while winner is None:
                 for route in routes:  # one is tried again once its intermediary is reached in another way
@@ -249,14 +257,16 @@ class Routes:
                 if (tunnel := self._tunnel(node, route)) is not None:
                     stack.push_async_callback(tunnel.close)
                 address = self._direct.address(node) if tunnel is None else tunnel.address
-                await _echo(await stack.enter_async_context(self.channels.once(address, node)), suspected=suspected)
+                channel = await stack.enter_async_context(self.channels.once(address, node))
+                await _echo(channel, TEST_SECONDS, suspected=suspected)
         except (DwError, OSError):
             return False
         return True
 
-    async def _answers_on_open_connection(self, node: NodeId) -> bool:
+    async def _still_answers(self, node: NodeId, lane: Lane, seconds: float) -> bool:
+        """Tests the connection that is in use."""
         try:
-            await _echo(self.channels.to(node, Lane.BULK), suspected=False)
+            await _echo(self.channels.to(node, lane), seconds)
         except DwError:
             return False
         return True
@@ -290,11 +300,11 @@ class Routes:
             changed()
 
 
-async def _echo(channel: grpc.aio.Channel, *, suspected: bool) -> None:
+async def _echo(channel: grpc.aio.Channel, seconds: float, *, suspected: bool = False) -> None:
     """Raises Unavailable or DeadlineExceeded. A refusal has come through too, such as that of an earlier release."""
     request = pb.Padding(padding=PADDING, suspected=suspected)
     try:
-        _ = await call(wire.RoutingStub(channel).Echo, request, seconds=TEST_SECONDS, mutation=False)
+        _ = await call(wire.RoutingStub(channel).Echo, request, seconds=seconds, mutation=False)
     except DwError as error:
         if isinstance(error, Unavailable | DeadlineExceeded):
             raise

@@ -112,7 +112,7 @@ class SimRoutes(Routes):
         if request.suspected:
             self.network.routes[path[-1].node].suspect(self.endpoint.node, suddenly=True, tells=False)
 
-    async def _answers_on_open_connection(self, node: NodeId) -> bool:
+    async def _still_answers(self, node: NodeId, *_: object) -> bool:
         return self.passes(self.path(self.address(node)), large=True)
 
     def _tunnel(self, node: NodeId, route: Route) -> Any:

@@ -84,3 +84,15 @@ def test_route_is_kept_when_its_open_connection_works_and_a_new_one_is_only_late
         assert routes.has_poor_links()
 
     run_mortally(play())
+
+
+def test_overloaded_node_gets_no_new_connections_until_its_link_is_cut() -> None:
+    async def play() -> None:
+        routes = table_of_a()
+        routes.is_overloaded = lambda node: node == C
+        await leave(routes, permutations(NODES, 2), missed=(C,), seconds=1)
+        assert not routes.network.tests
+        await leave(routes, ((A, B), (B, C)), missed=(C,), seconds=1)
+        assert routes.detours() == {C: Route(via=B)}
+
+    run_mortally(play())

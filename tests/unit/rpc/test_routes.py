@@ -12,6 +12,7 @@ import pytest
 
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import NodeId
+from dwd.raft.rpc.gaps import OVERLOADED_LOOKS
 from dwd.raft.rpc.hearing import Hearing
 from dwd.rpc.calls import call
 from dwd.rpc.retransmission import TCP_THIN_LINEAR_TIMEOUTS
@@ -189,3 +190,12 @@ def test_a_node_whose_beats_are_slow_is_not_missed_between_them() -> None:
         hearing.heard |= {A} if look * 250 % 600 < 250 else set()
         hearing.look()
     assert not missed
+
+
+def test_a_node_counts_as_overloaded_for_a_while_after_it_has_asked_for_a_long_gap() -> None:
+    hearing, seen = Hearing(lambda _: None), []
+    for asked_ms in (80, 400, *[0] * OVERLOADED_LOOKS):
+        hearing.gaps.asked_ms[A] = asked_ms
+        hearing.look()
+        seen.append(hearing.gaps.is_overloaded(A))
+    assert seen == [False, *[True] * OVERLOADED_LOOKS, False]
