@@ -81,7 +81,7 @@ class Purge:
     async def withdraw_unvoted(self, pact: Pact) -> None:
         """Takes back what disks from before the pact have written without a vote. Objects become conflict records."""
         name, trees = self.row.name, Trees(self.meta, self.clock)
-        if (await self.meta.read_key(name, "", GetPactMarks(bucket=name, era=pact.era), deadline=self._soon())).founded:
+        if await self._is_founded(pact):
             return
         await trees.nodes(name, self.identity)  # raises until every version has its entry
         async for page in trees.pages(self.peer, name, self.identity):
@@ -96,6 +96,10 @@ class Purge:
                     event = RecordEvent(kind=kind, text=text, severity=Severity.WARNING, key=key)
                     await self.meta.control(event, deadline=self._soon())
                 await self._withdraw(copies)
+
+    async def _is_founded(self, pact: Pact) -> bool:
+        query = GetPactMarks(bucket=pact.bucket, era=pact.era)
+        return (await self.meta.read_key(pact.bucket, "", query, deadline=self._soon())).founded
 
     def _with_voter(self, pact: Pact) -> Purge:
         """A peer that came after the pact may not have the earlier objects yet, so a voter is asked in its place."""
@@ -169,8 +173,9 @@ class Purge:
         return one.delivery is Delivery.ACKNOWLEDGED or sent_later
 
     async def _delete(self, gone: Sequence[Sighting]) -> None:
-        if self.meta.view.pact(self.row.name):
-            if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION:
+        if pact := self.meta.view.pact(self.row.name):
+            # Votes tell a founded holder of all deletions. Any other region fails here until it is finalized.
+            if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION or not await self._is_founded(pact):
                 await self._withdraw(Copy(slot=one.slot, changed=one.changed, withdrawn=True) for one in gone)
                 _PURGED.add(len(gone))
             return

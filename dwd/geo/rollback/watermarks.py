@@ -113,7 +113,8 @@ class Watermarks:
         self._behind = Records(BEHIND, Behind, meta=meta, clock=clock)
         self._started_unix_ms = clock.unix_ms()
         self._checked: set[RegionId] = set()
-        """The peers that this node has asked since it started. Disks change only while it is stopped."""
+        """The peers that were found to remember no later state. Disks change only while this node is stopped."""
+        self._found_old = False
         self._started_alone = False
         links.serve(TellWatermark, self._answer)
 
@@ -124,8 +125,8 @@ class Watermarks:
 
     async def require_purged(self, peer: Region, *, deadline: float) -> None:
         """Raises Unavailable geo.old_disks while this region may hold what others have deleted."""
-        if peer.number not in self._checked and not peer.witness:
-            await self.check(peer, deadline=deadline)
+        if peer.number not in self._checked and not peer.witness and self.behind().get(peer) != Behind():
+            await self.check(peer, deadline=deadline)  # also after a failover of the peer has ended the purge early
         self._refuse(lambda one: not one.purged)
 
     async def require_current(self, peer: Region, *, deadline: float) -> None:
@@ -181,7 +182,7 @@ class Watermarks:
             event = RecordEvent(kind="region.old_disks", text=text, severity=Severity.WARNING)
             await self._behind.put(peer.cluster, Behind(), expected=known.revision if known else ABSENT, event=event)
             _log.warning("this region runs on old disks, and catches up", region=peer.name)
-        self._checked.add(peer.number)
+        self._found_old = True
         # What was written since the start has not been delivered, even where the clock was set back with the disks.
         delivered = min(answer.heard.delivered, stamp_of(self._started_unix_ms))
         return replace(answer, heard=replace(answer.heard, delivered=delivered))
@@ -230,7 +231,8 @@ class Watermarks:
         await abreast(peers, check, at_once=len(peers))
 
     def _is_alone(self) -> bool:
-        return not self._checked and any(one.state is not RegionState.FENCED for one in self._peers())
+        answered = self._checked or self._found_old
+        return not answered and any(one.state is not RegionState.FENCED for one in self._peers())
 
     def _peers(self) -> tuple[Region, ...]:
         federation = self._federation()

@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from dwd.base.errors import Unavailable
+from dwd.base.regions import RegionState
 from dwd.base.replication import Replication
+from dwd.meta.core.control.shared.charter import encode_charter
+from dwd.meta.core.shard.shared.commands import DROP_COPIES_VERSION
 from dwd.meta.core.shard.shared.conflict_commands import Keep
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
@@ -86,3 +92,87 @@ async def test_old_disks_revive_nothing_in_a_strong_bucket(eu: Site, us: Site, n
         await caught_up(us)
         assert keys(eu) == keys(us) == {"kept"}
         assert (await us.objects.head(USER, BUCKET, "kept", deadline=us.soon())).size == 4
+
+
+@pytest.mark.parametrize("stale", ["deleted before", "deleted after", "unvoted"])
+def test_old_disks_below_version_19_serve_at_the_latest_once_finalized(tmp_path: Path, stale: str) -> None:
+    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
+        await put(eu, "kept", *([] if stale == "unvoted" else [stale]))
+        if stale == "deleted after":
+            await make_strong(eu)
+        await asyncio.sleep(2)
+        restore = us.back_up()
+        await asyncio.sleep(2)
+        await delete(eu, stale)
+        await make_strong(eu)
+        await forget_deletions(eu, us)
+        net.cut(eu, us)
+        restore()
+        if stale == "unvoted":
+            await delete(us, "kept")
+        net.heal(eu, us)
+        await asyncio.sleep(SETTLE_SECONDS)
+        if stale != "deleted after":
+            assert "catching up" in us.regions.why_not_ready()
+            for group in us.groups:
+                await us.meta.set_version(group, DROP_COPIES_VERSION, deadline=us.soon())
+            await asyncio.sleep(2 * SETTLE_SECONDS)
+        await caught_up(us)
+        assert keys(eu) == keys(us) == {"kept"}
+        assert (await us.objects.head(USER, BUCKET, "kept", deadline=us.soon())).size == 4
+
+    with patch("tests.sim.regions.site.NEWEST", DROP_COPIES_VERSION - 1):
+        in_two_regions(scenario)(tmp_path)
+
+
+@in_two_regions
+async def test_unvoted_writes_stay_back_when_a_failover_has_ended_the_purge(eu: Site, us: Site, net: Nemesis) -> None:
+    async def become(state: RegionState, *sites: Site) -> None:
+        was = max((site.meta.view.federation().charter for site in (eu, us)), key=lambda one: one.revision)
+        charter = replace(was, revision=was.revision + 1, regions=(replace(eu.region, state=state, epoch=2), us.region))
+        for site in sites:
+            await site.parts.council.learn(encode_charter(charter), deadline=site.soon())
+
+    restore = us.back_up()
+    await make_strong(eu)
+    await put(eu, "voted")
+    net.cut(eu, us)
+    restore()
+    await us.objects.put(USER, BUCKET, "voted", GivenBody(b"x"), headers=ObjectHeaders(), deadline=us.soon())
+    us.workers.pause("geo.rollback")
+    net.heal(eu, us)
+    await asyncio.sleep(5)
+    assert "catching up" in us.regions.why_not_ready()
+    net.cut(eu, us)
+    await become(RegionState.FENCED, us)
+    us.workers.resume("geo.rollback")
+    await caught_up(us)
+    us.workers.pause("geo.rollback")  # so that the sender is the first to reach the peer
+    await asyncio.sleep(5)
+    await become(RegionState.ACTIVE, eu, us)
+    net.heal(eu, us)
+    await asyncio.sleep(2 * SETTLE_SECONDS)
+    us.workers.resume("geo.rollback")
+    await asyncio.sleep(SETTLE_SECONDS)
+    await caught_up(us)
+    assert sizes(eu, "objects") == sizes(us, "objects") == {"voted": 5}
+
+
+@in_two_regions
+async def test_old_disks_that_make_the_bucket_again_replace_nothing(eu: Site, us: Site, net: Nemesis) -> None:
+    await eu.objects.delete_bucket(USER, BUCKET, deadline=eu.soon())
+    await asyncio.sleep(3)
+    restore = us.back_up()
+    await eu.objects.create_bucket(USER, BUCKET, deadline=eu.soon())
+    await asyncio.sleep(3)
+    await make_strong(eu)
+    await put(eu, "voted")
+    net.cut(eu, us)
+    restore()
+    await us.objects.create_bucket(USER, BUCKET, deadline=us.soon())
+    await us.objects.put(USER, BUCKET, "voted", GivenBody(b"x"), headers=ObjectHeaders(), deadline=us.soon())
+    net.heal(eu, us)
+    await asyncio.sleep(SETTLE_SECONDS)
+    await caught_up(us)
+    assert sizes(eu, "objects") == {"voted": 5}
+    assert sizes(us, "objects") == {"voted": 1}
