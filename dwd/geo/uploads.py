@@ -1,12 +1,11 @@
 """Lists the multipart uploads of all regions of a bucket, since each goes on through any of them.
 
-A region that does not answer is left out, so that a listing works during a partition.
+A region that does not answer is left out and named, so that a listing works during a partition.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
@@ -41,20 +40,25 @@ class UploadLister:
         self._meta, self._links, self._clock = meta, links, clock
         links.serve(AskUploads, self._answer)
 
-    async def page(self, federation: Federation, query: ListUploads, *, deadline: float) -> UploadsAnswer:
+    async def page(
+        self, federation: Federation, query: ListUploads, *, deadline: float
+    ) -> tuple[UploadsAnswer, tuple[str, ...]]:
         pages = [await self._meta.list_uploads(query, deadline=deadline)]
         settings = readable_replication(self._meta.view, query.bucket)
         if settings is None or not settings.holds(federation.own):
-            return pages[0]
+            return pages[0], ()
         soon = min(deadline, self._clock.monotonic() + LIST_SECONDS)
+        missing: list[str] = []
 
         async def ask(region: Region) -> None:
-            with suppress(DwError):
+            try:
                 pages.append(await self._page_of(federation, region, query, soon))
+            except DwError:
+                missing.append(region.name)
 
         homes = [one for one in federation.peers() if settings.holds(one) and keeps_uploads(one, federation)]
         await abreast(homes, ask, at_once=len(homes))
-        return _merged(pages, query.limit)
+        return _merged(pages, query.limit), tuple(sorted(missing))
 
     async def _page_of(
         self, federation: Federation, home: Region, query: ListUploads, deadline: float

@@ -66,12 +66,12 @@ async def list_uploads(
         limit=min(limit, LIST_PAGE_MAX),
     )
     if context.regions.uploads is not None and (federation := context.meta.view.federation()):
-        answer = await context.regions.uploads.page(federation, query, deadline=deadline)
+        answer, missing = await context.regions.uploads.page(federation, query, deadline=deadline)
     else:
-        answer = await context.meta.list_uploads(query, deadline=deadline)
+        answer, missing = await context.meta.list_uploads(query, deadline=deadline), ()
     infos = (upload_info(row, at.owner_of(decode_more(row.headers))) for row in answer.uploads)
     uploads = await converted(infos)
-    return UploadPage(uploads=uploads, prefixes=answer.prefixes, truncated=answer.truncated)
+    return UploadPage(uploads=uploads, prefixes=answer.prefixes, truncated=answer.truncated, missing_regions=missing)
 
 
 def upload_info(row: UploadRow, owner: str = "") -> UploadInfo:

@@ -81,8 +81,10 @@ class Copies(Protocol):
 class Uploads(Protocol):
     """The multipart uploads that go on through this region, wherever they began."""
 
-    async def page(self, federation: Federation, query: ListUploads, *, deadline: float) -> UploadsAnswer:
-        """Leaves out the regions that do not answer. Raises as `MetaClient` does."""
+    async def page(
+        self, federation: Federation, query: ListUploads, *, deadline: float
+    ) -> tuple[UploadsAnswer, tuple[str, ...]]:
+        """Returns the page, and the names of the regions that did not answer. Raises as `MetaClient` does."""
         ...
 
 

@@ -283,6 +283,8 @@ class UploadPage:
     uploads: tuple[UploadInfo, ...]
     prefixes: tuple[str, ...]
     truncated: bool
+    missing_regions: tuple[str, ...] = ()
+    """These regions did not answer, so the page lacks their uploads."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

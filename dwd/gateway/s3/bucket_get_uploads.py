@@ -27,4 +27,5 @@ async def handle(exchange: Exchange) -> Reply:
             limit=query.limit,
             deadline=exchange.deadline(),
         )
-    return xml_reply(await in_turns(uploads_document(bucket, query, page)))
+    headers = {"x-dwd-missing-regions": ",".join(page.missing_regions)} if page.missing_regions else None
+    return xml_reply(await in_turns(uploads_document(bucket, query, page)), headers)

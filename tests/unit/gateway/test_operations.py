@@ -6,11 +6,13 @@ import base64
 import hashlib
 from collections.abc import AsyncIterator
 from email.header import decode_header, make_header
+from unittest.mock import patch
 
 import pytest
 from lxml import etree
 
 from dwd.gateway.options import GatewayOptions
+from dwd.objects.values import UploadPage
 from dwd.runtime.clock import SystemClock
 from tests.twins.gateway import Gateway, gateway
 from tests.twins.memory_objects import MemoryObjects
@@ -295,6 +297,13 @@ async def start_upload(running: Gateway, **headers: str) -> str:
 def completion(*parts: tuple[int, str]) -> bytes:
     rows = "".join(f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>" for number, etag in parts)
     return f"<CompleteMultipartUpload>{rows}</CompleteMultipartUpload>".encode()
+
+
+async def test_a_listing_of_uploads_names_the_regions_that_it_lacks(running: Gateway) -> None:
+    assert "x-dwd-missing-regions" not in (await running.call("GET", "/bkt?uploads")).headers
+    page = UploadPage(uploads=(), prefixes=(), truncated=False, missing_regions=("ap", "eu"))
+    with patch.object(running.objects, "list_uploads", return_value=page):
+        assert (await running.call("GET", "/bkt?uploads")).headers["x-dwd-missing-regions"] == "ap,eu"
 
 
 async def test_parts_become_one_object_when_completed(running: Gateway) -> None:

@@ -40,3 +40,4 @@ async def test_a_listing_pages_through_the_uploads_of_all_regions(eu: Site, us: 
         assert await listed(us, limit) == ["a", "c", "c", "d/", "e"]
     net.cut(eu, us)
     assert await listed(us, 1000) == ["c", "d/", "e"]
+    assert (await us.objects.list_uploads(USER, BUCKET, deadline=us.soon())).missing_regions == ("eu",)
