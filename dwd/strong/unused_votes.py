@@ -18,14 +18,16 @@ from dwd.meta.records import Records
 from dwd.settings.declaration import Setting
 from dwd.settings.kinds import Whole
 
+WARNING_ROWS = 5_000_000
 DELETED_KEYS_MAX = Setting(
     name="regions.strong_deleted_keys_max",
-    kind=Whole(least=1, most=10**10, unit="keys"),
-    default=10_000_000,
+    kind=Whole(least=0, most=10**10, unit="keys"),
+    default=0,
     affects="How many deleted keys a strong bucket remembers before this region refuses new keys in it. Each takes a "
-    "row in every voter, until strong is turned off. From half of this on, dwctl status names the bucket.",
+    "row in every voter, until strong is turned off. From half of this on, dwctl status names the bucket. With 0 "
+    f"nothing is refused, and the bucket is named from {WARNING_ROWS} keys on.",
 )
-_REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or raise {DELETED_KEYS_MAX.name}"
+_REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or set a higher {DELETED_KEYS_MAX.name}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,14 +57,14 @@ class UnusedVotes:
 
     def refusal(self, pact: Pact) -> PermissionDenied | None:
         """Returns the error for a new key, if the bucket has reached its limit."""
-        if self._rows(pact) < self._limit():
+        if not self._limit() or self._rows(pact) < self._limit():
             return None
         return PermissionDenied("meta.quota_exceeded", self._described(pact), hint=_REMEDY)
 
     def warnings(self) -> Iterator[str]:
-        """Yields a line for each bucket that has used half of its limit."""
+        """Yields a line for each bucket that has used half of its limit, or WARNING_ROWS without a limit."""
         for pact in self._pacts():
-            if 2 * self._rows(pact) >= self._limit():
+            if 2 * self._rows(pact) >= (self._limit() or 2 * WARNING_ROWS):
                 yield f"{self._described(pact)}: {_REMEDY}"
 
     async def count(self, pact: Pact, deadline: float) -> None:
@@ -102,10 +104,8 @@ class UnusedVotes:
         return next((one.value.rows for one in known if one.name == _name(pact)), 0)
 
     def _described(self, pact: Pact) -> str:
-        return (
-            f"the strong bucket {pact.bucket} remembers {self._rows(pact)} deleted keys, "
-            f"and takes no new keys from {self._limit()} on"
-        )
+        limit = f", and takes no new keys from {self._limit()} on" if self._limit() else ""
+        return f"the strong bucket {pact.bucket} remembers {self._rows(pact)} deleted keys{limit}"
 
     def _limit(self) -> int:
         return DELETED_KEYS_MAX.of(self._meta.view.topology())

@@ -12,7 +12,7 @@ from dwd.meta.core.control.commands import SetSetting
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.strong.keeper import Keeper
-from dwd.strong.unused_votes import DELETED_KEYS_MAX
+from dwd.strong.unused_votes import DELETED_KEYS_MAX, UnusedVotes
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
 from tests.twins.regions import BUCKET, USER
@@ -30,6 +30,14 @@ async def test_a_request_that_changes_nothing_leaves_no_row(eu: Site, us: Site, 
             USER, BUCKET, "k", body, headers=ObjectHeaders(), precondition=condition, deadline=eu.soon()
         )
     assert not any(site.rows("SELECT 1 FROM votes UNION SELECT 1 FROM drafts") for site in (eu, us))
+
+
+@in_two_regions
+async def test_many_deleted_keys_only_warn_by_default(eu: Site, us: Site, net: Nemesis) -> None:
+    await make_strong(eu)
+    with patch.object(UnusedVotes, "_rows", return_value=10**9):
+        await put(eu, "new")
+        assert ["bkt remembers 1000000000 deleted keys:" in line for line in eu.parts.warnings()] == [True]
 
 
 @in_two_regions
