@@ -99,7 +99,7 @@ class Purge:
 
     async def _is_founded(self, pact: Pact) -> bool:
         query = GetPactMarks(bucket=pact.bucket, era=pact.era)
-        return (await self.meta.read_key(pact.bucket, "", query, deadline=self._soon())).founded
+        return (await self.meta.read_key(pact.bucket, "", query, deadline=self._soon())).founded > 0
 
     def _with_voter(self, pact: Pact) -> Purge:
         """A peer that came after the pact may not have the earlier objects yet, so a voter is asked in its place."""
