@@ -133,14 +133,19 @@ def test_sync_mends_a_region_when_it_is_back_with_older_disks(world: Federation)
         world.arrives(region, BUCKET, "deleted", None)
 
 
-def test_nothing_is_mixed_when_regions_make_the_same_bucket_while_apart(world: Federation) -> None:
+def test_buckets_become_one_when_their_owner_makes_both_while_regions_are_apart(world: Federation) -> None:
     with world.apart("eu", "us"):
         for name, s3 in world.s3.items():
             s3.create_bucket(Bucket="twin")
-            s3.put_object(Bucket="twin", Key="k", Body=name.encode())
-    until("the later one is told", lambda: world.dwctl("us", "region", "accounts").json["buckets"])
-    everywhere(world, put(world, "eu", "out") | put(world, "us", "back"))
-    assert [world.read(name, "twin", "k") for name in world.s3] == [b"eu", b"us"]
+            for key in (name, "both"):
+                s3.put_object(Bucket="twin", Key=key, Body=name.encode())
+
+    def held() -> set[tuple[bytes | None, ...]]:
+        return {tuple(world.read(name, "twin", key) for key in ("eu", "us", "both")) for name in world.s3}
+
+    until("each has both keys, and the later write", lambda: held() == {(b"eu", b"us", b"us")})
+    until("the earlier write is kept", lambda: world.dwctl("eu", "geo", "conflict", "list", "twin").json["conflicts"])
+    assert not world.dwctl("us", "region", "accounts").json["buckets"]
 
 
 def test_writes_wait_and_the_clock_is_named_when_a_region_is_a_minute_ahead(world: Federation) -> None:
