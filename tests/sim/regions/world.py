@@ -25,7 +25,7 @@ from dwd.objects.documents import keep_document
 from dwd.runtime.worker import Progress
 from dwd.security.authority import create_authority
 from tests.sim.regions import checkers, reshaping
-from tests.sim.regions.clients import KEYS, LOCKED, Clients, pick
+from tests.sim.regions.clients import KEYS, LOCKED, PLAIN, Clients, pick
 from tests.sim.regions.decisions import merge_hook, open_cases
 from tests.sim.regions.history import History
 from tests.sim.regions.links import LATE_SECONDS_MAX, Wan
@@ -42,6 +42,7 @@ SHARDS = {"eu": (b"",), "us": (b"", b"plain\0c"), "ap": (b"",), "witness": (b"",
 STRATEGIES = (*Strategy, Strategy.PRIORITY, Strategy.PRIORITY)
 """Seeds take them in turn. Priorities have the most ways to go wrong."""
 RPO_SECONDS = 3
+LAST_WRITE = "last"
 OLD_DISKS_EVERY = 3
 WEEKS_MAX = 6
 """Conflict records go after a week and leave tombstones, which go a week after all regions have them."""
@@ -78,7 +79,8 @@ async def _live(wan: Wan, root: Path, seconds: float, seed: int) -> None:
             await world.suffer(seconds)
         phases = [world.recover, world.grow_old]
         if seed % OLD_DISKS_EVERY == 1:
-            phases[1:] = [world.copy_disks, world.recover, world.grow_old, world.put_disks_back, world.recover]
+            phases[1:] = [world.copy_disks, world.recover, world.delete_last_write, world.grow_old]
+            phases += [world.put_disks_back, world.recover]
         for phase in phases:
             if not wan.report.checker:
                 await phase()
@@ -141,8 +143,19 @@ class _World:
         """Shards are not split or merged meanwhile, since nobody would finish that on the old disks."""
         await self.suffer(SECONDS / 5)
         if running := [site for site in self._storing if site.up]:
-            self._old_disks = OldDisks(pick(self._rng, running), self._history)
+            site = pick(self._rng, running)
+            site.spawn(self._write_and_copy(site))
         await self.suffer(SECONDS / 3)
+
+    async def _write_and_copy(self, site: Site) -> None:
+        """The copy has a write whose acknowledgement by the other regions it lacks."""
+        await self._clients.attempt(site, self._clients.put, PLAIN, LAST_WRITE)
+        self._old_disks = OldDisks(site, self._history)
+
+    async def delete_last_write(self) -> None:
+        site = pick(self._rng, self._storing)
+        site.spawn(self._clients.attempt(site, self._clients.delete, PLAIN, LAST_WRITE))
+        await self.recover()
 
     async def put_disks_back(self) -> None:
         if self._old_disks is not None:
