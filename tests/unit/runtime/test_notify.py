@@ -81,7 +81,7 @@ def test_daemon_does_not_block_when_the_supervisor_does_not_read(supervisor: soc
     ("environment", "seconds"),
     [
         ({"WATCHDOG_USEC": "30000000"}, 15.0),
-        ({"WATCHDOG_USEC": "30000000", "WATCHDOG_PID": str(os.getpid())}, 15.0),
+        ({"WATCHDOG_USEC": "30000000", "WATCHDOG_PID": "{pid}"}, 15.0),
         ({"WATCHDOG_USEC": "30000000", "WATCHDOG_PID": "1"}, 0.0),
         ({"WATCHDOG_USEC": "soon"}, 0.0),
     ],
@@ -89,4 +89,5 @@ def test_daemon_does_not_block_when_the_supervisor_does_not_read(supervisor: soc
 def test_ping_interval_is_half_the_watchdogs_when_this_process_is_watched(
     environment: dict[str, str], seconds: float
 ) -> None:
+    environment = {name: value.format(pid=os.getpid()) for name, value in environment.items()}
     assert notifier_from(environment).ping_seconds == seconds

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 
 import pytest
@@ -24,7 +25,7 @@ def run(pytester, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parents[3]))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     pytester.makeini("[pytest]\nmarkers = integration")
-    return lambda: pytester.runpytest_subprocess("-p", "tests.scheduling", "--workers", "3", timeout=300)
+    return lambda: pytester.run(sys.executable, "-m", "pytest", "-p", "tests.scheduling", "--workers", "3", timeout=300)
 
 
 def test_each_test_is_reported_once_and_the_shared_cluster_has_one_worker(pytester, run) -> None:
