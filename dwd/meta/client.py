@@ -12,7 +12,7 @@ from typing import TypeVar, get_args
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, NotFound, StorageFailed, Unavailable, WrongShard
-from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId, stamp_ms
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.core import shard
 from dwd.meta.core.apply import Checkpoint
@@ -249,9 +249,9 @@ class MetaClient:
         """All groups of the cluster: control, the shards, and the audit trail once it exists."""
         return (CONTROL_GROUP, *self.shards(), *((AUDIT_GROUP,) if self.has_trail() else ()))
 
-    def last_applied_before(self, started_unix_ms: int) -> int:
-        """Returns the time of the newest entry that this node had applied before it started, or 0."""
-        return max((ms for ms in map(stamp_ms, self._databases.first_stamps()) if ms < started_unix_ms), default=0)
+    def stopped_unix_ms(self) -> int:
+        """Returns the time of the newest entry from before this node started, or 0. It rises as logs are replayed."""
+        return self._databases.stopped_unix_ms()
 
     def position(self, group: GroupId) -> LogIndex:
         """What this node's replica of the group has applied; 0 without one."""

@@ -66,7 +66,11 @@ class Metadata:
         clocks = GrpcClocks(network.channels, essentials.clock)
         clocks.register(network.server)
         databases = Databases(
-            essentials.paths.groups, cluster=essentials.identity.cluster_id, files=essentials.files, vfs=essentials.vfs
+            essentials.paths.groups,
+            cluster=essentials.identity.cluster_id,
+            files=essentials.files,
+            vfs=essentials.vfs,
+            started_unix_ms=essentials.clock.unix_ms(),
         )
         lanes = ThreadLanes(threads=MACHINE_THREADS, name="dwd-group")
         bulk = ThreadLanes(threads=SNAPSHOT_THREADS, name="dwd-snapshot")

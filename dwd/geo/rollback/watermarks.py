@@ -114,6 +114,7 @@ class Watermarks:
         self._started_unix_ms = clock.unix_ms()
         self._checked: set[RegionId] = set()
         """The peers that were found to remember no later state. Disks change only while this node is stopped."""
+        self._noted_stop_unix_ms: int | None = None
         self._found_old = False
         self._started_alone = False
         links.serve(TellWatermark, self._answer)
@@ -159,9 +160,7 @@ class Watermarks:
             except DwError:
                 await asyncio.sleep(RETRY_SECONDS)
             else:
-                with suppress(DwError):  # a control group that takes no writes must not hold reads up
-                    for peer in self._peers():  # on every node, since each knows when its own replicas stopped
-                        await self.note_uptime(peer)
+                await self.note_stop()
                 await self._check_all()
                 done.set()
         self._started_alone = True
@@ -196,10 +195,18 @@ class Watermarks:
         delivered = Stamp(min([stamp_of(told.uptimes[-1].until_unix_ms), *owed]) - 1)
         await self._ask(peer, replace(told, delivered=delivered), self._soon())
 
+    async def note_stop(self) -> None:
+        """Stores until when this node's replicas ran before its start. After a power loss, only their logs know."""
+        if (stopped_unix_ms := self._meta.stopped_unix_ms()) != self._noted_stop_unix_ms:
+            with suppress(DwError):  # a control group that takes no writes must not hold reads up
+                for peer in self._peers():
+                    await self.note_uptime(peer)
+                self._noted_stop_unix_ms = stopped_unix_ms
+
     async def note_uptime(self, peer: Region, *, step: int = 0) -> Watermark:
         """Stores that the region has run since this node started, and raises the number by `step`."""
         uptime = Uptime(from_unix_ms=self._started_unix_ms, until_unix_ms=self._clock.unix_ms())
-        stopped_unix_ms = self._meta.last_applied_before(self._started_unix_ms)
+        stopped_unix_ms = self._meta.stopped_unix_ms()
 
         def change(stored: Watermark | None) -> Watermark:
             was = (stored or Watermark()).stopped_at(stopped_unix_ms)

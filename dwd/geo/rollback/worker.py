@@ -50,7 +50,7 @@ class _Peer:
 
 
 class RollbackWatch:
-    """Implements `Worker`, on the leader of control. A region at rest tells nothing.
+    """Implements `Worker`. The leader of control tells and catches up. A region at rest tells nothing.
 
     `learn_pacts` returns once every shard knows which buckets a peer takes to be strong.
     """
@@ -76,6 +76,7 @@ class RollbackWatch:
 
     async def work(self) -> Progress:
         """Raises what holds catching up back. A peer that misses a watermark is no failure."""
+        await self._watermarks.note_stop()
         federation = self._meta.view.federation()
         storing = federation is not None and not federation.own.witness
         if federation is None or not storing or not self._meta.leads(CONTROL_GROUP):

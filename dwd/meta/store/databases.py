@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Protocol
 
 from dwd.base.errors import Unavailable
-from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, Stamp, hex_id
+from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, hex_id
 from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.versions import KNOWN, OLDEST, Versions
@@ -46,14 +46,21 @@ class Readable(Protocol):
 
     def on_changed(self, callback: OnChanged) -> None: ...
 
-    def first_stamps(self) -> tuple[Stamp, ...]: ...
+    def stopped_unix_ms(self) -> int: ...
 
 
 class Databases:
     """`open` and `discard` are called by the host on worker threads; the rest on the event loop."""
 
     def __init__(
-        self, root: Path, *, cluster: ClusterId, files: Files, vfs: str = "", versions: Versions = KNOWN
+        self,
+        root: Path,
+        *,
+        cluster: ClusterId,
+        files: Files,
+        vfs: str = "",
+        versions: Versions = KNOWN,
+        started_unix_ms: int = 0,
     ) -> None:
         self._root = root
         self._cluster = cluster
@@ -64,7 +71,7 @@ class Databases:
         self._lock = threading.Lock()
         self._machines: dict[GroupId, SqliteMachine] = {}
         self._readers: dict[GroupId, tuple[SqliteMachine, Readers]] = {}
-        self._first_stamps: dict[GroupId, Stamp] = {}
+        self._started_unix_ms = started_unix_ms
         self._just_made: set[GroupId] = set()
         self._threads = started_pool(THREADS, "meta-read")
         self._watchers: list[OnChanged] = []
@@ -83,18 +90,18 @@ class Databases:
             versions=self._versions,
             meter=self.meter,
             just_made=group in self._just_made,
+            started_unix_ms=self._started_unix_ms,
         )
         with self._lock:
             self._just_made.discard(group)
             self._machines[group] = machine
-            self._first_stamps.setdefault(group, machine.position().stamp)
         self._changed(frozenset(Part))
         return machine
 
-    def first_stamps(self) -> tuple[Stamp, ...]:
-        """Returns the stamp of each database's last entry, as this process first found it."""
+    def stopped_unix_ms(self) -> int:
+        """Returns the time of the newest applied entry from before `started_unix_ms`, or 0."""
         with self._lock:
-            return tuple(self._first_stamps.values())
+            return max((one.stopped_unix_ms for one in self._machines.values()), default=0)
 
     def discard(self, group: GroupId) -> None:
         """For `Host(discard_machine=...)`: remove all that is stored of it."""

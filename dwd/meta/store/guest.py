@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from dwd.base.errors import Unavailable
-from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp
+from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.store.databases import READERS_MAX, OnChanged, folder_of
@@ -65,8 +65,8 @@ class GuestDatabases:
     def known_to(self, group: GroupId) -> int:
         return max(self.version(group), self.version(CONTROL_GROUP))
 
-    def first_stamps(self) -> tuple[Stamp, ...]:
-        return ()
+    def stopped_unix_ms(self) -> int:
+        return 0
 
     def readers(self, group: GroupId) -> Readers:
         if (known := self._readers.get(group)) is not None:

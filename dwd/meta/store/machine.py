@@ -87,6 +87,7 @@ class SqliteMachine:
         versions: Versions = KNOWN,
         meter: Meter | None = None,
         just_made: bool = False,
+        started_unix_ms: int = 0,
     ) -> None:
         """Opens, or creates at the oldest version. `vfs` names a registered SQLite VFS, empty for the system's.
         The pages of a database that was `just_made` are not checked. Raises Corrupt, VersionRefused, StorageFailed.
@@ -102,6 +103,7 @@ class SqliteMachine:
         self._batch: list[object] = []
         """The commands of the batch that is being applied, for the meter."""
         self._walking_until_ms = 0
+        self._started_unix_ms = started_unix_ms
         self._generations = Generations(directory, files)
         self.mirrors = Mirrors(directory, files, vfs, lambda: self._connection)
         self._damaged: Corrupt | None = None
@@ -122,6 +124,8 @@ class SqliteMachine:
             except BaseException:
                 connection.close()
                 raise
+        self.stopped_unix_ms = found if (found := stamp_ms(self._position.stamp)) < started_unix_ms else 0
+        """The time of the last entry from before this process. It rises while the log is replayed."""
 
     @property
     def live(self) -> Live:
@@ -153,6 +157,8 @@ class SqliteMachine:
             self._damaged = error
             raise
         self._position = position
+        if stamp_ms(entries[0].stamp) < self._started_unix_ms:
+            self.stopped_unix_ms = max(ms for one in entries if (ms := stamp_ms(one.stamp)) < self._started_unix_ms)
         self._version = self._open.engine.version
         if self._meter is not None:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)

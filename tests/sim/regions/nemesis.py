@@ -40,7 +40,7 @@ class Nemesis:
     """Each seed has its own mix of faults. In one of three, weeks pass."""
 
     def __init__(self, wan: Wan, sites: Sequence[Site]) -> None:
-        self._wan, self._rng, self._sites = wan, wan.rng, sites
+        self._wan, self._rng, self.sites = wan, wan.rng, sites
         faults = [self.cut, self.one_way, self.isolate, self.storm, self.heal, self.heal, self.skew, self.crash]
         faults += [self.fence, self.rivals, self.split, self.heal]
         self._faults = faults + [pick(self._rng, faults) for _ in range(3)] * 2
@@ -49,7 +49,7 @@ class Nemesis:
 
     def strike(self) -> None:
         """Causes one fault, or ends some."""
-        one, other = pick(self._rng, list(permutations(self._sites, 2)))
+        one, other = pick(self._rng, list(permutations(self.sites, 2)))
         fault = pick(self._rng, self._faults)
         self._wan.report.note(f"{one.name} {other.name}", fault.__name__)
         fault(one, other)
@@ -62,13 +62,13 @@ class Nemesis:
         self._wan.weather[one.name, other.name] = CUT
 
     def isolate(self, one: Site, _other: Site) -> None:
-        for other in self._sites:
+        for other in self.sites:
             self.cut(one, other)
 
     def split(self, one: Site, other: Site) -> None:
         """Parts these two from the rest, while both halves try to change the charter."""
         self.heal(one, other)
-        for third in self._sites:
+        for third in self.sites:
             if third not in (one, other):
                 self.cut(one, third)
                 self.cut(other, third)
@@ -76,7 +76,7 @@ class Nemesis:
 
     def storm(self, _one: Site, _other: Site) -> None:
         draw = self._rng.uniform
-        for one, other in permutations(self._sites, 2):
+        for one, other in permutations(self.sites, 2):
             weather = Weather(loss=draw(0, 0.2), echo=draw(0, 0.6), delay_seconds_max=draw(0, 1) ** 3)
             self._wan.weather[one.name, other.name] = weather
 
@@ -87,7 +87,7 @@ class Nemesis:
         one.clock.skew_ms, other.clock.skew_ms = self._rng.below(SKEW_MS_MAX + 1), -self._rng.below(SKEW_MS_MAX + 1)
 
     def week(self, _one: Site, _other: Site) -> None:
-        leap(self._sites, 8 * DAY_MS)
+        leap(self.sites, 8 * DAY_MS)
 
     def crash(self, one: Site, _other: Site) -> None:
         if one.up:
@@ -114,6 +114,6 @@ class Nemesis:
             priority = self._rng.below(1_000)
             await amend(site, site.name, lambda was: replace(was, priority=priority))
 
-        for site in self._sites:
+        for site in self.sites:
             if site.up:
                 site.spawn(act(site))

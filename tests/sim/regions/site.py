@@ -94,6 +94,8 @@ class Site:
         """Also those that were split or merged."""
         self.stamp = 0
         self.on_applied: Callable[[Site, Any], None] = lambda _site, _command: None
+        self.log: list[tuple[GroupId, Entry]] | None = None
+        """Gathers the entries that are applied, for `replay`."""
         self._root = root
         self.start()
 
@@ -133,6 +135,16 @@ class Site:
             self.start()
 
         return restore
+
+    async def replay(self, log: list[tuple[GroupId, Entry]], *, shards_after_seconds: float) -> None:
+        """Applies entries that the databases lost with the power. Until then the shards answer nothing."""
+        self._host.recovering = set(self.shards)
+        self._host.machines[CONTROL_GROUP].apply([entry for group, entry in log if group == CONTROL_GROUP])
+        await asyncio.sleep(shards_after_seconds)
+        for group, entry in log:
+            if group != CONTROL_GROUP:
+                self._host.machines[group].apply([entry])
+        self._host.recovering.clear()
 
     def spawn(self, work: Coroutine[Any, Any, Any]) -> None:
         """Runs the work as part of the region's present life."""
@@ -193,7 +205,7 @@ class Site:
 
     def _build(self) -> None:
         clock, rng, cluster = self.clock, self.wan.rng, ClusterId(self.region.cluster)
-        self._databases = Databases(self._root, cluster=cluster, files=OsFiles())
+        self._databases = Databases(self._root, cluster=cluster, files=OsFiles(), started_unix_ms=clock.unix_ms())
         self._host = _SoloHost(self, self._databases)
         self._tasks = _MortalTasks(self)
         host = cast("Any", self._host)
@@ -242,6 +254,7 @@ class _SoloHost:
     def __init__(self, site: Site, databases: Databases) -> None:
         self._site = site
         self.machines = {group: databases.open(group) for group in site.groups}
+        self.recovering: set[GroupId] = set()
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Applied:
         await self.read_index(group, deadline=deadline)
@@ -255,6 +268,8 @@ class _SoloHost:
         index = LogIndex(self.applied(group) + 1)
         entry = Entry(index=index, term=Term(1), kind=EntryKind.COMMAND, stamp=Stamp(site.stamp), payload=payload)
         command = decode_envelope(payload).command
+        if site.log is not None:
+            site.log.append((group, entry))
         try:
             (result,) = self.machines[group].apply([entry])
             site.report.note(site.name, type(command).__name__, getattr(result, "code", ""), detail=command)
@@ -267,7 +282,7 @@ class _SoloHost:
 
     async def read_index(self, group: GroupId, *, deadline: float) -> LogIndex:
         await asyncio.sleep(self._site.wan.rng.uniform(0, COMMIT_SECONDS_MAX))
-        if deadline < self._site.clock.monotonic():
+        if deadline < self._site.clock.monotonic() or group in self.recovering:
             raise DeadlineExceeded("sim.late", "the deadline has passed")
         return self.applied(group)
 

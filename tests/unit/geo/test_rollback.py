@@ -38,9 +38,9 @@ SETTLE_SECONDS = worker.TELL_SECONDS + 2 * worker.LOOK_SECONDS
 """Virtual time in which changes travel, and a watermark is told."""
 
 
-def in_two_regions(scenario: Scenario, *, witness: bool = False) -> Callable[[Path], None]:
+def in_two_regions(scenario: Scenario, *, third: str = "") -> Callable[[Path], None]:
     async def live(root: Path, wan: Wan) -> None:
-        regions = (*all_regions()[:2], *(one for one in all_regions() if witness and one.witness))
+        regions = (*all_regions()[:2], *(one for one in all_regions() if one.name == third))
         eu, us, *_ = sites = [Site(region, (b"",), root / region.name, wan) for region in regions]
         try:
             for site in sites:
@@ -168,6 +168,28 @@ async def test_a_write_that_ended_a_rest_just_before_the_copy_stays_deleted(eu: 
 
 
 @in_two_regions
+async def test_a_write_that_a_power_loss_left_only_in_the_log_stays_deleted(eu: Site, us: Site, net: Nemesis) -> None:
+    without_the_log = us.back_up()
+    us.log = log = []
+    await asyncio.sleep(3 * SETTLE_SECONDS)
+    net.cut(eu, us)
+    await put(us, "last")
+    us.log, old = None, us.back_up()
+    us.crash()
+    await asyncio.sleep(60)
+    without_the_log()
+    await us.replay(log, shards_after_seconds=5)
+    net.heal(eu, us)
+    await asyncio.sleep(SETTLE_SECONDS)
+    assert keys(eu) == {"last"}
+    await delete(eu, "last")
+    await forget_deletions(eu, us)
+    old()
+    await caught_up(us)
+    assert keys(us) == set()
+
+
+@in_two_regions
 async def test_unsent_writes_stay_when_the_right_disks_follow_the_wrong_ones(eu: Site, us: Site, net: Nemesis) -> None:
     await put(eu, "deleted")
     await asyncio.sleep(SETTLE_SECONDS)
@@ -263,7 +285,7 @@ def test_a_region_that_starts_alone_is_unconfirmed_until_a_peer_answers(tmp_path
         assert (list(us.parts.warnings()), us.regions.why_diverted(federation)) == ([], "")
         assert keys(eu) == keys(us) == {"alone"}
 
-    in_two_regions(scenario, witness=witness)(tmp_path)
+    in_two_regions(scenario, third="witness" if witness else "")(tmp_path)
 
 
 def test_a_clash_holds_nothing_up_before_buckets_can_merge(tmp_path: Path) -> None:
