@@ -18,7 +18,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, stamp_ms, stamp_of
 from dwd.base.pacts import Pact, PactState
-from dwd.base.regions import Region
+from dwd.base.regions import Region, RegionState
 from dwd.base.versions import NULL_VERSION, is_displaced
 from dwd.crdt.clock import covers, lowest_dot, next_dot, region_of
 from dwd.crdt.register import NO_DOT, Ruling, overwrite
@@ -102,12 +102,16 @@ class Purge:
         return (await self.meta.read_key(pact.bucket, "", query, deadline=self._soon())).founded > 0
 
     def _with_voter(self, pact: Pact) -> Purge:
-        """A peer that came after the pact may not have the earlier objects yet, so a voter is asked in its place."""
+        """A peer that came after the pact may not have the earlier objects yet, so a voter is asked in its place.
+
+        If all voters are failed over the peer is asked after all, and what it lacks becomes a conflict record.
+        """
         federation = self.meta.view.federation()
         voters = [one for one in (federation.peers() if federation else ()) if one.number in pact.holders]
         if self.peer.number in pact.holders or not voters:
             return self
-        return replace(self, peer=max(voters, key=lambda one: one.takes_writes), heard=Watermark())
+        unfenced = (one for one in voters if one.state is not RegionState.FENCED)
+        return replace(self, peer=max(unfenced, key=lambda one: one.takes_writes, default=self.peer), heard=Watermark())
 
     async def _unvoted(self, page: Sequence[Sighting]) -> list[Copy]:
         """Every write from before the pact had reached the peer, which has seen it or forgotten its deletion."""

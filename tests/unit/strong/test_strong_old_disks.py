@@ -26,8 +26,8 @@ from tests.unit.geo.test_rollback import SETTLE_SECONDS, caught_up, delete, forg
 pytestmark = pytest.mark.slow
 
 
-async def make_strong(site: Site) -> None:
-    await site.parts.strong.turn_on(BUCKET, Replication(), deadline=site.soon())
+async def make_strong(site: Site, settings: Replication | None = None) -> None:
+    await site.parts.strong.turn_on(BUCKET, settings or Replication(), deadline=site.soon())
     assert not await site.parts.strong.finish(BUCKET, patience_seconds=10, deadline=site.soon())
 
 
@@ -176,3 +176,29 @@ async def test_old_disks_that_make_the_bucket_again_replace_nothing(eu: Site, us
     await caught_up(us)
     assert sizes(eu, "objects") == {"voted": 5}
     assert sizes(us, "objects") == {"voted": 1}
+
+
+def test_old_disks_serve_once_the_only_other_voter_is_failed_over(tmp_path: Path) -> None:
+    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
+        ap = net.sites[2]
+        await put(eu, "kept")
+        await asyncio.sleep(2)
+        restore = us.back_up()
+        await make_strong(eu, Replication(regions=("eu", "us")))
+        await put(eu, "voted")
+        await asyncio.sleep(SETTLE_SECONDS)
+        eu.crash()
+        net.cut(ap, us)
+        restore()
+        await us.objects.put(USER, BUCKET, "voted", GivenBody(b"x"), headers=ObjectHeaders(), deadline=us.soon())
+        net.heal(ap, us)
+        await asyncio.sleep(SETTLE_SECONDS)
+        assert "catching up" in us.regions.why_not_ready()
+        regions = (replace(eu.region, state=RegionState.FENCED, epoch=2), us.region, ap.region)
+        await ap.parts.council.change(lambda charter: replace(charter, regions=regions), deadline=ap.soon())
+        await asyncio.sleep(4 * SETTLE_SECONDS)
+        await caught_up(us)
+        assert sizes(ap, "objects") == sizes(us, "objects") == {"kept": 4, "voted": 5}
+        assert sizes(us, "displaced") == {"voted": 1}
+
+    in_two_regions(scenario, third="ap")(tmp_path)
