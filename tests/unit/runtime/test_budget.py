@@ -7,6 +7,8 @@ import asyncio
 import pytest
 
 from dwd.base.errors import Busy
+from dwd.base.units import MIB
+from dwd.objects.rooms import Rooms
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
 from tests.twins.manual_clock import ManualClock
@@ -145,18 +147,19 @@ async def test_only_overdue_leases_are_lent_when_they_share_a_timer() -> None:
     assert (budget.used, budget.lent) == (1 + 2, 8 + 16)
 
 
-async def test_limit_falls_while_waiters_run_late_and_rises_when_they_do_not() -> None:
+@pytest.mark.parametrize("blocks", ["reading", "writing"])
+async def test_limit_falls_while_waiters_run_late_and_rises_when_they_do_not(blocks: str) -> None:
     clock = ManualClock()
-    budget = ByteBudget(clock, 32, limit_min=8)
+    budget = getattr(Rooms(clock), blocks)
 
     async def wait_once(late_seconds: float) -> int:
-        lease = await budget.take(32, deadline=budget.soon(600))
+        lease = await budget.take(32 * MIB, deadline=budget.soon(600))
         waiter = Holder(budget, 1, 600)
         await settle()
         lease.give()
         clock.advance(late_seconds)
         waiter.leave.set()
         await waiter.task
-        return budget.free
+        return budget.free // MIB
 
     assert [await wait_once(late) for late in (0, 0.1, 0.1, 0.1, 0, 0)] == [32, 16, 8, 8, 9, 10]
