@@ -96,6 +96,10 @@ class Charter:
         """Returns the pact of a bucket that is strong, or about to begin or end being so."""
         return next((pact for pact in self.pacts if pact.identity == identity and pact.bucket == bucket), None)
 
+    def strong_only_in(self, region: Region, *, but_not: Region) -> list[str]:
+        """Returns the strong buckets that the region serves, and the other does not."""
+        return [one.bucket for one in self.pacts if region.number in one.holders and but_not.number not in one.holders]
+
     def stand_ins(self, region: Region) -> list[Region]:
         """Returns the regions that could take the clients of this one, the best first."""
         others = [one for one in self.regions if one.takes_writes and one.number != region.number]
@@ -105,6 +109,7 @@ class Charter:
                 one.seeding,
                 one.number != region.successor,
                 one.state,
+                len(self.strong_only_in(region, but_not=one)),
                 bool(one.successor),
                 -one.priority,
             ),

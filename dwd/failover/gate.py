@@ -15,7 +15,7 @@ from dwd.failover.messages import AskStanding, RegionStanding
 from dwd.federation.council import Council
 from dwd.federation.ports import Links
 from dwd.geo.lag import backlogs
-from dwd.geo.sharing import readable_replication, shares_of
+from dwd.geo.sharing import held_only_by, shares_of
 from dwd.geo.throttle import Throttle
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.shared.accounts import LIVE
@@ -108,12 +108,7 @@ class Gate:
         compared = [] if request.without_accounts else towards
         equal = [await self._accounts.is_equal(region, deadline=deadline) for region in compared]
         view = self._meta.view
-        settings = ((row.name, readable_replication(view, row.name)) for row in view.buckets())
-        stranded = [
-            name
-            for name, one in settings
-            if one is None or (one.holds(federation.own) and not any(map(one.holds_all, towards)))
-        ]
+        stranded = held_only_by(view, federation.own, but_not=towards)
         clashing = sorted({one.name for one in unsettled if one.notes.values(LIVE) and view.shared_bucket(one.name)})
         return RegionStanding(
             mark=mark,

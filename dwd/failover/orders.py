@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass
 
 from dwd.base.errors import InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.failovers import Failover, Manner
 from dwd.base.ids import RegionId, job_name
 from dwd.base.regions import Charter, Region, RegionState
-from dwd.base.units import format_bytes
+from dwd.base.units import first_few, format_bytes
 from dwd.failover.core.verdicts import Matrix, Partition
 from dwd.failover.messages import RegionStanding
 from dwd.failover.parts import FailoverParts
@@ -81,6 +81,12 @@ def target_for(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> 
         hint = "see `dwctl region health`; `failover region --unplanned --to NAME --force` opens a closed one"
         raise SafetyRefused("failover.no_target", message, hint=hint)
     return target
+
+
+def unserved(charter: Charter, source: Region, target: Region, unheld: Iterable[str] = ()) -> tuple[str, ...]:
+    """Returns a warning about buckets that the target does not hold, and strong ones in which it has no vote."""
+    names = sorted({*unheld, *charter.strong_only_in(source, but_not=target)})
+    return (f"{target.name} cannot serve these buckets of {source.name}: {first_few(names)}",) if names else ()
 
 
 def heirs_of(charter: Charter, region: Region) -> list[Region]:

@@ -53,7 +53,7 @@ class PlannedKind:
         if found.arrears.parked:
             message = f"{source.name} cannot deliver {orders.lacking(found)}"
             raise SafetyRefused("failover.dead_letters", message, hint="deal with those first: `dwctl geo status`")
-        warnings = []
+        warnings = [] if self._manner is Manner.BACK else [*orders.unserved(charter, source, target)]
         if found.stranded:
             danger = f"{target.name} does not hold these buckets of {source.name}: {', '.join(found.stranded)}"
             warnings.append(orders.overridden("failover.only_region", danger, "replicate them there", force=force))

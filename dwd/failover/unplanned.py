@@ -17,6 +17,7 @@ from dwd.failover.core import moves
 from dwd.failover.core.verdicts import Matrix
 from dwd.failover.orders import REASON, TO, Order
 from dwd.failover.parts import FailoverParts
+from dwd.geo.sharing import held_only_by
 from dwd.jobs.kinds import JobPlan, RunningJob
 
 
@@ -41,7 +42,7 @@ class FenceKind:
             opened.append(orders.overridden("failover.target_closed", danger, "name an open region", force=force))
         await self._parts.gate.standing(charter, target)
         alone = await orders.lone_decision(self._parts, source, force=force)
-        silent_ms = matrix.silent_ms(source)
+        silent_ms, unheld = matrix.silent_ms(source), held_only_by(self._parts.meta.view, source, but_not=[target])
         return JobPlan(
             steps=("fence and switch traffic",),
             lines=(
@@ -56,7 +57,7 @@ class FenceKind:
                 else f"{source.name} is not known to be down: a planned failover would put nothing at risk",
                 _at_risk(matrix.risk(source, target)),
             ),
-            warnings=(*opened, *alone),
+            warnings=(*opened, *alone, *orders.unserved(charter, source, target, unheld)),
             details=replace(order, without=source.number if alone else 0).encoded(),
         )
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from dwd.base.errors import Unavailable, VersionRefused
 from dwd.base.ids import GroupId, stamp_ms, stamp_of
 from dwd.base.regions import Federation, Region
@@ -35,6 +37,14 @@ def readable_replication(view: ControlView, bucket: str) -> Replication | None:
         return view.replication(bucket)
     except VersionRefused:
         return None
+
+
+def held_only_by(view: ControlView, region: Region, *, but_not: Sequence[Region]) -> list[str]:
+    """Returns the buckets of the region that none of the others is known to hold in full."""
+    settings = ((row.name, readable_replication(view, row.name)) for row in view.buckets())
+    return [
+        name for name, one in settings if one is None or (one.holds(region) and not any(map(one.holds_all, but_not)))
+    ]
 
 
 def require_holders(view: ControlView, bucket: str, *regions: Region) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from typing import Any
 
@@ -21,6 +22,7 @@ from dwd.base.replication import (
     encode_replication,
     parse_consistency,
 )
+from dwd.meta.freshness import FRESHNESS_SECONDS
 from dwd.meta.view import ControlView
 from dwd.objects.borrowed import open_seeding
 from dwd.objects.replication import checked_regions, refuse_stale_copies
@@ -75,13 +77,19 @@ class BucketRegionsServicer(bucket_regions_pb2_grpc.BucketRegionsServicer):
         settings = _with_rpo(settings, request)
         document, deadline = encode_replication(settings), self._context.deadline()
         await self._context.objects.set_document(OPERATOR, request.bucket, REPLICATION, document, deadline=deadline)
-        switch, pact = self._context.regions.strong, self._context.regions.objects.meta.view.pact(request.bucket)
+        return await self._shown(request.bucket, await self._switch(request.bucket, settings, level, deadline))
+
+    async def _switch(self, bucket: str, settings: Replication, level: Consistency | None, deadline: float) -> str:
+        """Turns `strong` on or off, and returns what that still waits for."""
+        switch, pact = self._context.regions.strong, self._context.regions.objects.meta.view.pact(bucket)
         if level is Consistency.STRONG:
-            await switch.turn_on(request.bucket, settings, deadline=deadline)
+            await switch.turn_on(bucket, settings, deadline=deadline)
         elif level is not None and pact is not None:
             await switch.turn_off(pact, deadline=deadline)
-        waits_for = await switch.finish(request.bucket, patience_seconds=SWITCH_SECONDS, deadline=deadline)
-        return await self._shown(request.bucket, waits_for)
+        waits_for = await switch.finish(bucket, patience_seconds=SWITCH_SECONDS, deadline=deadline)
+        if level is Consistency.STRONG and not waits_for and (pact is None or pact.state is PactState.OPENING):
+            await asyncio.sleep(FRESHNESS_SECONDS)  # until then a node may not know it, and read at the earlier level
+        return waits_for
 
     async def _relearn(self, request: pb.SetBucketRegionsRequest) -> None:
         if not request.relearn_without:

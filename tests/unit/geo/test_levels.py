@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -46,10 +47,11 @@ async def doors(world: World) -> AsyncIterator[list[Gateway]]:
         yield [await stack.enter_async_context(gateway(objects=site.objects, keys=keys)) for site in world.sites]
 
 
-async def configure(site: Site, **wish: Any) -> pb.BucketRegionsInfo:
+async def configure(site: Site, *, freshness_seconds: float = 0, **wish: Any) -> pb.BucketRegionsInfo:
     context: Any = SimpleNamespace(objects=site.objects, regions=site.parts, deadline=soon)
     request = pb.SetBucketRegionsRequest(bucket=BUCKET, **wish)
-    return await bucket_regions.BucketRegionsServicer(context).SetBucketRegions(request, context)
+    with patch.object(bucket_regions, "FRESHNESS_SECONDS", freshness_seconds):
+        return await bucket_regions.BucketRegionsServicer(context).SetBucketRegions(request, context)
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from functools import partial
@@ -13,6 +14,7 @@ import pytest
 from dwd.admin.rpc import bucket_regions
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, PermissionDenied, SafetyRefused, Unavailable
 from dwd.base.ids import stamp_of
+from dwd.base.pacts import PactState
 from dwd.base.regions import Region, RegionState
 from dwd.base.units import DAY_MS
 from dwd.failover.removal import RegionRemoveKind
@@ -25,6 +27,8 @@ from dwd.objects.values import CompletedPart, ObjectHeaders
 from dwd.strong.messages import AskToEnact, AskToVote, AskVote, VoterReply
 from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.regions import BUCKET, USER, World, federation
+from tests.twins.waiting import until
+from tests.unit.failover.test_failover_jobs import Run
 from tests.unit.geo.test_levels import configure, doors, refused, three, without
 from tests.unit.strong.test_strong_buckets import declare, lose, make_strong
 
@@ -152,6 +156,31 @@ async def test_a_region_without_a_vote_is_no_target_of_redirects(three: World) -
         await eu.parts.council.change(partial(named, name), deadline=soon())
     await configure(eu, everywhere=True, redirect=True)
     assert eu.objects.serving_url(BUCKET) == "http://ap"
+
+
+async def test_a_failover_prefers_a_voter_and_names_what_another_target_cannot_serve(three: World) -> None:
+    eu = three.sites[0]
+
+    async def warnings(kind: str, **more: str) -> list[str]:
+        return list((await Run(eu, kind, region="eu", **more).plan()).job.plan.warnings)
+
+    unserved = [f"us cannot serve these buckets of eu: {BUCKET}"]
+    await configure(eu, regions=["eu", "ap"])
+    assert await warnings("fence") == unserved
+    await configure(eu, consistency="strong")
+    await configure(eu, everywhere=True)
+    for kind in ("failover", "fence"):
+        assert (await warnings(kind), await warnings(kind, to="us")) == ([], unserved)
+
+
+async def test_turning_strong_on_returns_only_when_no_node_can_be_unaware_of_it(three: World) -> None:
+    eu = three.sites[0]
+    async with asyncio.TaskGroup() as group:
+        turning = group.create_task(configure(eu, consistency="strong", freshness_seconds=3600))
+        await until(lambda: (pact := eu.meta.view.pact(BUCKET)) and pact.state is PactState.ACTIVE)
+        await eu.put("k", b"1")
+        assert (await configure(eu, consistency="strong", freshness_seconds=3600)).strong.state == "active"
+        assert turning.cancel()
 
 
 async def test_edits_and_restores_find_what_another_region_wrote(three: World) -> None:
