@@ -7,7 +7,7 @@ from dataclasses import replace
 from dwd.access.actions import Action
 from dwd.access.ownership import Ownership
 from dwd.access.wishes import AclWish
-from dwd.base.errors import PermissionDenied
+from dwd.base.errors import Conflict, PermissionDenied
 from dwd.base.ids import stamp_ms
 from dwd.base.pacts import not_offered
 from dwd.base.policy import AUTO, Policy
@@ -124,6 +124,11 @@ async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadli
     await context.gate.await_open(deadline=deadline)
     if context.meta.view.pact(row.name):
         raise not_offered(row.name, "deleting the bucket")
+    restores = context.restores.port
+    if row.object_lock and restores and await restores.has_unplaced(row, deadline=deadline):
+        message = f"bucket {row.name} has object lock, and its restore has not finished"
+        hint = "finish that restore, or give it up by starting it again with --versions none"
+        raise Conflict("objects.bucket_not_empty", message, hint=hint)
     await context.meta.delete_bucket(row.name, deadline=deadline)
 
 

@@ -1,4 +1,4 @@
-"""What requests know of restores from backups that are under way."""
+"""What requests know of restores from backups that are under way or unfinished."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.regions_port import Loan
 
 
@@ -18,6 +19,14 @@ class Restores(Protocol):
 
     async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> Loan | None:
         """Returns None where the cluster answers by itself. Raises Unavailable restore.not_here_yet."""
+        ...
+
+    async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
+        """Returns a version that only the backup of a running or unfinished restore has. Raises as `find` does."""
+        ...
+
+    async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
+        """Returns whether such a backup has any version for the bucket. Raises as `find` does."""
         ...
 
 

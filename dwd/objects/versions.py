@@ -7,7 +7,7 @@ from functools import partial
 
 from dwd.access.actions import Action
 from dwd.access.facts import NOTHING_SAID, Said, hold_said, retention_said
-from dwd.base.errors import Conflict, InvalidArgument, Unavailable
+from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.versions import CURRENT, LATEST, Lock, Versioning
 from dwd.doors.current import changed, is_serving
@@ -78,7 +78,12 @@ async def delete_version(
     name = parse_version(version)
     majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
     found = None
-    if judged := keeping_of(context.meta.view, at.row).keeps:
+    if at.row.object_lock and (restores := context.restores.port):
+        found = await restores.unplaced(at.row, key, name, deadline=deadline)
+        if found and found.lock.protects(context.clock.unix_ms(), bypass=bypass):
+            hint = "it can be deleted once its retention and legal hold are over"
+            raise PermissionDenied("objects.locked", "the version is locked, and still to be restored", hint=hint)
+    if (judged := keeping_of(context.meta.view, at.row).keeps) and found is None:
         found = (await context.meta.read(HeadObject(bucket=bucket, key=key, version=name), deadline=deadline)).object
 
     def command(now: BucketRow) -> DeleteVersion:

@@ -15,15 +15,17 @@ from dwd.base.errors import SafetyRefused
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp, job_name, stamp_ms
 from dwd.base.units import DAY_MS
 from dwd.dr.parts import DrParts
-from dwd.dr.restore.core.wish import Wish, parse_wish
+from dwd.dr.restore.core.wish import ATTEMPT_KIND, Wish, parse_wish
+from dwd.dr.restore.core.wish import KIND as JOB_KIND
 from dwd.dr.restore.history import Earlier, restorations
+from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.shard.placing.commands import CloseVigil, InspectVersions, OpenVigil
 from dwd.meta.core.shard.placing.trackers import DELETIONS_ONLY
 from dwd.meta.records import Records, numbered
 from dwd.runtime.worker import Progress
 
-KIND = "restore.attempt"
+KIND = ATTEMPT_KIND
 VERSION = 19
 KEPT_DAYS = 7
 SETTLE_MS = 60_000
@@ -92,6 +94,18 @@ async def unfinished(parts: DrParts, wish: Wish, *, before: JobId | None = None)
             settled = max(found.settled, record.value.recovered)
             found = replace(found, settled=settled, accounts=found.accounts or asked.accounts)
     return found
+
+
+def outstanding(parts: DrParts) -> list[Attempt]:
+    """Returns the last attempt at each restore that runs or ended unfinished, by this node's copy of control."""
+    view = parts.meta.view
+    known = {kept.value.job: kept.value for kept in _attempts(parts).known(view)} if view.has_records(KIND) else {}
+    for row in view.live_jobs():
+        if row.kind == JOB_KIND and row.job not in known:
+            arguments = {one.name: one.value for one in row.arguments}
+            known[row.job] = Attempt(job=row.job, arguments=arguments, created=row.created, tracker=row.job)
+    last = {one.tracker: one for one in known.values()}.values()
+    return [one for one in last if (job := view.job(one.job)) is None or job.state is not JobState.DONE]
 
 
 async def end(parts: DrParts, job: JobId) -> None:

@@ -72,6 +72,8 @@ class Restoration:
     """All settings are restored."""
     taken_over: str = ""
     """The result of the take-over that followed."""
+    deleted_locked: int = 0
+    """So many of the spared versions are gone, though the lock that was saved with them has not ended."""
     earlier: Earlier = field(default_factory=Earlier)
 
 

@@ -1,19 +1,25 @@
 """Instant restore: what a running restore has not placed yet is read from the repository.
 
+Locks are looked up there too, also where nothing is lent, and after a restore has ended unfinished.
+
 Invariant: a version is lent only while its shard would still place it. So what a client deleted never comes back.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
-from dwd.base.errors import DwError, InvariantViolation, Unavailable
+from dwd.base.errors import Corrupt, DwError, InvariantViolation, Unavailable
 from dwd.base.ids import GroupId
 from dwd.base.versions import CURRENT, LATEST, Versioning
+from dwd.dr.core.saved import SavedVersion, Scope, VersionName
 from dwd.dr.parts import DrParts
-from dwd.dr.restore.core.items import Chooser, Item, fitted, laid_out
+from dwd.dr.restore.attempts import Attempt, outstanding
+from dwd.dr.restore.awaited import awaited, chosen, leading
+from dwd.dr.restore.core.items import Item, fitted, laid_out
 from dwd.dr.restore.core.wish import KIND, Which, Wish, parse_wish
 from dwd.dr.restore.placer import Placer, fetch, own_form
 from dwd.dr.restore.planning import OBJECTS, SETTINGS
@@ -24,16 +30,16 @@ from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ShardCommand
+from dwd.meta.core.shard.placing.commands import InspectVersions, SoughtVersion
 from dwd.meta.core.shard.queries import HeadObject
-from dwd.meta.core.shard.shared.rows import Content
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.core.shard.shared.rows import Content, Slot
 from dwd.objects.at_rest import Unsealer
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import STEP_SECONDS
-from dwd.objects.regions_port import Loan
+from dwd.objects.regions_port import BORROWED, Loan
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
-
-VERSIONS_A_LOOK = 128
 
 
 class InstantRestores:
@@ -66,6 +72,45 @@ class InstantRestores:
                     return _SavedLoan(source, row, item, self._sources.budget, deadline)
         return None
 
+    async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
+        sought = (SoughtVersion(slot=Slot(key=key, name=version)),)
+        for attempt, wish in self._into(row):
+            if not wish.target.covers(row.name, key):
+                continue
+            query = InspectVersions(job=attempt.tracker, bucket=row.name, sought=sought)
+            (there,) = (await self._parts.meta.read_key(row.name, key, query, deadline=deadline)).found
+            if there.content is None and not there.touched:
+                bucket, saved_key = wish.origin_of(row.name, key)
+                name = VersionName(bucket=bucket, key=saved_key, version=version)
+                saved = await self._next(attempt, replace(name, version=version - 1), deadline)
+                if saved and saved.name == name:
+                    return _row_of(row.name, key, saved)
+        return None
+
+    async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
+        for attempt, wish in self._into(row):
+            start = VersionName(bucket=wish.scope.bucket or row.name, key=wish.scope.prefix, version=0)
+            if await self._next(attempt, start, deadline):
+                return True
+        return False
+
+    def _into(self, row: BucketRow) -> Iterator[tuple[Attempt, Wish]]:
+        for attempt in outstanding(self._parts):
+            wish = parse_wish(attempt.arguments)
+            if wish.target.bucket in {"", row.name} and wish.versions in {Which.ALL, Which.LATEST}:
+                yield attempt, wish
+
+    async def _next(self, attempt: Attempt, after: VersionName, deadline: float) -> SavedVersion | None:
+        """Returns the first saved version behind a name, among the keys that begin with its key."""
+        async with _in_time(self._parts, deadline):
+            if (view := await self._sources.state(attempt.job, attempt.arguments)) is None:
+                return None
+            try:
+                return await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
+            except Corrupt:
+                self._sources.forget_ended()  # a job that is over keeps no prune away
+                raise
+
 
 class _SavedLoan:
     """Implements `Loan`."""
@@ -94,7 +139,10 @@ class _SavedLoan:
 
     async def bring(self) -> None:
         async with _in_time(self._source.parts, self._deadline):
-            await Placer(self._source, self._row, self._propose, self._budget).fill([self._item])
+            placer = Placer(self._source, self._row, self._propose, self._budget)
+            async for first in leading(self._source, [self._item]):
+                await placer.fill([fitted(first, self._row, self._source.wish.versions)])
+            await placer.fill([self._item])
 
     async def _propose(self, group: GroupId, command: ShardCommand) -> Receipt:
         return await self._source.parts.meta.shard(group, command, deadline=self._deadline)
@@ -102,37 +150,41 @@ class _SavedLoan:
 
 async def _awaited(source: Source, row: BucketRow, key: str, version: int, *, settled: bool) -> Item | None:
     """Returns the saved version that would answer the request once the restore is over, unless it is here."""
-    any_name, origin = version in {CURRENT, LATEST}, source.wish.origin_of(row.name, key)
-    newest: Item | None = None
-    shown: Content | None = None
-    async for chosen in _chosen(source, *origin):
-        if not settled:  # the bucket may still lack its rules on access
-            raise _not_yet()
-        if row.created > source.started and row.owner != await source.owner_of(origin[0]):
-            return None
-        items = [fitted(item, row, source.wish.versions) for item in chosen if not item.left_out]
-        if items := [item for item in items if any_name or item.slot.name == version]:
-            *found, latest = await source.inspect(row.name, [*(item.itself for item in items), items[0].latest])
-            due = (item for item, one in zip(items, found, strict=True) if one.content is None and not one.touched)
-            newest = max(filter(None, (newest, *due)), key=lambda item: item.content.modified, default=None)
-            shown = latest.content
-    if newest is None or (any_name and shown and shown.modified > newest.content.modified):
-        return None
-    if newest.saved.unsaved:
+    bucket, saved_key = source.wish.origin_of(row.name, key)
+
+    async def lendable() -> AsyncIterator[list[Item]]:
+        async for batch in chosen(source, bucket, saved_key):
+            if not settled:  # the bucket may still lack its rules on access
+                raise _not_yet()
+            if row.created > source.started and row.owner != await source.owner_of(bucket):
+                return
+            yield [fitted(item, row, source.wish.versions) for item in batch if not item.left_out]
+
+    item = await awaited(source, lendable(), version)
+    if item and item.saved.unsaved:
         raise _not_yet()
-    return newest
+    return item
 
 
-async def _chosen(source: Source, bucket: str, key: str) -> AsyncIterator[list[Item]]:
-    """Yields the items of a saved key, a few at a time: it may have millions of versions."""
-    chooser, batch = Chooser(source.wish), list[Item]()
-    async for saved in source.view.versions_of(bucket, key):
-        batch += chooser.take(saved)
-        if len(batch) >= VERSIONS_A_LOOK:
-            yield batch
-            batch = []
-    if batch := [*batch, *chooser.finish()]:
-        yield batch
+def _row_of(bucket: str, key: str, saved: SavedVersion) -> ObjectRow:
+    """Describes a saved version as far as locks and data classes need it."""
+    content = saved.content
+    return ObjectRow(
+        bucket=bucket,
+        key=key,
+        size=content.size,
+        etag=content.etag,
+        modified=content.modified,
+        changed=BORROWED,
+        headers=content.headers,
+        checksum=content.checksum,
+        part_count=len(content.parts),
+        manifest=0,
+        inline_bytes=-1,
+        version=saved.name.version,
+        marker=content.marker,
+        lock=content.lock,
+    )
 
 
 @asynccontextmanager

@@ -22,6 +22,7 @@ from dwd.dr.repository.archive import FOR_EVER
 from dwd.dr.repository.core.content_root import content_root
 from dwd.dr.repository.reader import named_key_states
 from dwd.dr.restore import attempts, history, records
+from dwd.dr.restore.awaited import leading
 from dwd.dr.restore.core.items import Item, check_name, fitted
 from dwd.dr.restore.core.wish import KIND, Which, parse_wish, time_of
 from dwd.dr.restore.history import Proof, Restoration, restorations
@@ -57,6 +58,7 @@ class _Cursor:
     after: VersionName | None = None
     done: int = 0
     proof: Proof = field(default_factory=Proof)
+    deleted_locked: int = 0
 
 
 class RestoreKind:
@@ -116,7 +118,11 @@ class RestoreKind:
                 f"all is restored but {proof.unsaved:,} versions that were unreadable when they were backed up,"
                 f" such as {', '.join(proof.unsaved_names)}"
             )
-            raise Corrupt("restore.incomplete", message, hint="restore those keys from another backup")
+            raise Corrupt(
+                "restore.incomplete",
+                message,
+                hint="restore those keys from another backup; --overwrite gets past delete markers",
+            )
         result = (
             f"restored the state of {time_of(record.recovered)}; versions read back and proven: {proof.proven:,}"
             f" ({format_bytes(proof.proven_bytes)}), root {proof.restored_root}"
@@ -124,6 +130,9 @@ class RestoreKind:
         if not whole:
             result += f"; changed by clients meanwhile: {proof.spared:,}, present ones kept instead: {proof.kept:,}"
             result += f", conflict records left out: {proof.left_out:,}"
+        if record.deleted_locked:
+            result += f"; versions that are LOCKED in the backup, but deleted meanwhile: {record.deleted_locked:,}"
+            result += " (another restore brings them back)"
         if proof.repaired:
             result += f"; unreadable versions repaired: {proof.repaired:,}"
         _log.info("restore proven", job=job_name(job.id), repo=record.repo, backup=record.backup)
@@ -199,30 +208,39 @@ class RestoreKind:
     async def _walk(self, job: RunningJob, source: Source) -> None:
         """Places all items, or proves them."""
         cursor = from_json(_Cursor, job.cursor) if job.cursor else _Cursor()
-        done, proof, budget = cursor.done, cursor.proof, self._sources.budget
+        done, proof, locked = cursor.done, cursor.proof, cursor.deleted_locked
         async for batch in source.batches(cursor.after):
-            items = [item for item in batch if item.is_restorable]
+            items, deleted = [item for item in batch if item.is_restorable], list[Item]()
             if items and (row := await self._bucket(job, source, items)):
                 items = [fitted(item, row, source.wish.versions) for item in items]
                 if job.step_name == OBJECTS:
-                    placer = Placer(source, row, job.shard, budget)
-                    await placer.fill(items)
-                    if source.wish.overwrite:
-                        await placer.overwrite(items)
+                    await self._place(job, source, row, items)
                 else:
-                    proof = await Prover(source, row, job, budget).prove(items, proof)
+                    prover = Prover(source, row, job, self._sources.budget)
+                    proof, deleted = await prover.prove(items, proof), prover.deleted
             else:
-                proof = replace(proof, spared=proof.spared + len(items))
+                proof, deleted = replace(proof, spared=proof.spared + len(items)), items
             if job.step_name != OBJECTS:
                 proof = _with_saved(proof, batch)
+                locked += sum(item.content.lock.protects(self._parts.clock.unix_ms()) for item in deleted)
             done += sum(item.content.size for item in items)
             if batch[-1].resume:
-                cursor = _Cursor(after=batch[-1].resume, done=done, proof=proof)
+                cursor = _Cursor(after=batch[-1].resume, done=done, proof=proof, deleted_locked=locked)
             await job.report(done=done, total=max(done, job.plan.total), cursor=to_json(cursor))
         if job.step_name == OBJECTS:
             await note_placed(self._parts, job, source.wish)
         else:
-            await self._keep(job, replace(await history.record_of(self._parts, job.id), proof=proof))
+            record = await history.record_of(self._parts, job.id)
+            await self._keep(job, replace(record, proof=proof, deleted_locked=locked))
+
+    async def _place(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
+        async for first in leading(source, items):
+            row = await self._bucket(job, source, [first]) or row
+            await Placer(source, row, job.shard, self._sources.budget).fill([fitted(first, row, source.wish.versions)])
+        placer = Placer(source, row, job.shard, self._sources.budget)
+        await placer.fill(items)
+        if source.wish.overwrite:
+            await placer.overwrite(items)
 
     async def _bucket(self, job: RunningJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
         """Returns the bucket of a batch, once it has what the items need: saved control may be seconds behind them.

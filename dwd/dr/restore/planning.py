@@ -51,6 +51,7 @@ class _Survey:
     conflicts: int = 0
     deleted: int = 0
     unsaved: int = 0
+    unlocked: int = 0
     customers: int = 0
     named_keys: set[str] = field(default_factory=set)
     sample: list[SavedBlock] = field(default_factory=list)
@@ -123,6 +124,8 @@ async def _survey(source: Source) -> _Survey:
             found.versions += 1
             found.size += item.content.size
         if row := parts.meta.view.bucket(batch[0].bucket):
+            if not row.object_lock:
+                found.unlocked += sum(item.content.lock.protects(parts.clock.unix_ms()) for item in items)
             items = await _compare(source, row, [fitted(item, row, source.wish.versions) for item in items], found)
         found.missing += len(items)
         for item in items:
@@ -209,6 +212,8 @@ def _findings(wish: Wish, found: _Survey) -> Iterator[str]:
         yield f"versions that clients deleted since this restore was first started, and STAY DELETED: {found.deleted:,}"
     if found.unsaved:
         yield f"versions that were unreadable when they were backed up, and DO NOT COME BACK: {found.unsaved:,}"
+    if found.unlocked:
+        yield f"versions that come back WITHOUT THEIR LOCKS, as the bucket has no object lock: {found.unlocked:,}"
     if found.conflicts:
         yield f"conflict records left out: {found.conflicts:,}; --versions conflicts restores them as objects"
     needed = ["that of the repository, which this cluster has"]

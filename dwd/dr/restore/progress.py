@@ -13,6 +13,7 @@ from dwd.base.ids import job_name
 from dwd.base.units import counted
 from dwd.dr.core.control_kinds import PAUSED
 from dwd.dr.parts import DrParts
+from dwd.dr.restore.attempts import outstanding
 from dwd.dr.restore.core.wish import KIND, Which, Wish, parse_wish
 from dwd.dr.restore.planning import OBJECTS
 from dwd.dr.restore.records import paused_summary
@@ -67,6 +68,11 @@ def status_lines(parts: DrParts) -> Iterator[str]:
         yield PREFIX + why
         return
     yield from (PREFIX + _under_way(row) for row in _running(parts))
+    for job in sorted({one.job for one in outstanding(parts)} - {row.job for row in _running(parts)}):
+        yield (
+            f"{PREFIX}{job_name(job)} ended unfinished, so versions may be missing;"
+            " start it again, with --versions none to give it up"
+        )
     if held := paused_summary(row.path for row in parts.meta.view.records(f"{PAUSED}/")):
         yield f"{PREFIX}paused until `dwctl backup take-over`: {held}"
 

@@ -43,6 +43,7 @@ class Prover:
         self._source, self._row, self._job, self._budget = source, row, job, budget
         self._parts = source.parts
         self._repaired = 0
+        self.deleted: list[Item] = []
 
     async def prove(self, items: Sequence[Item], proof: Proof) -> Proof:
         """Returns the proof with these items counted in."""
@@ -53,6 +54,8 @@ class Prover:
         async def judge(pair: tuple[Item, InspectedVersion]) -> None:
             item, there = pair
             if there.touched:
+                if there.content is None:
+                    self.deleted.append(item)
                 return
             if _has_bytes(item, there):
                 back = await self._checked(item, item.itself, there)

@@ -13,6 +13,7 @@ from dwd.base.units import format_instant
 from dwd.dr.core.saved import Scope
 
 KIND = "backup.restore"
+ATTEMPT_KIND = "restore.attempt"
 _FLAGS = ("overwrite", "accounts", "connect", "instant", "fresh", "drill")
 _TEXTS = ("repo", "backup", "at", "policy", "bucket", "prefix", "to_bucket", "prefix_map", "versions")
 _TRUTHS = {"": False, "false": False, "no": False, "true": True, "yes": True}

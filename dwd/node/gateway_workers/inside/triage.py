@@ -14,6 +14,7 @@ from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, RpoGuard
 from dwd.base.upload_ids import other_home
 from dwd.doors.request import Audit, Effect
+from dwd.dr.restore.core.wish import ATTEMPT_KIND
 from dwd.dr.restore.core.wish import KIND as RESTORE
 from dwd.gateway.core.head import RequestHead
 from dwd.gateway.core.routing import Operation
@@ -42,6 +43,7 @@ FREQUENT = frozenset(
         Operation.COMPLETE_UPLOAD,
     }
 )
+_DELETIONS = frozenset({Operation.DELETE_OBJECT, Operation.DELETE_OBJECTS})
 
 
 class Triage:
@@ -59,7 +61,8 @@ class Triage:
             row = self._view.bucket(head.bucket[:64])  # a longer name is no bucket's, and must not fill the cache
             if row is None or row.state is not BucketState.ACTIVE or self.are_running():
                 return False
-            if self._is_audited(row.name, operation) or is_guarded(self._view, row.name):
+            asks_backup = row.object_lock and operation in _DELETIONS and self._view.has_records(ATTEMPT_KIND)
+            if asks_backup or self._is_audited(row.name, operation) or is_guarded(self._view, row.name):
                 return False
             federation = self._view.federation()
             if federation is not None and other_home(head.query.get("uploadId", ""), federation):
@@ -74,6 +77,13 @@ class Triage:
 
     async def find(self, *_: object, **__: object) -> None:
         raise Unavailable("restore.not_here_yet", "a restore has just begun", hint="try again")
+
+    async def unplaced(self, *_: object, **__: object) -> None:
+        if await self.has_unplaced():
+            await self.find()
+
+    async def has_unplaced(self, *_: object, **__: object) -> bool:
+        return self.are_running() or self._view.has_records(ATTEMPT_KIND)
 
     def _is_audited(self, bucket: str, operation: Operation) -> bool:
         level = self._levels.of(self._view.topology(), bucket)

@@ -1,0 +1,182 @@
+"""A restore that has placed only a part breaks no lock, and shows no older version as the current one."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from dwd.base.classification import CLASSIFICATION, Classification, DataClass, Hold, Label, encode_classification
+from dwd.base.errors import Conflict, PermissionDenied, Unavailable
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.versions import Lock, LockMode
+from dwd.dr.restore.instant import InstantRestores
+from dwd.dr.restore.progress import status_lines
+from dwd.dr.restore.sources import Sources
+from dwd.gateway.core.head import parse_head
+from dwd.gateway.core.routing import Operation
+from dwd.jobs.leased import LeasedJob
+from dwd.jobs.runner import JobRunner
+from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.shard.placing.commands import PlaceVersions
+from dwd.node.gateway_workers.inside.triage import Triage
+from dwd.objects.core.headers import DEFAULT
+from dwd.runtime.worker import Progress
+from tests.twins.meta_nodes import CLOCK, soon
+from tests.twins.restoring import OWNER, Site
+from tests.unit.dr.restore.test_restoring import BLOCK, HELD, keep_versions
+
+
+@pytest.fixture(autouse=True)
+async def with_locks(site: Site, fresh: Site) -> None:
+    """The bucket exists in both clusters, so nothing reads through."""
+    await fresh.objects.create_bucket(OWNER, "photos", deadline=soon())
+    for one in (site, fresh):
+        await keep_versions(one)
+
+
+async def fail_restore(site: Site, *, after: int = 0) -> None:
+    """Ends a restore once so many commands have placed versions."""
+    propose, allowed = LeasedJob.shard, [True] * after
+
+    async def failing(job: LeasedJob, group: Any, command: Any) -> Any:
+        if isinstance(command, PlaceVersions) and not (allowed and allowed.pop()):
+            raise Conflict("test.ended", "the job ends here")
+        return await propose(job, group, command)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(LeasedJob, "shard", failing)
+        assert (await site.node.ended(await site.start())).error_code == "test.ended"
+
+
+async def delete(site: Site, version: str, *, bypass: bool = False) -> None:
+    await site.objects.delete_version(OWNER, "photos", "k", version, bypass=bypass, deadline=soon())
+
+
+@pytest.mark.parametrize("state", ["running", "failed"])
+async def test_lock_holds_when_its_version_is_not_placed_yet(site: Site, fresh: Site, state: str) -> None:
+    governed = replace(DEFAULT, lock=Lock(mode=LockMode.GOVERNANCE, until_unix_ms=CLOCK.unix_ms() + 10**9))
+    held, retained, plain = [(await site.put("k", b"1", headers=one)).version for one in (HELD, governed, DEFAULT)]
+    await site.back_up()
+
+    async def delete_all() -> None:
+        for version in (held, retained):
+            with pytest.raises(PermissionDenied):
+                await delete(fresh, version)
+        with pytest.raises(Conflict, match="bucket_not_empty"):
+            await fresh.objects.delete_bucket(OWNER, "photos", deadline=soon())
+        await delete(fresh, retained, bypass=True)
+        for version in (retained, plain):
+            await delete(fresh, version)
+
+    if state == "running":
+        async with fresh.halted_restore() as job:
+            await delete_all()
+    else:
+        await fail_restore(fresh)
+        await delete_all()
+        job = await fresh.start()
+    assert ((await fresh.proof(job)).spared, await fresh.get("k", version=held)) == (2, b"1")
+    assert "LOCKED in the backup, but deleted meanwhile: 1" in (await fresh.node.ended(job)).result
+
+
+async def test_hold_on_a_class_holds_when_its_version_is_not_placed_yet(site: Site, fresh: Site) -> None:
+    made = await site.put("k", b"1")
+    await site.back_up()
+    held = Classification(labels=(Label(data_class=DataClass.PHI),), holds=(Hold(name="c", data_class=DataClass.PHI),))
+    command = SetBucketDocument(bucket="photos", kind=CLASSIFICATION, document=encode_classification(held))
+    await fresh.meta.control(command, deadline=soon())
+    await fail_restore(fresh)
+    with pytest.raises(PermissionDenied, match="legal hold"):
+        await delete(fresh, made.version)
+
+
+async def test_only_deletions_of_missing_versions_wait_when_the_backup_cannot_be_asked(
+    site: Site, fresh: Site, tmp_path: Path
+) -> None:
+    made, own = await site.put("k", b"1", headers=HELD), await fresh.put("k", b"2")
+    await site.back_up()
+    await fail_restore(fresh)
+    fresh.parts.objects.restores.port = InstantRestores(Sources(fresh.parts))  # as on a node that has read nothing yet
+    (tmp_path / "vault").rename(tmp_path / "away")
+    await delete(fresh, own.version)
+    with pytest.raises(Unavailable):
+        await delete(fresh, made.version)
+
+
+async def test_lock_holds_when_the_restore_is_queued(site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    made = await site.put("k", b"1", headers=HELD)
+    await site.back_up()
+    monkeypatch.setattr(JobRunner, "work", AsyncMock(return_value=Progress.IDLE))
+    await fresh.start()
+    with pytest.raises(PermissionDenied):
+        await delete(fresh, made.version)
+
+
+async def test_gateway_worker_leaves_only_deletions_to_the_daemon_when_a_restore_has_failed(
+    site: Site, fresh: Site
+) -> None:
+    await site.put("k", b"1", headers=HELD)
+    await site.back_up()
+    triage, head = Triage(fresh.meta.view, Mock(sound={CONTROL_GROUP})), parse_head("GET", "/photos/k", {}, ())
+    assert triage.is_plain(head, Operation.DELETE_OBJECT)
+    await fail_restore(fresh)
+    assert [triage.is_plain(head, one) for one in (Operation.DELETE_OBJECT, Operation.GET_OBJECT)] == [False, True]
+
+
+async def test_status_names_a_failed_restore_until_it_is_given_up(site: Site, fresh: Site) -> None:
+    await site.put("k", b"1", headers=HELD)
+    await site.back_up()
+    await fail_restore(fresh)
+    assert "ended unfinished" in "".join(status_lines(fresh.parts))
+    await fresh.restore(versions="none")
+    assert not list(status_lines(fresh.parts))
+    await fresh.objects.delete_bucket(OWNER, "photos", deadline=soon())
+
+
+async def test_plan_counts_the_locks_that_the_target_cannot_keep(site: Site) -> None:
+    await site.put("k", b"1", headers=HELD)
+    await site.back_up()
+    await site.objects.create_bucket(OWNER, "plain", deadline=soon())
+    assert "WITHOUT THEIR LOCKS" in await site.plan(bucket="photos", to_bucket="plain", versions="latest")
+
+
+@pytest.mark.parametrize("deleted", [False, True])
+async def test_key_shows_its_latest_version_when_the_restore_fails_among_them(
+    site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch, deleted: bool
+) -> None:
+    monkeypatch.setattr("dwd.dr.restore.source.PLACEMENTS_MAX", 2)
+    for number in range(6):
+        await site.put("k", b"%d" % number)
+    if deleted:
+        await site.delete("k")
+    await site.back_up()
+    for _ in range(2):
+        await fail_restore(fresh, after=1)
+        assert await fresh.get("k") == await site.get("k")
+    await fresh.restore()
+    assert await fresh.rows() == await site.rows()
+
+
+async def test_latest_version_comes_first_when_a_client_edits_an_older_one(site: Site, fresh: Site) -> None:
+    old, _ = await site.put("k", b"old"), await site.put("k", b"new")
+    await site.back_up()
+    async with fresh.halted_restore(instant="true") as job:
+        await fresh.objects.lock_version(OWNER, "photos", "k", version=old.version, hold=True, deadline=soon())
+        assert (await fresh.rows())[0] == (await site.rows())[0]
+    await fresh.proof(job)
+
+
+async def test_key_shows_nothing_when_its_latest_version_was_saved_without_bytes(site: Site, fresh: Site) -> None:
+    old, _ = await site.put("k", b"old"), await site.put("k", BLOCK)
+    gone = site.shelf.held.popitem()
+    await site.node.run("backup.run", policy="all")
+    assert (await fresh.node.ended(await fresh.start())).error_code == "restore.incomplete"
+    assert (await fresh.get("k"), await fresh.get("k", version=old.version)) == (None, b"old")
+    site.shelf.held.update([gone])
+    await site.back_up()
+    await fresh.restore()
+    assert await fresh.get("k") == BLOCK
