@@ -30,6 +30,7 @@ from dwd.dr.backup.tracks import (
     end_archive,
     is_current,
     is_outdated,
+    is_recovered_since_base,
     live_runs,
     loss_among,
     shards_of,
@@ -191,6 +192,9 @@ class RunKind:
     async def _base(self, job: RunningJob, policy: Policy, failed: Cursor | None) -> Cursor:
         """Sets a new hold, and returns the beginning of a scan."""
         parts, scope, source = self._parts, policy.scope, source_of(self._parts, policy)
+        kept = await self._tracks.find(job.arguments["policy"])
+        if kept and job.arguments.get("full") != "true" and is_recovered_since_base(parts, kept.value):
+            source = replace(source, recoveries=0)  # only a base that an operator asks for ends the alarm
         hold = Hold(parts, hold_name(job.arguments["policy"], job.id), shards_of(parts, scope), job.fence)
         await hold.send(ReleaseHold(hold=hold.name))
         await hold.send(SetHold(hold=hold.name, bucket=scope.bucket, prefix=scope.prefix, bytes_max=policy.hold_bytes))

@@ -10,7 +10,7 @@ from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
 from dwd.base.units import format_duration
 from dwd.dr.backup.policies import schedule_name
-from dwd.dr.backup.tracks import RUN_KIND, Track, hold_of, is_current, recoveries, runs_of, tracks
+from dwd.dr.backup.tracks import RUN_KIND, Track, hold_of, is_current, is_recovered_since_base, runs_of, tracks
 from dwd.dr.catalogue.entries import POLICY_KIND, Policy, policies
 from dwd.dr.parts import DrParts
 from dwd.dr.schedules import Schedule, schedules
@@ -69,7 +69,7 @@ async def _measured(parts: DrParts, status: Status) -> Status:
         hold, rows = await hold_of(parts, track)
     except DwError as error:
         hold, rows, status = None, {}, replace(status, alarms=(f"its shards cannot be asked: {error.message}",))
-    if track.source.recoveries is not None and track.source.recoveries < recoveries(parts):
+    if is_recovered_since_base(parts, track):
         alarm = (
             "a lost quorum was recovered, so its backups may differ from the cluster;"
             f" restore what is missing, then run `dwctl backup run {status.name} --full`"

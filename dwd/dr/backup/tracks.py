@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 import structlog
 
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp
-from dwd.dr.backup.holds import Hold
+from dwd.dr.backup.holds import Hold, hold_origin
 from dwd.dr.catalogue.entries import Gap, Policy, Run, gaps
 from dwd.dr.core.saved import UNSAVED_NAMES_MAX, SavedVersion, Scope
 from dwd.dr.parts import DrParts
@@ -35,7 +35,7 @@ class Source:
     scope: Scope = field(default_factory=Scope)
     shard_map_epoch: int = 0
     recoveries: int | None = None
-    """How often a lost quorum had been recovered before the base. Release 1.1 does not say."""
+    """So many recoveries of a lost quorum raise no alarm any more. Release 1.1 does not say."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,12 +91,22 @@ def source_of(parts: DrParts, policy: Policy) -> Source:
     """Returns the source that a new base of the policy gets."""
     inherited = parts.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
     epoch = ANY_MAP if inherited else _epoch(parts)
-    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=epoch, recoveries=recoveries(parts))
+    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=epoch, recoveries=len(_recoveries(parts)))
 
 
-def recoveries(parts: DrParts) -> int:
-    """Returns how often the cluster was recovered from the loss of a quorum."""
-    return sum(row.name.startswith("recovery.") for row in parts.meta.view.topology().settings)
+def _recoveries(parts: DrParts) -> list[Stamp]:
+    """Returns when the cluster was recovered from the loss of a quorum."""
+    return [row.changed for row in parts.meta.view.topology().settings if row.name.startswith("recovery.")]
+
+
+def is_recovered_since_base(parts: DrParts, track: Track) -> bool:
+    """Returns whether a lost quorum was recovered since the base. One of release 1.1 whose job is forgotten is old."""
+    if track.last is None:
+        return False
+    if track.source.recoveries is not None:
+        return track.source.recoveries < len(_recoveries(parts))
+    base = parts.meta.view.job(hold_origin(track.hold)[1]) if track.hold else None
+    return any(base is None or base.created < stamp for stamp in _recoveries(parts))
 
 
 def is_current(parts: DrParts, policy: Policy, source: Source) -> bool:
