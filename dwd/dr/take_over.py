@@ -16,9 +16,11 @@ from dwd.base.json_form import from_json, to_json
 from dwd.dr import schedules
 from dwd.dr.backup.tracks import RUN_KIND
 from dwd.dr.catalogue.entries import POLICY_KIND, REPO_KIND, Policy, Repo, policies, repos
+from dwd.dr.catalogue.losses import lost_ends
 from dwd.dr.catalogue.opening import open_named, require_repo, target_at
 from dwd.dr.core.control_kinds import Resumed
 from dwd.dr.core.saved_control import SavedRecord
+from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.repository import open_repository
 from dwd.dr.restore import records
 from dwd.dr.restore.core.wish import time_of
@@ -58,7 +60,8 @@ class TakeOverKind:
         if why := why_pending(parts):
             raise Conflict("restore.pending", why, hint="take over once the restore is done")
         restored = await self._restoration(repo)
-        newest, stamp = await (await self._sources.reader(repo)).latest()
+        reader = await self._sources.reader(repo)
+        newest, stamp = await reader.latest()
         warnings = ["the old cluster is refused by its repositories from now on"]
         if stamp > restored.started and newest.cluster != parts.cluster:
             warnings.append(f"the old cluster has written to {repo} since the restore {job_name(restored.job)} began")
@@ -70,7 +73,7 @@ class TakeOverKind:
             f"bring back remotes, lifecycle rules, notifications and access logs as of {time_of(restored.recovered)}",
             f"resume what is paused, and run each backup policy: {held}",
         )
-        return JobPlan(steps=STEPS, lines=lines, warnings=tuple(warnings))
+        return JobPlan(steps=STEPS, lines=lines, warnings=(*warnings, *await lost_ends(parts, repo, reader)))
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == CONNECT:
@@ -163,11 +166,13 @@ class TakeOverKind:
         await restorations(self._parts).put(numbered(restored.job), restored, fence=job.fence)
 
     async def _archive_ends(self, tasks: list[str]) -> list[str]:
-        """Records where the old archives end, and returns that in words. Adds a task where that fails."""
+        """Records where the old archives end, and returns that in words. Adds a task for a failure or a loss."""
         parts, said = self._parts, list[str]()
         for name in [kept.name async for kept in repos(parts).each() if not kept.value.read_only]:
             try:
-                ends = await record_archive_ends(parts, name, await open_named(parts, name))
+                repository = await open_named(parts, name)
+                tasks[:0] = await lost_ends(parts, name, Reader(repository))
+                ends = await record_archive_ends(parts, name, repository)
             except DwError as error:
                 tasks.append(
                     f"repository {name} was not read ({error.message}): `dwctl backup repo attach --take-over`"

@@ -39,6 +39,8 @@ from dwd.dr.core.saved import SavedChange
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.parts import DrParts
 from dwd.dr.repository.core.segments import Segment, hold_folder
+from dwd.dr.repository.core.values import ArchiveEnd
+from dwd.dr.repository.end_markers import mark_end
 from dwd.dr.repository.repository import Repository
 from dwd.dr.repository.writer import Writer, open_writer
 from dwd.meta.core.shard.history.commands import HISTORY_LOST, HoldRow, TrimHistory
@@ -61,6 +63,7 @@ class Shipper:
         self._pace = Pace(parts, bytes_per_second=policy.bytes_per_second, gives_way=False)
         self._opened: tuple[int, Repository] | None = None
         self._shipped: tuple[Stamp, SavedControl] | None = None
+        self._marked: ArchiveEnd | None = None
 
     async def ship(self, last_backup: Stamp, wanted: int = 0) -> bool:
         """Makes one shipment if one is due, or ends the archive with a gap. Returns whether a backlog is left."""
@@ -113,7 +116,10 @@ class Shipper:
             for stream, shards in streams_of(self._track.source, self._hold.shards).items():
                 since = max(rows[shard].since for shard in shards)  # a trim may have reached only some of them
                 reached |= dict.fromkeys(shards, await self._ship_stream(visit, writer, stream, shards, since, cut))
-            visit.shipped[hold_folder(self._name, self._track.archive)] = min(reached.values())
+            end = ArchiveEnd(hold=self._track.archive, stamp=min(reached.values()))
+            visit.shipped[hold_folder(self._name, end.hold)] = end.stamp
+            await mark_end(writer.repository, self._name, end, self._marked)
+            self._marked = end
         for through in set(reached.values()):
             shards = tuple(shard for shard, stamp in reached.items() if stamp == through)
             await self._hold.send(TrimHistory(hold=self._hold.name, through=through), shards)

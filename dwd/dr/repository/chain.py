@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import hashlib
 import secrets
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from dwd.base.errors import Busy, Corrupt, DwError, VersionRefused
+from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, VersionRefused
 from dwd.base.json_form import from_json, to_json
 from dwd.dr.repository.core.damage import damaged, unlisted
 from dwd.dr.repository.core.keys import SALT_BYTES, verified
@@ -99,6 +100,17 @@ async def retire(repository: Repository, number: int) -> None:
         _ = await _put(repository, Stub(number=number, previous=link.previous, digest=digest))
     _ = await read_link(repository, stub)
     await repository.target.delete(path)
+
+
+async def retire_without_room(repository: Repository, number: int) -> None:
+    """Deletes a manifest first, to make room for its stub. Until a stub is written, the chain has a hole there."""
+    path, stub = numbered("manifests", number), Stub(number=number, previous="", digest="")
+    with suppress(Corrupt, VersionRefused):
+        link, digest = await read_link(repository, path)
+        stub = Stub(number=number, previous=link.previous, digest=digest)
+    await repository.target.delete(path)
+    with suppress(NoSpace):
+        _ = await _put(repository, stub)
 
 
 async def give_up(repository: Repository, number: int) -> None:

@@ -15,6 +15,7 @@ from dwd.base.policy import AUTO, Policy
 from dwd.base.units import format_bytes
 from dwd.base.versions import UNLOCKED, Versioning
 from dwd.dr.catalogue import gate
+from dwd.dr.catalogue.losses import lost_ends
 from dwd.dr.core.control_kinds import Resumed
 from dwd.dr.core.saved import UNSAVED_NAMES_MAX, VersionName
 from dwd.dr.core.saved_control import SavedBucket, SavedControl
@@ -24,7 +25,7 @@ from dwd.dr.repository.reader import named_key_states
 from dwd.dr.restore import attempts, history, records
 from dwd.dr.restore.awaited import leading
 from dwd.dr.restore.core.items import Item, check_name, fitted
-from dwd.dr.restore.core.wish import KIND, Which, parse_wish, time_of
+from dwd.dr.restore.core.wish import KIND, Which, Wish, parse_wish, time_of
 from dwd.dr.restore.history import Proof, Restoration, restorations
 from dwd.dr.restore.placer import Placer
 from dwd.dr.restore.planning import BEGIN, OBJECTS, SETTINGS, plan_restore, require_restorable, shortened
@@ -82,7 +83,8 @@ class RestoreKind:
             await self._urge(wish.repo, wish.at)
             view = await wished_view(reader, wish)
         earlier = await attempts.unfinished(self._parts, wish)
-        return await plan_restore(Source(self._parts, wish, view, job=JobId(0), started=FOR_EVER, earlier=earlier))
+        plan = await plan_restore(Source(self._parts, wish, view, job=JobId(0), started=FOR_EVER, earlier=earlier))
+        return replace(plan, estimates=(*plan.estimates, *await self._losses(wish)))
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
         """Implements `Queued`: what clients delete while the job waits for a runner stays deleted too."""
@@ -183,8 +185,14 @@ class RestoreKind:
             await records.restore_records(parts, job, control)
         for record in await records.paused(parts, Resumed.ON_CONNECT) if wish.connect and not wish.scope.bucket else ():
             await records.resume(parts, job, record)
-        tasks = shortened(remaining(source, control))
+        tasks = shortened((*await self._losses(wish), *remaining(source, control)))
         await self._keep(job, replace(await history.record_of(parts, job.id), remaining=tasks, settled=True))
+
+    async def _losses(self, wish: Wish) -> tuple[str, ...]:
+        """Says where `latest` is older than what was saved."""
+        if not wish.is_of_latest:
+            return ()
+        return shortened(await lost_ends(self._parts, wish.repo, await self._sources.reader(wish.repo)))
 
     async def _with_keys_disabled_since(
         self, source: Source, control: SavedControl, settings: Settings

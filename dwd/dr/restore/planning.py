@@ -194,6 +194,8 @@ def _lines(wish: Wish) -> Iterator[str]:
         yield "only what is missing comes back; nothing present is replaced"
     yield "versions that are present but cannot be read get their saved bytes again"
     yield "keys that the backup lacks stay, and so does whatever clients write or delete during the restore"
+    if wish.at is not None:
+        yield "the time goes by the clock of each shard's leader, so allow for the difference between those clocks"
     if wish.connect:
         yield "remotes, lifecycle rules, notifications, access logs, channels and sinks come back, and act at once"
 

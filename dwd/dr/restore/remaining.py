@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from dwd.dr.core.control_kinds import Resumed, saved_kind, to_do
 from dwd.dr.core.saved_control import SavedControl
+from dwd.dr.restore.core.wish import time_of
 from dwd.dr.restore.records import paused_summary
 from dwd.dr.restore.settings import ACTING
 from dwd.dr.restore.source import Source
@@ -39,5 +40,10 @@ def _tasks(source: Source, control: SavedControl) -> Iterator[str]:
         )
     else:
         yield from map(to_do, control.records.left_out)
+    if wish.is_of_latest:
+        yield (
+            f"check that the old cluster saved nothing after {time_of(source.view.stamp)}:"
+            " an older copy of a repository looks complete"
+        )
     for key, value in control.local_settings:
         yield f"the setting {key} was {value}, which may not fit this cluster: see `dwctl settings set`"

@@ -23,6 +23,7 @@ from dwd.dr.repository.core.segments import (
     shard_folder,
 )
 from dwd.dr.repository.core.values import Manifest, number_in, numbered
+from dwd.dr.repository.end_markers import REACHED, marked_ends
 from dwd.dr.repository.inventory import archived, check_file, files_of, follows
 from dwd.dr.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.dr.repository.spool import ScratchDatabase
@@ -123,12 +124,13 @@ class Census:
     ) -> None:
         """Notes what backups need, and their archives unless those are `ending`. A second call reads what is new.
 
-        `shipped` has the stamps that the cluster recorded for the folders of some archives. Manifests have the others.
+        `shipped` has the stamps that the cluster recorded for the folders of some archives.
+        Manifests and end markers have the others.
         """
         archives: dict[str, list[Manifest]] = {}
-        promised = dict(shipped)
+        promised, marked = dict(shipped), await marked_ends(self._repository)
         for manifest in sorted(manifests, key=lambda one: one.cut):
-            for end in manifest.archived:
+            for end in filter(None, (*manifest.archived, marked.get(manifest.policy))):
                 folder = hold_folder(manifest.policy, end.hold)
                 promised[folder] = max(promised.get(folder, 0), end.stamp)
             await self._mark([manifest], manifest.id)
@@ -209,7 +211,7 @@ class Census:
         statement = "INSERT INTO files VALUES (?1, ?2, ?2, ?3) ON CONFLICT DO UPDATE SET size = ?3"
         async for files in batches(self._repository.target.files(folder)):
             rows = []
-            for file in (one for one in files if one.path != RESERVE):
+            for file in (one for one in files if one.path != RESERVE and not one.path.startswith(REACHED)):
                 user = "the repository" if file.path.startswith(_ALWAYS_NEEDED) and number_in(file.path) else None
                 rows.append((file.path.encode(errors="replace").decode(), user, file.size))
             await self._run(statement, rows)

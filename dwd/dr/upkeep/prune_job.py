@@ -8,7 +8,7 @@ Invariants:
   by their content get other names. Control then confirms that the gate was closed all the while. So a deletion is
   harmless however late it comes, even from a runner that lost its lease;
 * on a full target, the reserve makes room for withdrawing. Control records all this in place of the files that still
-  find none. Then the prune deletes, and writes them after.
+  find none. Then the prune deletes, manifests and segments first, and writes them after.
 """
 
 from __future__ import annotations
@@ -21,17 +21,19 @@ from dataclasses import replace
 import structlog
 
 from dwd.base.errors import Busy, DwError, InvalidArgument, NoSpace, NotFound, PermissionDenied, SafetyRefused
+from dwd.base.ids import stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import format_bytes
 from dwd.dr.catalogue import gate
-from dwd.dr.catalogue.entries import PRUNE_KIND, Outcome, Verdict, gaps, runs, verdicts, written
+from dwd.dr.catalogue.entries import PRUNE_KIND, Depth, Outcome, Verdict, gaps, runs, verdicts, written
 from dwd.dr.catalogue.gate import Withdrawal
 from dwd.dr.catalogue.opening import open_named
 from dwd.dr.catalogue.withdrawal import withdraw
 from dwd.dr.parts import DrParts
-from dwd.dr.repository.chain import read_chain
-from dwd.dr.repository.core.segments import archived_at
+from dwd.dr.repository.chain import Chain, read_chain, retire_without_room
+from dwd.dr.repository.core.segments import Segment, archived_at
 from dwd.dr.repository.core.values import number_in, numbered
+from dwd.dr.repository.end_markers import sweep_markers
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.repository import CONDEMNED, Repository
 from dwd.dr.repository.targets.port import is_full
@@ -67,6 +69,7 @@ class PruneKind:
             steps=("prune",),
             lines=tuple(lines),
             warnings=("it goes on despite damage, and may remove the last sound copy of something",) if force else (),
+            estimates=await self._unread(name, chain) if pruning.remove else (),
             details=to_json(replace(pruning, despite_damage=force)),
             unit="bytes",
         )
@@ -100,6 +103,7 @@ class PruneKind:
         if not await gate.reopen(parts, name, job):
             raise Busy("backup.repo_in_use", f"others used repository {name} meanwhile", hint="try again")
         said = await _sweep(job, repository, census)
+        await sweep_markers(repository)
         await repository.keep_reserve()
         _log.info("a repository was pruned", repo=name, backups=list(pruning.remove), files=said)
         await self._record(job, started, Outcome.SUCCESSFUL, said)
@@ -124,6 +128,14 @@ class PruneKind:
 
     async def cancelled(self, job: RunningJob) -> None:
         """Leaves what it has withdrawn to the next prune. Its claim ends with it."""
+
+    async def _unread(self, name: str, chain: Chain) -> tuple[str, ...]:
+        """Says so if damage inside the packs that stay would not be known."""
+        kept = await verdicts(self._parts, name).find(Depth.CONTENT)
+        read_unix_ms = kept.value.started_unix_ms if kept and kept.value.outcome is Outcome.SUCCESSFUL else 0
+        if all(stamp_ms(one.cut) <= read_unix_ms for one in chain.manifests):
+            return ()
+        return (f"not all that stays was read back yet; `dwctl backup verify {name} --depth content` does that",)
 
     async def _record(self, job: RunningJob, started_unix_ms: int, outcome: Outcome, summary: str) -> None:
         now = self._parts.clock.unix_ms()
@@ -165,8 +177,9 @@ class PruneKind:
                 if not is_full(error):
                     raise
         await repository.release_reserve()
-        with suppress(NoSpace):
-            await withdraw(repository, what, lambda: job.report(flush=True))
+        if not await _try_to_withdraw(job, repository, what):
+            await gate.owe(parts, name, job, replace(what, packs=owed.packs if owed else ()))
+            await _withdraw_by_deleting(job, repository, census, what)
         await _delete(job, repository, owed.packs if owed else ())
         async for files in batches(census.spare()):
             if swept := [file.path for file in files if _is_swept(file.path)]:
@@ -198,6 +211,25 @@ class PruneKind:
             await in_rounds(list(filter(_is_pack, swept)), condemn, job.report)
         if doomed:
             await repository.rename_from_now(self._parts.cluster)
+
+
+async def _try_to_withdraw(job: RunningJob, repository: Repository, what: Withdrawal) -> bool:
+    with suppress(NoSpace):
+        await withdraw(repository, what, lambda: job.report(flush=True))
+        return True
+    return False
+
+
+async def _withdraw_by_deleting(job: RunningJob, repository: Repository, census: Census, what: Withdrawal) -> None:
+    """Deletes the manifests and segments that go, so that nothing is listed any more whose files go next."""
+    for number in what.remove:
+        await job.report(flush=True)
+        if not await repository.target.exists(numbered("stubs", number)):
+            await retire_without_room(repository, number)
+    if not await _try_to_withdraw(job, repository, what):
+        async for files in batches(census.spare()):
+            await _delete(job, repository, [one.path for one in files if isinstance(archived_at(one.path), Segment)])
+        await _try_to_withdraw(job, repository, what)
 
 
 async def _delete(job: RunningJob, repository: Repository, paths: Sequence[str]) -> None:

@@ -17,6 +17,7 @@ from dwd.dr.parts import DrParts
 from dwd.dr.repository.archive import reach
 from dwd.dr.repository.core.segments import hold_folder
 from dwd.dr.repository.core.values import Manifest
+from dwd.dr.repository.end_markers import marked_ends
 from dwd.dr.repository.identities import Identity, wrap
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.repository import Repository, create_repository, open_repository
@@ -81,15 +82,17 @@ async def add_repo(parts: DrParts, wish: RepoWish, probe: Probe | None = None) -
 async def record_archive_ends(parts: DrParts, name: str, repository: Repository) -> list[tuple[Manifest, Stamp]]:
     """Records and returns how far the archives go behind each writer's last backups. Raises Busy during a prune.
 
-    Only the control group of the former writer knew that. Without it, the loss of the last segments would not show.
+    An end marker that lies further counts instead, since this cluster's own markers are about to replace it.
     """
-    ends = []
+    ends, marked = [], await marked_ends(repository)
     async with gate.visit(parts, name, f"take-over@{parts.node}") as visit:
         for last in {(one.cluster, one.policy): one for one in await Reader(repository).manifests()}.values():
             end, _ = await reach(repository, last)
             if end > last.cut:
                 visit.shipped[hold_folder(last.policy, last.hold)] = end
                 ends.append((last, end))
+            if (marker := marked.get(last.policy)) and marker.hold == last.hold and marker.stamp > end:
+                visit.shipped[hold_folder(last.policy, last.hold)] = marker.stamp
     return ends
 
 

@@ -18,6 +18,8 @@ from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Depth, Outcome, Verdict, verdicts, written
 from dwd.dr.catalogue.opening import open_named, require_repo
 from dwd.dr.parts import DrParts
+from dwd.dr.repository.core.damage import MISSING
+from dwd.dr.repository.core.values import number_in
 from dwd.dr.repository.inventory import check_file
 from dwd.dr.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.dr.upkeep.census import Census, incomplete
@@ -135,7 +137,9 @@ class _Verification:
             f"{counted(len(chain.manifests), 'backup')} in {files} files of {format_bytes(size)}" + ", all read" * deep
         )
         if census.findings and not await repository.target.exists(RESERVE):
-            said += f"; if a prune was interrupted, `dwctl backup prune {self._repo}` finishes it"
+            gone = [number_in(str(error.fields.get("file", ""))) for error in chain.damage if error.code == MISSING]
+            forget = "".join(f" --forget b{number}" for number in gone[:NAMED_MAX])
+            said += f"; if a prune was interrupted, `dwctl backup prune {self._repo}{forget}` finishes it"
         return said + (f"; no backup needs {spare} more of {format_bytes(spare_size)}" if spare else "")
 
     async def _read(self, repository: Repository, census: Census) -> None:

@@ -53,6 +53,10 @@ class Wish:
     drill: bool
     """Only this cluster's own keys get access: no saved key, token, rule on access or framework comes back."""
 
+    @property
+    def is_of_latest(self) -> bool:
+        return self.at is None and not self.backup
+
     def is_like(self, other: Wish) -> bool:
         """Returns whether both bring the same state to the same place."""
         return all(

@@ -188,6 +188,39 @@ async def test_take_over_says_and_records_where_the_old_archive_ends(site: Site,
     assert "the archive after b1" in "".join(census.findings.values())
 
 
+@pytest.mark.parametrize("is_lost", [True, False])
+async def test_last_segment_is_missed_when_it_was_lost_with_the_cluster(
+    site: Site, new: Site, tmp_path: Path, is_lost: bool
+) -> None:
+    await policies(site.parts).put("all", policy := Policy(repo="vault", continuous=True))
+    await site.back_up()
+    track = await tracks(site.parts).find("all")
+    assert track
+    shipper = Shipper(site.parts, "all", policy, track.value)
+    for key in "ab":
+        await site.put(key, b"1")
+        await shipper.ship(Stamp(0))
+    if is_lost:
+        max((tmp_path / "vault").glob("archive/all/*/0*/*")).unlink()
+
+    restore = await new.node.run("backup.restore", repo=ORIGIN, accounts="true")
+    take_over = await new.node.run("backup.take_over", repo=ORIGIN)
+
+    assert ["HAS LOST" in one.result for one in (restore, take_over)] == [is_lost] * 2
+    assert "older copy" in restore.result
+    census = Census(await open_named(new.parts, "vault"))
+    await census.take({})
+    assert (bool(census.findings), len(list((tmp_path / "vault").glob("reached/*/*")))) == (is_lost, 1)
+
+
+async def test_plan_warns_when_the_target_has_dropped_the_newest_backup(site: Site, tmp_path: Path) -> None:
+    for _ in range(2):
+        await site.back_up()
+    assert "HAS LOST" not in await site.plan()
+    max((tmp_path / "vault").glob("manifests/*")).unlink()
+    assert "HAS LOST" in await site.plan()
+
+
 async def test_connect_resumes_channels_and_leaves_the_repository_alone(lost: Site, new: Site) -> None:
     await lost.back_up()
     await restored(new, connect="true")

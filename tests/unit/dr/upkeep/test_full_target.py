@@ -135,11 +135,14 @@ async def test_writers_finish_for_a_prune_that_ended_before_it_could_write(
     stamp = await keep.back_up("a")
     (keep.directory / "reserve").unlink()
 
-    async def ended(*_: object) -> None:
-        raise DwError("test.ended", "the job ends here")
+    async def ended(target: DirectoryTarget, path: str) -> None:
+        if not path.startswith("manifests/"):
+            raise DwError("test.ended", "the job ends here")
+        await delete(target, path)
 
+    delete = DirectoryTarget.delete
     with monkeypatch.context() as patch:
-        fill(keep, patch)
+        fill(keep, patch, -10_000)
         patch.setattr(DirectoryTarget, "delete", ended)
         await keep.failed("backup.prune")
     assert not keep.files("stubs")
@@ -149,7 +152,7 @@ async def test_writers_finish_for_a_prune_that_ended_before_it_could_write(
     assert (await keep.restorable(), len(keep.files("config"))) == ([stamp], 2)
 
 
-async def lose_cluster_in_a_prune(keep: Keep) -> None:
+async def lose_cluster_in_a_prune(keep: Keep, free_bytes: int = 0) -> None:
     """Ends a prune of the full target once it has deleted a pack, and forgets what control knew of that."""
 
     async def delete(target: DirectoryTarget, path: str) -> None:
@@ -159,14 +162,19 @@ async def lose_cluster_in_a_prune(keep: Keep) -> None:
 
     real = DirectoryTarget.delete
     with pytest.MonkeyPatch.context() as patch:
-        fill(keep, patch)
+        fill(keep, patch, free_bytes)
         patch.setattr(DirectoryTarget, "delete", delete)
         await keep.failed("backup.prune")
     await gate.gates(keep.parts).remove("r")
 
 
-async def test_no_backup_is_damaged_when_the_cluster_is_lost_in_a_prune_of_a_full_target(keep: Keep) -> None:
+@pytest.mark.parametrize("reserve", [True, False])
+async def test_no_backup_is_damaged_when_the_cluster_is_lost_in_a_prune_of_a_full_target(
+    keep: Keep, reserve: bool
+) -> None:
     stamps = [await keep.back_up("a") for _ in range(2)]
+    if not reserve:
+        (keep.directory / "reserve").unlink()
     await lose_cluster_in_a_prune(keep)
     await keep.done("backup.verify", repo="r")
     assert await keep.restorable() == stamps[1:]
@@ -174,13 +182,14 @@ async def test_no_backup_is_damaged_when_the_cluster_is_lost_in_a_prune_of_a_ful
     assert (keep.directory / "reserve").exists()
 
 
-async def test_verification_names_the_remedy_when_that_prune_had_no_reserve(keep: Keep) -> None:
-    for _ in range(2):
-        await keep.back_up("a")
-    (keep.directory / "reserve").unlink(missing_ok=True)
-    await lose_cluster_in_a_prune(keep)
-    assert "dwctl backup prune r" in await keep.failed("backup.verify")
-    await keep.done("backup.prune", repo="r")
+async def test_no_damaged_backup_is_listed_when_that_target_was_far_over_its_quota(keep: Keep) -> None:
+    await keep.retain(continuous=True, last=1)
+    stamps = [await step("a") for _ in range(2) for step in (keep.back_up, keep.ship)]
+    (keep.directory / "reserve").unlink()
+    await lose_cluster_in_a_prune(keep, -15_000)
+    assert await keep.restorable() == stamps[2:]
+    assert "dwctl backup prune r --forget b1" in await keep.failed("backup.verify")
+    await keep.done("backup.prune", repo="r", forget="b1")
     await keep.done("backup.verify", repo="r")
 
 

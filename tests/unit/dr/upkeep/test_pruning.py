@@ -160,3 +160,24 @@ async def test_last_complete_backup_stays_when_the_newest_lacks_bytes(keep: Keep
     assert "unreadable" in (await keep.node.run("backup.run", policy="p")).error
     await keep.done("backup.prune", repo="r")
     assert list(await written(keep.parts, "r")) == [2, 3]
+
+
+async def test_prune_leaves_only_the_newest_end_marker(keep: Keep) -> None:
+    await keep.retain(continuous=True)
+    await keep.back_up()
+    for key in "ab":
+        await keep.ship(key)
+    _, newest = keep.files("reached")
+    await keep.done("backup.prune", repo="r")
+    assert keep.files("reached") == [newest]
+
+
+async def test_plan_says_so_when_what_stays_was_never_read_back(keep: Keep) -> None:
+    async def said() -> str:
+        return "".join((await keep.parts.jobs().plan("backup.prune", {"repo": "r"}, force=False))[0].estimates)
+
+    for _ in range(2):
+        await keep.back_up("a")
+    assert "--depth content" in await said()
+    await keep.done("backup.verify", repo="r", depth="content")
+    assert not await said()
