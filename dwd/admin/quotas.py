@@ -6,10 +6,11 @@ from dataclasses import dataclass
 
 from dwd.admin.context import AdminContext
 from dwd.admin.versioned import propose
-from dwd.base.errors import NotFound
+from dwd.base.errors import Conflict, NotFound
+from dwd.base.ids import CONTROL_GROUP
 from dwd.doors.current import changed
 from dwd.meta.core.control.queries import GetBucket, GetUser
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
+from dwd.meta.core.control.quota_commands import NO_QUOTA, REPLACES_VERSION, Holder, Quota, SetQuota
 from dwd.meta.core.control.rows import BucketRow, UserRow
 from dwd.meta.usage import buckets_of, usage
 
@@ -61,9 +62,17 @@ async def set_quota(
     """Writes through other nodes go by it a moment later. Raises NotFound, InvalidArgument."""
     if all_regions:  # only in a region do all nodes know that field of the command
         await context.regions.council.federation(deadline=context.deadline())
-    command = SetQuota(holder=holder, name=name, quota=quota, all_regions=all_regions)
-    view = context.meta.view
-    before = view.federal_quota(holder, name) if all_regions else view.quota(holder, name)
-    await propose(context, command, deadline=context.deadline())
+    meta, deadline = context.meta, context.deadline()
+    while True:  # until the deadline; the record must name the quota that this change has really replaced
+        await meta.read(GetUser(name=name), deadline=deadline)  # brings this node's copy of control up to date
+        before = meta.view.federal_quota(holder, name) if all_regions else meta.view.quota(holder, name)
+        replaces = before if meta.version(CONTROL_GROUP) >= REPLACES_VERSION else None
+        command = SetQuota(holder=holder, name=name, quota=quota, all_regions=all_regions, replaces=replaces)
+        try:
+            await propose(context, command, deadline=deadline)
+            break
+        except Conflict as error:
+            if error.code != "meta.quota_changed":
+                raise
     changed("quota", before, quota)
     return await quota_of(context, holder, name, all_regions=all_regions)

@@ -6,6 +6,9 @@ Repeatable: whoever finds it changed already tells the shards again.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from typing import Protocol
+
 from dwd.base.errors import Unavailable
 from dwd.meta.core.control.commands import SetBucketAtRest
 from dwd.meta.core.control.document_commands import SetBucketDocument
@@ -13,8 +16,12 @@ from dwd.meta.core.shard.commands import UnsealBucket
 from dwd.meta.deletion import Steps
 
 
+class FollowingSteps(Steps, Protocol):
+    async def following(self, work: Callable[[], Awaitable[None]], *, deadline: float) -> None: ...
+
+
 async def change(
-    steps: Steps, command: SetBucketAtRest | SetBucketDocument, *, tell: bool = True, deadline: float
+    steps: FollowingSteps, command: SetBucketAtRest | SetBucketDocument, *, tell: bool = True, deadline: float
 ) -> None:
     """`tell`: no shard takes a write of who saw the bucket before. Raises what the command earns; Conflict
     meta.bucket_stale: somebody else changes it at the same time.
@@ -23,6 +30,10 @@ async def change(
     if not steps.holders(name):
         raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
     changed = await steps.control(command, deadline=deadline)
-    if tell:
+
+    async def tell_shards() -> None:
         for group in steps.holders(name):
             await steps.shard(group, UnsealBucket(bucket=name, bucket_epoch=changed.count), deadline=deadline)
+
+    if tell:  # only this is repeated after a split: a conditional command would meet its own change
+        await steps.following(tell_shards, deadline=deadline)

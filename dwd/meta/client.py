@@ -216,19 +216,17 @@ class MetaClient:
             lambda: deletion.delete_bucket(self, name, deadline=deadline, begun_under=begun_under), deadline=deadline
         )
 
-    async def set_bucket_at_rest(self, name: str, at_rest: AtRest, *, deadline: float) -> None:
+    async def set_bucket_at_rest(self, name: str, at_rest: AtRest, *, epoch: int = 0, deadline: float) -> None:
         """How objects of the bucket lie from now on; done once every shard knows. Raises NotFound, Conflict."""
-        command = SetBucketAtRest(name=name, at_rest=at_rest)
-        await self.following(lambda: bucket_settings.change(self, command, deadline=deadline), deadline=deadline)
+        command = SetBucketAtRest(name=name, at_rest=at_rest, epoch=epoch)
+        await bucket_settings.change(self, command, deadline=deadline)
 
     async def set_bucket_document(
         self, name: str, kind: str, document: bytes, *, fenced: bool, replaces: bytes | None = None, deadline: float
     ) -> None:
         """Keep a document of the bucket; a `fenced` one is kept once every shard knows. Raises NotFound, Busy."""
         command = SetBucketDocument(bucket=name, kind=kind, document=document, fenced=fenced, replaces=replaces)
-        await self.following(
-            lambda: bucket_settings.change(self, command, tell=fenced, deadline=deadline), deadline=deadline
-        )
+        await bucket_settings.change(self, command, tell=fenced, deadline=deadline)
 
     def leads(self, group: GroupId) -> bool:
         """Whether this node's replica leads the group now."""

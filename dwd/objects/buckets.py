@@ -102,12 +102,18 @@ async def set_bucket_at_rest(
     """
     await bucket_for(context, caller, Action.PUT_ENCRYPTION_CONFIGURATION, bucket, deadline=deadline)
     chosen = default_encryption(context) if to_default else encryption
-    row = await fresh_bucket(context, bucket, deadline=deadline)
-    at_rest = at_rest_of(
-        row.at_rest.compression if compression is None else compression,
-        encryption_of(row.at_rest) if chosen is None else chosen,
-    )
-    await context.meta.set_bucket_at_rest(row.name, at_rest, deadline=deadline)
+    while True:  # until the deadline; else a change of the compression could undo a concurrent one of the encryption
+        row = await fresh_bucket(context, bucket, deadline=deadline)
+        at_rest = at_rest_of(
+            row.at_rest.compression if compression is None else compression,
+            encryption_of(row.at_rest) if chosen is None else chosen,
+        )
+        try:
+            await context.meta.set_bucket_at_rest(row.name, at_rest, epoch=row.epoch, deadline=deadline)
+            break
+        except Conflict as error:
+            if error.code != "meta.bucket_changed":
+                raise
     changed("at-rest", _words(row.at_rest), _words(at_rest))
     return bucket_info(await fresh_bucket(context, row.name, deadline=deadline))
 

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 from dwd.access.actions import Action
 from dwd.access.facts import NOTHING_SAID, Said, hold_said, retention_said
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.versions import CURRENT, LATEST, Lock, Versioning
 from dwd.doors.current import changed, is_serving
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.meta.core.shard.version_commands import DeleteVersion, DescribeObject, LockVersion
+from dwd.meta.core.shard.version_commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
 from dwd.objects.authorisation import bucket_for, visit
 from dwd.objects.consistency import begin_listing, begin_write, end_write, look, settle
 from dwd.objects.context import Context, converted, listed, object_info, propose, require_object
@@ -183,27 +185,35 @@ async def lock_version(
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
     name = wanted_version(at.row, version)
     majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
-    query = HeadObject(bucket=bucket, key=key, version=name)
-    old = (await context.meta.read(query, deadline=deadline)).object if is_serving() else None
-    receipt = await propose(
-        context,
-        at.row,
-        lambda now: LockVersion(
-            bucket=bucket,
-            key=key,
-            bucket_epoch=now.epoch,
-            version=name,
-            retention=retention,
-            hold=hold,
-            bypass=bypass,
-        ),
-        deadline=deadline,
+    command = LockVersion(
+        bucket=bucket, key=key, bucket_epoch=at.row.epoch, version=name, retention=retention, hold=hold, bypass=bypass
     )
-    await end_write(majority, receipt.count)
-    answer = await context.meta.read(HeadObject(bucket=bucket, key=key, version=receipt.count), deadline=deadline)
-    info = object_info(require_object(answer, bucket, key, version))
-    changed("lock", _words(old.lock) if old else "", _words(info.lock))
-    return info
+    locked = await _lock(context, at.row, command, deadline)
+    await end_write(majority, locked)
+    answer = await context.meta.read(HeadObject(bucket=bucket, key=key, version=locked), deadline=deadline)
+    return object_info(require_object(answer, bucket, key, version))
+
+
+async def _lock(context: Context, row: BucketRow, command: LockVersion, deadline: float) -> int:
+    """Returns the name of the version. The request's record gets the lock that the command has really replaced."""
+    query, before = HeadObject(bucket=row.name, key=command.key, version=command.version), Lock()
+    compares = is_serving() and context.meta.version(CONTROL_GROUP) >= REPLACES_VERSION
+
+    def make(now: BucketRow) -> LockVersion:
+        return replace(command, bucket_epoch=now.epoch, replaces=before if compares else None)
+
+    while True:  # until the deadline
+        if is_serving() and (old := (await context.meta.read(query, deadline=deadline)).object):
+            before = old.lock
+        try:
+            receipt = await propose(context, row, make, deadline=deadline)
+        except Conflict as error:
+            if error.code != "meta.object_changed":
+                raise
+        else:
+            after = replace(command.retention or before, hold=before.hold if command.hold is None else command.hold)
+            changed("lock", _words(before), _words(after))
+            return receipt.count
 
 
 def _words(lock: Lock) -> str:

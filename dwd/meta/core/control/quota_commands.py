@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import IntEnum
 
+REPLACES_VERSION = 19
+
 
 class Holder(IntEnum):
     """Whose quota it is."""
@@ -34,6 +36,8 @@ class SetQuota:
     quota: Quota
     all_regions: bool = False
     """It is the quota of the federation, which holds beside that of this region."""
+    replaces: Quota | None = None
+    """Unless this is the present quota: Conflict meta.quota_changed. It is set from REPLACES_VERSION on."""
 
 
 QuotaCommand = SetQuota

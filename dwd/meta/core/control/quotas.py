@@ -7,7 +7,7 @@ They go with their bucket or user. A quota over all regions is a note in the acc
 
 from __future__ import annotations
 
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.control.shared import accounts
@@ -43,9 +43,11 @@ def set_quota(control: Control, command: SetQuota, at: At) -> Receipt:
     if found is None:
         code = "objects.no_such_bucket" if command.holder is Holder.BUCKET else "meta.no_such_user"
         raise NotFound(code, f"there is no {command.holder.name.lower()} {command.name}")
+    before = (federal_quota if command.all_regions else quota)(control.tx, command.holder, command.name)
+    if command.replaces not in {None, before}:
+        raise Conflict("meta.quota_changed", "the quota was changed meanwhile")
     if command.all_regions:
         return _set_federal(control, command, at)
-    before = quota(control.tx, command.holder, command.name)
     if wanted == NO_QUOTA:
         forget(control, command.holder, command.name)
     else:

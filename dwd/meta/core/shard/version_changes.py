@@ -84,6 +84,8 @@ def _lock_version(shard: Shard, command: LockVersion, at: At) -> Receipt:
     found = versions.find(shard.tx, command.bucket, key, command.version)
     if found is None or found.marker:
         raise NotFound("objects.no_such_version", "there is no such version to lock")
+    if command.replaces not in {None, found.lock}:
+        raise Conflict("meta.object_changed", "the lock was changed meanwhile")
     wanted = found.lock if command.retention is None else command.retention
     if (wanted.mode is LockMode.NONE) != (wanted.until_unix_ms == 0):
         raise InvalidArgument("meta.lock", "a lock has a mode and an end")

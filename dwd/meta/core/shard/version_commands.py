@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from dwd.base.ids import LogIndex
 from dwd.base.versions import Lock
 
+REPLACES_VERSION = 19
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeleteVersion:
@@ -38,6 +40,8 @@ class LockVersion:
     """Its `hold` does not count."""
     hold: bool | None = None
     bypass: bool = False
+    replaces: Lock | None = None
+    """Unless this is the present lock: Conflict meta.object_changed. It is set from REPLACES_VERSION of control on."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

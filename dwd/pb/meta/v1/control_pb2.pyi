@@ -1684,11 +1684,16 @@ class SetQuota(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     QUOTA_FIELD_NUMBER: _builtins.int
     ALL_REGIONS_FIELD_NUMBER: _builtins.int
+    REPLACES_FIELD_NUMBER: _builtins.int
     holder: Global___Holder.ValueType
     name: _builtins.str
     all_regions: _builtins.bool
     @_builtins.property
     def quota(self) -> Global___Quota: ...
+    @_builtins.property
+    def replaces(self) -> Global___Quota:
+        """refused unless this is the present quota"""
+
     def __init__(
         self,
         *,
@@ -1696,12 +1701,15 @@ class SetQuota(_message.Message):
         name: _builtins.str = ...,
         quota: Global___Quota | None = ...,
         all_regions: _builtins.bool = ...,
+        replaces: Global___Quota | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["quota", b"quota"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_replaces", b"_replaces", "quota", b"quota", "replaces", b"replaces"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_regions", b"all_regions", "holder", b"holder", "name", b"name", "quota", b"quota"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replaces", b"_replaces", "all_regions", b"all_regions", "holder", b"holder", "name", b"name", "quota", b"quota", "replaces", b"replaces"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__replaces: _TypeAlias = _typing.Literal["replaces"]  # noqa: Y015
+    _WhichOneofArgType__replaces: _TypeAlias = _typing.Literal["_replaces", b"_replaces"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__replaces) -> _WhichOneofReturnType__replaces | None: ...
 
 Global___SetQuota: _TypeAlias = SetQuota  # noqa: Y015
 

@@ -884,6 +884,7 @@ class LockVersion(_message.Message):
     RETENTION_FIELD_NUMBER: _builtins.int
     HOLD_FIELD_NUMBER: _builtins.int
     BYPASS_FIELD_NUMBER: _builtins.int
+    REPLACES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -892,6 +893,10 @@ class LockVersion(_message.Message):
     bypass: _builtins.bool
     @_builtins.property
     def retention(self) -> Global___Lock: ...
+    @_builtins.property
+    def replaces(self) -> Global___Lock:
+        """refused unless this is the present lock"""
+
     def __init__(
         self,
         *,
@@ -902,17 +907,22 @@ class LockVersion(_message.Message):
         retention: Global___Lock | None = ...,
         hold: _builtins.bool | None = ...,
         bypass: _builtins.bool = ...,
+        replaces: Global___Lock | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_hold", b"_hold", "_retention", b"_retention", "hold", b"hold", "retention", b"retention"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_hold", b"_hold", "_replaces", b"_replaces", "_retention", b"_retention", "hold", b"hold", "replaces", b"replaces", "retention", b"retention"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_hold", b"_hold", "_retention", b"_retention", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bypass", b"bypass", "hold", b"hold", "key", b"key", "retention", b"retention", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_hold", b"_hold", "_replaces", b"_replaces", "_retention", b"_retention", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bypass", b"bypass", "hold", b"hold", "key", b"key", "replaces", b"replaces", "retention", b"retention", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__hold: _TypeAlias = _typing.Literal["hold"]  # noqa: Y015
     _WhichOneofArgType__hold: _TypeAlias = _typing.Literal["_hold", b"_hold"]  # noqa: Y015
+    _WhichOneofReturnType__replaces: _TypeAlias = _typing.Literal["replaces"]  # noqa: Y015
+    _WhichOneofArgType__replaces: _TypeAlias = _typing.Literal["_replaces", b"_replaces"]  # noqa: Y015
     _WhichOneofReturnType__retention: _TypeAlias = _typing.Literal["retention"]  # noqa: Y015
     _WhichOneofArgType__retention: _TypeAlias = _typing.Literal["_retention", b"_retention"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__hold) -> _WhichOneofReturnType__hold | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__replaces) -> _WhichOneofReturnType__replaces | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__retention) -> _WhichOneofReturnType__retention | None: ...
 
