@@ -11,10 +11,11 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 from functools import partial
+from typing import TypeVar
 
 import structlog
 
@@ -40,8 +41,10 @@ from dwd.sql.service.settings import WatchAnswer
 from dwd.sql.service.shapes import first_word_of, shape_of
 from dwd.sql.service.slots import Slots
 from dwd.sql.service.suspicions import Suspicions
-from dwd.sql.service.unsent import UnsentRows
+from dwd.sql.service.unsent import EVICTED, UnsentRows
 from dwd.sql.service.usage import Usage
+
+T = TypeVar("T")
 
 ACTION = "sql:Query"
 LOOK_SECONDS = 1.0
@@ -77,7 +80,7 @@ class QueryService:
         self._seam, self._suspicions, self._tasks, self._clock = seam, suspicions, tasks, clock
         self.usage = usage
         self._slots = Slots(lambda: (settings.SLOTS.of(stored(), node=node), settings.USER_SLOTS.of(stored())))
-        self._penalties, self._unsent = Penalties(), UnsentRows()
+        self._penalties, self._unsent = Penalties(), UnsentRows(clock)
         self._open: dict[OpenQuery, asyncio.Task[None]] = {}
         self.history: deque[Entry] = deque(maxlen=HISTORY_MAX)
         """The queries that have ended last."""
@@ -102,6 +105,39 @@ class QueryService:
             if not task.done():
                 run.stop(Failure.CANCELLED.error("the client has left the query"))
                 await asyncio.wait({task})
+
+    async def messages(
+        self, asker: Asker, statement: Statement, split: Callable[[Part], Iterable[T]]
+    ) -> AsyncGenerator[T, None]:
+        """Does `run` for a door whose own task must not be cancelled, because its client would not notice.
+
+        Another task holds each part, and the door only one of its messages. An eviction raises Busy.
+        """
+        handed = asyncio.Queue[tuple[T] | Exception | None]()
+
+        async def take() -> None:
+            try:
+                async with self.run(asker, statement) as parts:
+                    async for part in parts:
+                        for message in split(part):
+                            handed.put_nowait((message,))
+                            await handed.join()
+                handed.put_nowait(None)
+            except asyncio.CancelledError as cause:
+                handed.put_nowait(Failure.BUSY.error(EVICTED) if EVICTED in cause.args else stopping())
+            except Exception as error:  # noqa: BLE001 - the door raises it
+                handed.put_nowait(_told(error, asker.request.id).with_traceback(None))
+
+        task = self._tasks.spawn(take(), name="rows")
+        try:
+            while (found := await handed.get()) is not None:
+                if isinstance(found, Exception):
+                    raise found
+                yield found[0]
+                handed.task_done()
+        finally:
+            task.cancel()
+            await asyncio.wait({task})
 
     def under_way(self) -> list[Entry]:
         """Returns the queries that wait or run."""

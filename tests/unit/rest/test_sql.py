@@ -24,7 +24,7 @@ from dwd.rest.authentication import Authenticator
 from dwd.rest.sql import pages, streams
 from dwd.rest.sql.endpoints import ARROW, NDJSON, sql_endpoints
 from dwd.sql.core.errors import Failure
-from dwd.sql.service import queries
+from dwd.sql.service import queries, unsent
 from tests.twins.rest import CLOCK, Answer, MemoryTokens, Rest, rest
 from tests.twins.sql_service import Node
 from tests.twins.waiting import until
@@ -249,3 +249,17 @@ async def test_stalled_result_of_the_user_who_has_most_gives_way(api: Api, monke
     bob, eve, dan = (api.rest.tokens.add(user=name) for name in ("bob", "eve", "dan"))
     cursors = [(await api.cursor(token), token) for token in (bob, eve, eve, dan)]
     assert [(await api.page(*one)).status for one in cursors] == [200, 404, 200, 200]
+
+
+async def test_stalled_stream_is_broken_when_another_user_needs_its_memory(
+    api: Api, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(unsent, "BYTES_MAX", 40 * MIB)
+    monkeypatch.setattr(unsent, "STALLED_SECONDS", 0, raising=False)
+    large = api.node.script("large", batches=(b'["%s"]\n' % (b"x" * 32 * MIB),))
+    url = f"http://127.0.0.1:{api.rest.port}/api/v1/sql"
+    headers = {"Accept": NDJSON, "Authorization": f"Bearer {api.rest.tokens.add()}"}
+    async with api.rest.session.post(url, json={"sql": large}, headers=headers) as stalled:
+        assert await api.node.ask(large, "joe") == "done"
+        with pytest.raises(aiohttp.ClientPayloadError):
+            await stalled.read()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Collection
+from contextlib import aclosing
 from dataclasses import asdict
 from typing import Any
 
@@ -45,10 +46,10 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
 
     async def RunQuery(self, request: pb.RunQueryRequest, context: Context) -> AsyncGenerator[pb.RunQueryReply, None]:
         asker = operator_asker(self._context, peer_of(context))
-        async with self._queries.run(asker, statement_of(request)) as parts:
-            async for part in parts:
-                for reply in replies_of(part, asker.request.id):
-                    yield reply
+        replies = self._queries.messages(asker, statement_of(request), lambda part: replies_of(part, asker.request.id))
+        async with aclosing(replies):
+            async for reply in replies:
+                yield reply
 
     async def ListQueries(self, request: pb.ListQueriesRequest, context: Context) -> pb.ListQueriesReply:
         peer, limit = peer_of(context), min(request.limit or LISTED_DEFAULT, HISTORY_MAX)

@@ -6,17 +6,19 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack
-from typing import Any
+from typing import Any, cast
 
 import pytest
 from structlog.testing import capture_logs
 
+from dwd.admin.rpc.sql import servicer
 from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
 from dwd.base.units import DAY_SECONDS, MIB
 from dwd.doors.request import Request
 from dwd.monitor.core.detectors import Detector
 from dwd.monitor.core.lockouts import Allowance
+from dwd.pb.admin.v1.sql_pb2 import RunQueryRequest
 from dwd.sql.core.findings import Finding, Technique
 from dwd.sql.core.statements import Mode, Statement
 from dwd.sql.service import unsent
@@ -399,5 +401,29 @@ def test_last_room_for_large_rows_is_for_a_user_who_has_none(monkeypatch: pytest
                 parts = await stack.enter_async_context(node.queries.run(node.asker(user), Statement(text=large)))
                 _ = await anext(parts), await anext(parts)
             assert [await node.ask(large, user) for user in ("bob", "eve")] == ["sql.busy", "done"]
+
+    play()
+
+
+def test_stalled_client_gives_way_when_the_node_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, size in {"SMALL_BYTES": 4, "USER_BYTES_MAX": 20, "BYTES_MAX": 40}.items():
+        monkeypatch.setattr(unsent, name, size)
+
+    @on_a_node
+    async def play(node: Node) -> None:
+        monkeypatch.setattr(servicer, "peer_of", str)
+        monkeypatch.setattr(servicer, "operator_asker", lambda _, user: node.asker(user))
+        large = node.script("large", batches=(b"[1234567]\n",))
+        grpc: Any = servicer.SqlServicer(cast("Any", None), node.queries)
+        calls = [grpc.RunQuery(RunQueryRequest(text=large), user) for user in ("bob", "ann", "ann", "eve")]
+        for call in calls:
+            _ = await anext(call), await anext(call)
+        assert await node.ask(large, "joe") == "sql.busy", "nobody has stalled yet"
+        await asyncio.sleep(10)
+        assert [await node.ask(large, user) for user in ("ann", "bob", "joe")] == ["sql.busy", "sql.busy", "done"]
+        with pytest.raises(DwError, match="others needed"):
+            await anext(calls.pop(1))
+        for call in calls:
+            assert [reply.summary.rows async for reply in call] == [1]
 
     play()
