@@ -14,7 +14,7 @@ from dataclasses import replace
 from itertools import groupby
 
 from dwd.base.errors import Conflict, NotFound, Unavailable
-from dwd.base.ids import Stamp
+from dwd.base.ids import JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.versions import CURRENT, Versioning
 from dwd.emptying.core.progress import Phase, Progress
@@ -25,12 +25,15 @@ from dwd.meta.core.shard.batch_commands import DeleteVersions, NamedVersion
 from dwd.meta.core.shard.batches import batches
 from dwd.meta.core.shard.commands import AbortUpload, HoldFence
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
+from dwd.meta.view import ControlView
+from dwd.objects.borrowed import open_seeding
 from dwd.objects.context import upgrade_under_way
 from dwd.objects.keeping import keeping_of
 from dwd.runtime.abreast import abreast
 from dwd.runtime.pacing import Pacer
 
 ABORTS_AT_ONCE = 16
+LOOK_SECONDS = 1.0
 
 
 async def time_of_shards(job: RunningJob, listing: Listing) -> Stamp:
@@ -39,6 +42,24 @@ async def time_of_shards(job: RunningJob, listing: Listing) -> Stamp:
     if not stamps:
         raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
     return max(stamps)
+
+
+async def wait_for_older_objects(job: RunningJob, listing: Listing) -> None:
+    """Waits while objects are still arriving with their old times. They would appear after the job was done."""
+    while blocker := _still_arriving(listing.meta.view, listing.wish.bucket, job.id):
+        await job.report(blocker=blocker)
+        await job.wait(LOOK_SECONDS)
+
+
+def _still_arriving(view: ControlView, bucket: str, job: JobId) -> str:
+    for other in view.live_jobs():
+        if other.kind == "backup.restore" and other.job < job:
+            said = {one.name: one.value for one in other.arguments}
+            if (said.get("to_bucket") or said.get("bucket", "")) in {"", bucket}:
+                return f"the restore {job_name(other.job)} may still put objects into {bucket}"
+    if (federation := view.federation()) and open_seeding(view, federation.own, view.replication(bucket), bucket):
+        return f"other regions are still sending the older objects of {bucket}"
+    return ""
 
 
 class Walk:
@@ -62,6 +83,7 @@ class Walk:
     async def run(self) -> Progress:
         """Returns what the last pass found. Raises NotFound or Conflict once the bucket is gone."""
         at = from_json(Progress, self._job.cursor) if self._job.cursor else await self._begin()
+        await wait_for_older_objects(self._job, self._listing)
         while True:
             began, bucket = self._clock.monotonic(), await self._listing.same_bucket(self._created)
             if at.phase is Phase.COUNT:

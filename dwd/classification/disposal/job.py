@@ -23,13 +23,14 @@ from dwd.base.versions import CURRENT, Versioning
 from dwd.classification.disposal import erasure, proof
 from dwd.classification.disposal.certificates import Certificates, Signer, Statement, certify
 from dwd.classification.disposal.inventory import Inventory, Stock
+from dwd.classification.disposal.restores import restores_meanwhile
 from dwd.classification.disposal.wish import KIND, Disposal, read_disposal
 from dwd.devices.purges import Purging
 from dwd.dr.core.saved import Scope
 from dwd.emptying.core.progress import Phase, Progress
 from dwd.emptying.job import require_possible
 from dwd.emptying.listing import Listing, Page
-from dwd.emptying.walk import Walk, time_of_shards
+from dwd.emptying.walk import Walk, time_of_shards, wait_for_older_objects
 from dwd.healing.bundle_worker import BundleRewriter
 from dwd.healing.recount import Recount
 from dwd.jobs.kinds import JobPlan, RunningJob
@@ -120,6 +121,8 @@ class DisposalKind:
             await self._bucket(job, listing)  # brings this node's copy of the classes up to date
             until = await time_of_shards(job, listing)
             inventory = Inventory(until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classes(), named=True)
+            await job.report(cursor=to_json(inventory))
+        await wait_for_older_objects(job, listing)
         more = True
         while more:
             page = await listing.page(await self._bucket(job, listing), inventory.key, inventory.version)
@@ -205,6 +208,7 @@ class DisposalKind:
         traces, place = await self._purge(job, stock, inventory), disposal.place
         backups = await self.backups(Scope(bucket=place.bucket, prefix=place.prefix), inventory.oldest or Stamp(0))
         remains = proof.remaining(inventory, traces, backups=backups, regions=self._regions(place.bucket))
+        restores = [one async for one in restores_meanwhile(listing, job.id, inventory.until)]
         row, now = (await listing.meta.read(GetJob(job=job.id), deadline=listing.soon())).job, listing.clock.unix_ms()
         statement = Statement(
             cluster=self.cluster,
@@ -219,9 +223,9 @@ class DisposalKind:
             versions=inventory.versions,
             size=inventory.size,
             inventory=inventory.digest.hex(),
-            complete=proof.is_complete(inventory, traces),
+            complete=proof.is_complete(inventory, traces) and not restores,
             proven=tuple(proof.proven(inventory, traces)),
-            remains=tuple(remains),
+            remains=(*(f"The restore {one} may have brought versions back." for one in restores), *remains),
         )
         await self._certificates().keep(await certify(statement, self.signer, now), job.fence)
         await self._tell(job, statement, f"{counted(statement.versions, 'version')} of {disposal.words}")

@@ -9,10 +9,13 @@ import pytest
 
 from dwd.base.classification import DataClass, Hold, Retention
 from dwd.base.errors import DwError
-from dwd.base.ids import GroupId
+from dwd.base.ids import GroupId, JobId
 from dwd.classification.classifying import Classifier
 from dwd.classification.core.changes import Selector
+from dwd.jobs.kinds import JobPlan
 from dwd.meta.core.control.commands import ControlCommand, SetSetting
+from dwd.meta.core.control.job_commands import CreateJob
+from dwd.meta.core.control.job_rows import arguments_of, plan_hash
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ShardCommand
 from dwd.objects.bodies import GivenBody
@@ -72,3 +75,16 @@ async def hold(node: ObjectNode, name: str) -> None:
 async def retain(node: ObjectNode, name: str, seconds: int = 86_400, *, shorten: bool = False) -> None:
     retention = Retention(data_class=DataClass(name), seconds=seconds, everywhere=True)
     await Classifier(node.context).retain("", retention, shorten=shorten)
+
+
+async def start_restore(node: ObjectNode, **arguments: str) -> JobId:
+    """Makes the row of a job that nobody runs."""
+    said, plan = arguments_of({"repo": "r", **arguments}), JobPlan(steps=("restore",), lines=())
+    command = CreateJob(
+        kind="backup.restore",
+        arguments=said,
+        plan=plan,
+        plan_hash=plan_hash("backup.restore", said, plan),
+        asked_by="op",
+    )
+    return JobId((await node.meta.control(command, deadline=soon())).count)

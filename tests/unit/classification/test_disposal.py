@@ -14,12 +14,13 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from dwd.base.blocks import Owner
 from dwd.base.errors import Conflict, DeadlineExceeded, StorageFailed
-from dwd.base.ids import BlockId, DeviceId, Stamp
+from dwd.base.ids import BlockId, DeviceId, JobId, Stamp, job_name
 from dwd.base.json_form import from_json
 from dwd.base.signed_reports import signature_of
 from dwd.base.versions import Versioning
 from dwd.classification.disposal.certificates import Certificates, Statement
 from dwd.classification.disposal.job import STEPS, DisposalKind
+from dwd.classification.disposal.restores import restores_meanwhile
 from dwd.healing.bundle_worker import BundleRewriter
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.shard.bundles.commands import BundleRow, NextDueBundle
@@ -31,7 +32,7 @@ from tests.twins.memory_trail import MemoryTrail
 from tests.twins.meta_group import CLUSTER
 from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.object_node import ObjectNode
-from tests.unit.classification.acting import ADMIN, OWNER, Job, hold, keys, label, put, refused, retain
+from tests.unit.classification.acting import ADMIN, OWNER, Job, hold, keys, label, put, refused, retain, start_restore
 from tests.unit.objects.test_bundles import body, read, together
 
 LARGE = bytes(40_000)
@@ -373,3 +374,38 @@ async def test_there_is_no_certificate_when_a_version_loses_its_tag_meanwhile(no
     with refused("disposal.incomplete"):
         await disposing.steps(1)
     assert await keys(node) == ["a"]
+
+
+@pytest.mark.parametrize(("prefix", "complete"), [("a/1", False), ("b/", True)])
+async def test_certificate_names_a_restore_that_began_meanwhile(
+    node: ObjectNode, prefix: str, *, complete: bool
+) -> None:
+    await put(node, "a/1", LARGE)
+    disposing = Disposing(node)
+    await disposing.plan(prefix="a/")
+    await disposing.steps(0, 1, 2)
+    await start_restore(node, bucket="bkt", prefix=prefix)
+    await disposing.steps(3)
+    found = await disposing.statement()
+    assert (found.complete, any("may have brought" in one for one in found.remains)) == (complete, not complete)
+
+
+async def test_stock_is_not_taken_while_an_earlier_restore_runs(node: ObjectNode) -> None:
+    async def give_up(_seconds: float) -> None:
+        raise TimeoutError
+
+    await put(node, "a")
+    disposing = Disposing(node)
+    await disposing.plan()
+    disposing.job.id, cast("Any", disposing.job).wait = JobId(await start_restore(node) + 1), give_up
+    with pytest.raises(TimeoutError):
+        await disposing.steps(0)
+    assert "restore" in disposing.job.blockers[0]
+
+
+async def test_earlier_restore_counts_only_when_it_overwrote_during_the_disposal(node: ObjectNode) -> None:
+    await start_restore(node)
+    restore = await start_restore(node, overwrite="yes")
+    _, listing = Disposing(node).kind._read({"bucket": "bkt", "reason": "done"})
+    for began, named in ((0, [job_name(restore)]), (2**63 - 1, [])):
+        assert [one async for one in restores_meanwhile(listing, JobId(restore + 1), Stamp(began))] == named

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
-from dwd.base.ids import GroupId
+from dwd.base.ids import GroupId, JobId, job_name
 from dwd.base.versions import Lock, LockMode, Versioning
 from dwd.emptying.core.wish import DELETE, EMPTY
 from dwd.emptying.job import EmptyingKind
 from dwd.meta.core.control.documents import OBJECT_LOCK
+from dwd.meta.core.control.job_commands import FinishJob, LeaseJob
+from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.batch_commands import DeleteVersions
 from dwd.meta.core.shard.commands import ShardCommand
@@ -21,6 +24,7 @@ from dwd.objects.values import Caller, ListRequest, ObjectHeaders, VersionReques
 from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.object_node import ObjectNode, object_node
 from tests.twins.solo_job import SoloJob
+from tests.unit.classification.acting import start_restore
 
 U = Caller(user="u", access_key="k", admin=True)
 Hook = Callable[[ShardCommand], Awaitable[None]]
@@ -159,3 +163,30 @@ async def test_bad_arguments_are_refused(node: ObjectNode) -> None:
     for more in ({"prefix": ""}, {"prefix": "p", "versions": "some"}, {"prefix": "p", "pace": "-1"}, {"key": "k"}):
         with pytest.raises(InvalidArgument):
             await planned(node, **more)
+
+
+@pytest.mark.parametrize("seeding", [False, True])
+async def test_job_waits_for_older_objects_and_spares_what_is_written_meanwhile(
+    node: ObjectNode, monkeypatch: pytest.MonkeyPatch, *, seeding: bool
+) -> None:
+    async def arrive(_seconds: float) -> None:
+        monkeypatch.undo()
+        assert await versions(node) == ["old"]
+        await put(node, "new")
+        lease = LeaseJob(job=restore, node=node.meta.view.topology().nodes[0].node, lease_ms=10_000)
+        epoch = (await node.meta.control(lease, deadline=soon())).count
+        await node.meta.control(FinishJob(job=restore, epoch=epoch, state=JobState.DONE), deadline=soon())
+
+    await put(node, "old")
+    await start_restore(node, bucket="bkt", to_bucket="other")
+    restore = await start_restore(node, bucket="other" if seeding else "bkt")
+    kind, job = await planned(node)
+    job.id = JobId(restore + 1)
+    await start_restore(node)
+    monkeypatch.setattr(job, "wait", arrive)
+    if seeding:
+        monkeypatch.setattr(node.meta.view, "federation", lambda: SimpleNamespace(own=None))
+        monkeypatch.setattr("dwd.emptying.walk.open_seeding", lambda *_: "open")
+    await kind.run(job)
+    assert [("regions" if seeding else job_name(restore)) in one for one in job.blockers] == [True]
+    assert await versions(node) == ["new"]
