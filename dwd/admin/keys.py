@@ -7,18 +7,25 @@ from dataclasses import dataclass
 
 from dwd.admin.context import OPERATOR, AdminContext
 from dwd.admin.settings.changing import change, wish
+from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.units import first_few
+from dwd.base.work import collect
 from dwd.dr.catalogue.entries import repos
+from dwd.meta import events
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.queries import ListBoxes, ListNamedKeys
 from dwd.meta.core.control.rows import BoxKind, NamedKeyRow, Standing
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import BucketInfo
+from dwd.runtime.turns import in_turns
 from dwd.security.boxes import box_version
 from dwd.security.data_keys import new_named_key
 
 OFF, ON, DEFAULT = "off", "on", "default"
+BUCKETS_A_TURN = 64
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +74,34 @@ async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> N
     standing = Standing.ENABLED if enabled else Standing.DISABLED
     await context.meta.control(SetNamedKeyState(name=name, standing=standing), deadline=context.deadline())
     return await _named_key(context, name)
+
+
+async def warn_of_kept_data(context: AdminContext, name: str) -> str:
+    """Records that a disabled key may shut protected objects, and returns the warning, or nothing.
+
+    A request can name any key, so each bucket whose classes keep data counts, whatever its own key is.
+    """
+    view = context.meta.view
+    judged = (
+        (row.name, row.object_lock and (row.at_rest.named_key == name or view.classification(row.name).keeps))
+        for page in view.bucket_pages()
+        for row in page
+    )
+    buckets = [bucket for bucket, keeps in await in_turns(collect(judged, BUCKETS_A_TURN)) if keeps]
+    if not buckets:
+        return ""
+    warning = (
+        f"objects under legal holds or retention in {first_few(buckets)} may need this key: "
+        f"they stay, but cannot be read until you run `dwctl keyring enable {name}`"
+    )
+    event = RecordEvent(
+        kind="protection.key_disabled",
+        text=f"Key {name} was disabled, and {warning}",
+        about=tuple(map(subjects.bucket, buckets[:3])),
+        severity=Severity.WARNING,
+    )
+    await events.record(context.meta, event, deadline=context.deadline())
+    return warning
 
 
 async def backup_warning(context: AdminContext) -> str:

@@ -46,7 +46,8 @@ class KeysServicer(keys_pb2_grpc.KeysServicer):
     async def SetNamedKey(self, request: pb.SetNamedKeyRequest, context: Context) -> pb.NamedKey:
         reply = _named_key(await keys.set_named_key(self._context, request.name, enabled=request.enabled))
         if not request.enabled:
-            reply.warning = await keys.backup_warning(self._context)
+            kept = await keys.warn_of_kept_data(self._context, request.name)
+            reply.warning = f"{kept}\n{await keys.backup_warning(self._context)}".lstrip()
         return reply
 
     async def SetBucketAtRest(self, request: pb.SetBucketAtRestRequest, context: Context) -> pb.BucketAtRest:

@@ -22,6 +22,7 @@ from dwd.classification.disposal.wish import read_disposal
 from dwd.classification.screening import CARD_NUMBER, UNCLASSIFIED, duties_of, require_class
 from dwd.compliance.canary import canary_key
 from dwd.compliance.checks.buckets import buckets_of, sample_of
+from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.view import ControlView
 from dwd.objects.bodies import GivenBody
@@ -60,6 +61,9 @@ class ClassChecks:
             if keeps and not row.object_lock:
                 why = f"the classes of {row.name} keep data, but the bucket has no object lock"
                 return Finding(state=State.VIOLATED, why=why, hint="set the retention or the hold again")
+            if keeps and (key := self.view.named_key(row.at_rest.named_key)) and key.standing is Standing.DISABLED:
+                why = f"the classes of {row.name} keep data that cannot be read, because the key {key.name} is disabled"
+                return Finding(state=State.VIOLATED, why=why, hint=f"run `dwctl keyring enable {key.name}`")
             found |= keeps
         why = "no class has a retention or a hold"
         return None if found else Finding(state=State.NOT_APPLICABLE, why=why, hint="see `dwctl compliance retain`")
@@ -94,7 +98,8 @@ class ClassChecks:
         async for bucket, label in self._not_pci(scope):
             with refusal("a write of a card number", CARD_NUMBER):
                 await self._write(bucket, label, _card_number().encode())
-            return f"a write of a card number outside the class pci was refused ({CARD_NUMBER})"
+            unseen = "older, restored and replicated objects were not searched"
+            return f"a write of a card number outside the class pci was refused ({CARD_NUMBER}); {unseen}"
         raise Unavailable("compliance.all_pci", "there is no place that is not classified pci")
 
     async def masking(self, _: Scope) -> str:

@@ -113,7 +113,7 @@ class NamedKey(_message.Message):
     enabled: _builtins.bool
     created_unix_ms: _builtins.int
     warning: _builtins.str
-    """in the reply to disabling the key: where its objects can still be read"""
+    """in the reply to disabling the key: what it may shut, and where that can still be read"""
     def __init__(
         self,
         *,
