@@ -40,6 +40,8 @@ class Piece:
     records: int = 0
     done: int = 0
     total: int = 0
+    stale: bool = False
+    """The trail has no quorum, so the export may lack newer records."""
 
 
 async def export(history: History, query: Query, form: Form = Form.JSONL) -> AsyncGenerator[Piece, None]:
@@ -63,7 +65,7 @@ async def export(history: History, query: Query, form: Form = Form.JSONL) -> Asy
         pieces = _unsigned(pages, form, first, last)
     async with aclosing(pages), aclosing(pieces):
         async for piece in pieces:
-            yield piece
+            yield replace(piece, stale=stale)
 
 
 async def signed(

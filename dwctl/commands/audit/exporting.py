@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from dwctl.commands.audit import filters
+from dwctl.commands.audit.reading import STALE
 from dwctl.files import blaming, replacing, write_whole
 from dwctl.output import Output
 from dwctl.session import ContextOption, JsonFlag, admin, output
@@ -96,12 +97,16 @@ def exported(
 ) -> Generator[audit_pb2.AuditPiece, None, None]:
     """Yields the pieces of an export, and shows how far it is until it is closed."""
     request = client.audit_pb.ExportAuditRequest(filter=wanted, format=form)
+    stale = False
     with sink.progress(unit="records") as progress:
         task = progress.add_task("reading the trail", total=None)
         for piece in client.stream(client.audit.ExportAudit, request, seconds=EXPORT_SECONDS):
             if piece.total:
                 progress.update(task, completed=piece.done, total=piece.total)
+            stale |= piece.stale
             yield piece
+    if stale:  # scripts are told too
+        sys.stderr.write(f"{STALE}\n")
 
 
 def _tell(sink: Output, told: dict[str, Any], what: str, *, with_verifier: bool) -> None:

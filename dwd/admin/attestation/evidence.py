@@ -16,6 +16,7 @@ from dwd.attestation.library import library
 from dwd.attestation.packing import Member, holding, packed
 from dwd.audit.core.queries import Query
 from dwd.base.compliance import Framework, Scope
+from dwd.base.errors import Unavailable
 from dwd.base.evidence_packages import TRAIL
 from dwd.base.signed_reports import FORMS
 from dwd.custody.exporting import export
@@ -65,4 +66,7 @@ async def _trail(context: AdminContext, period: Period) -> AsyncGenerator[bytes,
     query = Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms)
     async with aclosing(export(context.custody.history, query)) as pieces:
         async for piece in pieces:
+            if piece.stale:
+                message = "the audit trail has no quorum, so the package could lack records of its period"
+                raise Unavailable("audit.unavailable", message, hint="`dwctl audit export` gives what this node has")
             yield piece.data

@@ -55,17 +55,21 @@ async def _record(view: View) -> Values:
 async def _export(transfer: Transfer) -> Reply:
     view = transfer.view
     form = view.arguments["format"] or "jsonl"
+    name = f"audit.{form}"
 
     async def chunks() -> AsyncGenerator[Buffer, None]:
+        nonlocal name
         async with aclosing(view.stream("Audit/ExportAudit", filter=_filter(view), format=form)) as pieces:
             async for piece in pieces:
+                if piece.stale:
+                    name = f"audit-may-lack-newer-records.{form}"
                 if piece.data:
                     yield piece.data
 
     stream = chunks()
     if (first := await anext(stream, None)) is None:
-        return Reply(headers=attachment(f"audit.{form}"))
-    return Reply(headers=attachment(f"audit.{form}"), ahead=[first], stream=stream)
+        return Reply(headers=attachment(name))
+    return Reply(headers=attachment(name), ahead=[first], stream=stream)
 
 
 async def _proof(transfer: Transfer) -> Reply:

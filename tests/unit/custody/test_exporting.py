@@ -6,12 +6,17 @@ import csv
 import io
 import json
 import re
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
+from dwd.admin.attestation import evidence
+from dwd.audit.core.queries import Query
 from dwd.base.audit.acts import Outcome
 from dwd.base.audit.verifier import Broken, verify
-from dwd.custody.exporting import Form
+from dwd.base.errors import Unavailable
+from dwd.custody.exporting import Form, export
 from tests.twins.custody_node import act, exported, hot_history
 from tests.twins.memory_trail import MemoryTrail
 
@@ -96,3 +101,14 @@ async def test_no_text_of_cef_begins_a_field_or_a_line() -> None:
         "cs1",
     ]
     assert "fname=x suser\\=root\\\\\\nCEF:0\ufffd " in extension
+
+
+async def test_export_without_a_quorum_says_so_and_is_no_evidence(trail: MemoryTrail) -> None:
+    history = hot_history(trail)
+    assert {piece.stale async for piece in export(history, Query())} == {False}
+    trail.quorum = False
+    assert {piece.stale async for piece in export(history, Query())} == {True}
+    context: Any = SimpleNamespace(custody=SimpleNamespace(history=history))
+    period: Any = SimpleNamespace(from_unix_ms=1, to_unix_ms=99)
+    with pytest.raises(Unavailable, match="no quorum"):
+        await anext(evidence._trail(context, period))

@@ -74,7 +74,9 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
                 *earlier, last = range(0, len(piece.data) or 1, PAGE_BYTES_MAX)
                 for at in earlier:
                     yield pb.AuditPiece(data=piece.data[at : at + PAGE_BYTES_MAX])
-                yield pb.AuditPiece(data=piece.data[last:], records=piece.records, done=piece.done, total=piece.total)
+                yield pb.AuditPiece(
+                    data=piece.data[last:], records=piece.records, done=piece.done, total=piece.total, stale=piece.stale
+                )
 
     async def ProveRecord(self, request: pb.ProveRecordRequest, context: Context) -> pb.RecordProof:
         return pb.RecordProof(proof=(await prove(self._history, _natural(request.sequence, "sequence"))).decode())

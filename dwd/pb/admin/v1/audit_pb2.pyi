@@ -276,12 +276,15 @@ class AuditPiece(_message.Message):
     RECORDS_FIELD_NUMBER: _builtins.int
     DONE_FIELD_NUMBER: _builtins.int
     TOTAL_FIELD_NUMBER: _builtins.int
+    STALE_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     records: _builtins.int
     """how many end in this piece"""
     done: _builtins.int
     """the export is past so many of `total` sequence numbers"""
     total: _builtins.int
+    stale: _builtins.bool
+    """the trail has no quorum, so the export may lack newer records"""
     def __init__(
         self,
         *,
@@ -289,10 +292,11 @@ class AuditPiece(_message.Message):
         records: _builtins.int = ...,
         done: _builtins.int = ...,
         total: _builtins.int = ...,
+        stale: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "done", b"done", "records", b"records", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "done", b"done", "records", b"records", "stale", b"stale", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
