@@ -28,6 +28,7 @@ LINKS_PER_PERSON_MAX = 16
 LINK_SECONDS = 120
 SECRET_BYTES = 32
 SIGN_IN_AGAIN = "sign in again: `dwctl console` makes a link"
+SIGNED_OUT = "you signed out"
 _log = structlog.get_logger("dwd.console")
 
 RoleOf = Callable[[Peer], Role]
@@ -88,6 +89,12 @@ class Sessions:
         if role is None:
             raise Unauthenticated("console.ended", f"the session ended because {session.ended}", hint=SIGN_IN_AGAIN)
         return role
+
+    def require_right(self, session: Session) -> None:
+        """Judges a download under way, which may outlast an idle session. Raises Unauthenticated, PermissionDenied."""
+        if session.ended == SIGNED_OUT or self._clock.unix_ms() >= session.peer.expires_unix_ms:
+            _ = self.role(session)
+        _ = self._role_of(session.peer)
 
     def touch(self, session: Session) -> None:
         """Notes that a person did something."""

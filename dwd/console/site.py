@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import replace
 
 import structlog
@@ -26,7 +27,7 @@ from dwd.console.options import LIVE, ROOT, SIGN_IN, SIGN_OUT, STATIC
 from dwd.console.page import Arguments, Door, Page, Part, Transfer, View
 from dwd.console.rendering import Renderer
 from dwd.console.rpc.api import Api
-from dwd.console.sessions import SIGN_IN_AGAIN, Session, Sessions
+from dwd.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Session, Sessions
 from dwd.console.sign_in import SignIn
 from dwd.doors.request import Effect, Request
 from dwd.gateway.core.head import parse_query
@@ -36,6 +37,7 @@ from dwd.observability.refusals import Refusals
 from dwd.rest.core.problems import problem_of
 from dwd.rest.core.routing import Route, Template
 from dwd.rest.mounts import Visit
+from dwd.runtime.files import Buffer
 from dwd.security.api_tokens import id_of
 
 FORM_BYTES_MAX = 64 * KIB
@@ -43,6 +45,7 @@ FORM_SECONDS = 10.0
 VISIT = "Visit"
 HTML = "text/html; charset=utf-8"
 _OWN_ADDRESS = re.compile(rf"{ROOT}([/?][\w%/?&=+.,:~*@!-]*)?", re.ASCII)
+_Chunks = AsyncGenerator[Buffer | list[Buffer], None]
 _log = structlog.get_logger("dwd.console")
 
 
@@ -114,12 +117,12 @@ class Site:
         if path == LIVE and reads:
             return await self._stream(visit, session, head.query.get("page", ""))
         if path == SIGN_OUT and not reads:
-            self._end(session, "you signed out")
+            self._end(session, SIGNED_OUT)
             return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **self._cookie(visit, "")})
         self.sessions.touch(session)
         target, view = self._find(visit, session, "GET" if reads else head.method, path, head.query)
         if isinstance(target, Door):
-            return await self._transfer(target, Transfer(view=view, headers=head.headers, body=visit.body))
+            return await self._transfer(target, Transfer(view=view, headers=head.headers, body=visit.body), session)
         return await self._show(target, view, session) if reads else await self._act(target, view, visit)
 
     async def _check(self, visit: Visit, session: Session, *, reads: bool) -> None:
@@ -215,11 +218,23 @@ class Site:
         answer = {"message": done.message, "go_to": done.go_to}
         return Reply(headers={"Content-Type": "application/json"}, body=json.dumps(answer).encode())
 
-    async def _transfer(self, door: Door, transfer: Transfer) -> Reply:
+    async def _transfer(self, door: Door, transfer: Transfer, session: Session) -> Reply:
         reply = await door.handle(transfer)
+        if reply.stream is not None:
+            stream = self._while_allowed(reply.stream, session)
+            _ = await anext(stream)
+            reply = replace(reply, stream=stream)
         if door.method != "GET":
             self._changed()
         return replace(reply, headers={**reply.headers, "Content-Security-Policy": browsers.STORED_POLICY})
+
+    async def _while_allowed(self, chunks: _Chunks, session: Session) -> _Chunks:
+        """Yields an empty piece first. From then on, closing it closes `chunks`."""
+        async with aclosing(chunks):
+            yield b""
+            async for chunk in chunks:
+                self.sessions.require_right(session)
+                yield chunk
 
     def _changed(self) -> None:
         self._api.forget()

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import AsyncGenerator
+
+import aiohttp
 import pytest
 
 from dwd.console.sessions import LINK_SECONDS
 from dwd.console.sign_in import ATTEMPTS
+from dwd.gateway.exchange import Reply
 from dwd.meta.core.control.api_token_rows import TokenRole
 from dwd.meta.core.control.rows import Standing
 from dwd.rest import server
 from dwd.rest.options import RestOptions
-from tests.unit.console.rig import Browser, Rig, console, event
+from tests.unit.console.rig import IDLE_SECONDS, Browser, Rig, console, event
 
 MARKUP = '"><img src=x onerror=alert(1)>`<script>`'
 
@@ -180,3 +185,30 @@ async def test_bad_forms_are_refused(rig: Rig) -> None:
     bodies = {"action=nothing": 400, "action=create&name=%ff": 400, "action=create&name=" + "x" * 70_000: 413}
     assert [(await ann.send("POST", "/ui", body)).status for body in bodies] == list(bodies.values())
     assert rig.admin.made_by == []
+
+
+@pytest.mark.parametrize("end", ["revoked", "signed out", "idle", "idle, revoked"])
+async def test_download_is_cut_when_its_right_ends(rig: Rig, monkeypatch: pytest.MonkeyPatch, end: str) -> None:
+    async def chunks() -> AsyncGenerator[bytes, None]:
+        yield b"a"
+        await ended.wait()
+        yield b"b"
+
+    monkeypatch.setattr("tests.unit.console.rig.Reply", lambda **_: Reply(stream=chunks()))
+    browser, ended = Browser(rig.api), asyncio.Event()
+    await browser.sign_in(code=rig.links.make(rig.peer("ann")))
+    async with rig.api.session.get(f"{browser.origin}/ui/stored", headers={"Cookie": browser.cookie}) as download:
+        assert await download.content.readexactly(1) == b"a"
+        if "idle" in end:
+            rig.clock.advance(IDLE_SECONDS)
+            assert not await browser.is_signed_in()
+        if "revoked" in end:
+            del rig.roles["ann"]
+        if end == "signed out":
+            await browser.post("/ui/sign-out")
+        ended.set()
+        if end == "idle":
+            assert await download.read() == b"b"
+        else:
+            with pytest.raises(aiohttp.ClientPayloadError):
+                await download.read()
