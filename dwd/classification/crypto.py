@@ -66,12 +66,15 @@ class KeyAges:
             yield Age(kind=KeyKind.KEYRING, name=f"version {cluster.keyring_version}", days=(now - since) // DAY_MS)
         if (key := view.oldest_access_key()) is not None:
             yield _age_of(key, now)
-        life = self._certificate()
-        yield Age(kind=KeyKind.CERTIFICATE, name="of a node", days=(life.ends_unix_ms - life.begins_unix_ms) // DAY_MS)
+        yield self.of_certificate()
         operators = [one for one in view.operators().operators if one.standing is Standing.ENABLED]
         if last := max(operators, key=lambda one: one.expires_unix_ms, default=None):
             days = max(0, last.expires_unix_ms - now) // DAY_MS
             yield Age(kind=KeyKind.CERTIFICATE, name=f"of operator {last.name}", days=days)
+
+    def of_certificate(self) -> Age:
+        life = self._certificate()
+        return Age(kind=KeyKind.CERTIFICATE, name="of a node", days=(life.ends_unix_ms - life.begins_unix_ms) // DAY_MS)
 
     def check(self, request: Request) -> None:
         """A check of the doors: where ISO 27001 holds, it refuses an access key that is too old."""

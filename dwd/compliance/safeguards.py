@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Any
 
 from dwd.access.keeping import stored_block
@@ -13,7 +13,8 @@ from dwd.compliance.core.grants import Need
 from dwd.compliance.core.switches import Guard, Switches, place_of, refusal
 from dwd.compliance.guards import switches_of
 from dwd.compliance.register import Register
-from dwd.doors.request import Door, Effect, Request
+from dwd.doors.request import Audit, Door, Effect, Request
+from dwd.doors.seam import Seam
 from dwd.dr.catalogue.entries import policies
 from dwd.dr.drills.watch import SCHEDULES
 from dwd.dr.parts import DrParts
@@ -142,6 +143,22 @@ class Safeguards:
         if framework and not message.cron and _is_last(request, message.scenario, self.drills()):
             what = f"{message.scenario} is the last drill that has a schedule"
             raise refusal(CheckId.DRILLS, framework, what, hint="schedule another drill first")
+
+
+def record_job_first(seam: Seam, request: Request) -> Awaitable[None] | None:
+    """Makes the start of a job durable in the trail before it reads, writes or deletes in a strict bucket.
+
+    That is the only record of those accesses. Raises Unavailable audit.unavailable.
+    """
+    if request.action != "Jobs/StartJob" or seam.witness is None:
+        return None
+    message: Any = request.message
+    buckets = {bucket for _, bucket, _ in _accesses(message.kind, message.arguments)}
+    if message.kind == "bucket.mirror":
+        buckets.add(message.arguments.get("here", ""))
+    parts = [request.part(Effect.LIST, bucket[:64], "") for bucket in buckets if bucket]
+    is_strict = any(demand(part) is Audit.STRICT for part in parts for demand in seam.demands)
+    return seam.witness.begin(request) if is_strict else None
 
 
 def require_encrypted(row: BucketRow | None, guard: Guard) -> None:

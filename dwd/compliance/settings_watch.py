@@ -5,12 +5,12 @@ Every node does so, because a hand may have changed one replica only. A node tha
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from dataclasses import dataclass
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field, replace
 
 from dwd.base.classification import RECORDS_VERSION
 from dwd.base.clock import Clock
-from dwd.base.compliance import Scope
+from dwd.base.compliance import CheckId, Finding, Scope
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Stamp, hex_id, parse_hex_id
 from dwd.base.units import first_few
 from dwd.compliance.core.baseline import Baseline, advanced, differing, taken
@@ -39,6 +39,8 @@ _ONE = "settings"
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Drift:
     what: str
+    violations: dict[str, Finding] = field(default_factory=dict)
+    """By check, what the node's own configuration violates. Release 1.1 passes over it."""
 
 
 class SettingsWatch:
@@ -53,6 +55,7 @@ class SettingsWatch:
         self._drifts = Records("compliance.drift", Drift, meta=meta, clock=clock)
         self._clock = clock
         self._mended_until_ms = 0
+        self.own_violations: Callable[[], dict[str, Finding]] = dict
 
     def found_wrong(self, group: GroupId, why: str) -> None:
         """Takes note that a scan found other rows in this node's replica than were written."""
@@ -61,16 +64,30 @@ class SettingsWatch:
 
     async def work(self) -> Progress:
         view = self._meta.view
-        if view.topology_or_none() is None or not view.has_records(KIND):
+        if view.topology_or_none() is None:
             return Progress.IDLE
-        expected, _ = self.look()
-        if expected and self._meta.leads(CONTROL_GROUP) and expected != self._baselines.known().get(_ONE):
-            await self._baselines.put(_ONE, expected)
-        own = hex_id(self._node)
-        told = next((kept.value.what for kept in self._drifts.known(view, own)), "")
-        if (found := self._own_drift()) != told:
-            await (self._drifts.put(own, Drift(what=found)) if found else self._drifts.remove(own))
+        if is_sealed := view.has_records(KIND):
+            expected, _ = self.look()
+            if expected and self._meta.leads(CONTROL_GROUP) and expected != self._baselines.known().get(_ONE):
+                await self._baselines.put(_ONE, expected)
+        elif self._meta.version(CONTROL_GROUP) < RECORDS_VERSION:
+            return Progress.IDLE
+        # Violations are told before any framework is enabled, so that its first assessment is right.
+        own, nothing = hex_id(self._node), Drift(what="")
+        told = next((kept.value for kept in self._drifts.known(view, own)), nothing)
+        found = Drift(what=self._own_drift() if is_sealed else told.what, violations=self.own_violations())
+        if found != told:
+            await (self._drifts.remove(own) if found == nothing else self._drifts.put(own, found))
         return Progress.IDLE
+
+    def violation_elsewhere(self, check: CheckId) -> Finding | None:
+        """Returns what another member has reported of its own configuration."""
+        topology = self._meta.view.topology()
+        for kept in self._drifts.known(self._meta.view):
+            node = NodeId(parse_hex_id(kept.name))
+            if node != self._node and topology.node(node) and (found := kept.value.violations.get(check)):
+                return replace(found, why=f"{found.why} ({node_name(topology, node)})")
+        return None
 
     async def seal(self) -> None:
         """Takes the settings as they are for the baseline, unless there is one that holds."""

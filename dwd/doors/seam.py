@@ -59,6 +59,8 @@ class Seam:
         self.demands: list[Demand] = []
         self.quotas: list[Check] = []
         """They run last, and only for requests that may leave a record in the audit trail."""
+        self.admin_checks: list[Check] = []
+        """They run last, and only for administrative acts."""
         self.observers: list[Observer] = []
         """They see each request and each part once, also those that were refused."""
         self.suspects: list[Callable[[], frozenset[str]]] = []
@@ -75,7 +77,9 @@ class Seam:
     async def admit(self, request: Request) -> None:
         """Raises what a check raises, and Unavailable where a record is demanded that cannot be made."""
         await _run(self.checks, request)
-        if request.bucket and request.effect is not _ADMIN:  # nothing may keep operators from mending the trail
+        if request.effect is _ADMIN:  # no demand may keep operators from mending the trail
+            await _run(self.admin_checks, request)
+        elif request.bucket:
             for demand in self.demands:
                 if (audit := demand(request)) > request.audit:
                     request.audit = audit

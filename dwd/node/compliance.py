@@ -29,7 +29,7 @@ from dwd.compliance.guards import refuse_signature_v2, switches_of
 from dwd.compliance.parts import ComplianceParts
 from dwd.compliance.register import Register
 from dwd.compliance.rounds import Rounds
-from dwd.compliance.safeguards import Safeguards
+from dwd.compliance.safeguards import Safeguards, record_job_first
 from dwd.compliance.sessions import Sessions
 from dwd.compliance.settings_watch import SettingsWatch
 from dwd.config.api_sections import SignatureV2
@@ -54,6 +54,7 @@ def enforcing(background: Background, monitor: Monitor) -> tuple[ComplianceParts
     seam.checks.append(
         Enforcer(meta=meta, clock=clock, register=register, sessions=sessions, safeguards=safeguards).check
     )
+    seam.admin_checks.append(partial(record_job_first, seam))
     view, trail, reader = meta.view, metadata.trail, metadata.trail_reader
     checks: dict[CheckId, Check] = own_checks(
         AccessChecks(
@@ -63,7 +64,7 @@ def enforcing(background: Background, monitor: Monitor) -> tuple[ComplianceParts
         TrailChecks(view=view, clock=clock, canary=canary, seam=seam, trail=trail, reader=reader, watch=watch),
         ContinuityChecks(dr=background.dr, clock=clock, canary=canary, safeguards=safeguards),
     )
-    checks |= class_checks(ClassChecks(view=view, objects=background.dr.objects), _crypto(background))
+    checks |= class_checks(ClassChecks(view=view, objects=background.dr.objects), _crypto(background, watch))
     reviews = reviews_of(background, register)
     checks |= reviewing(background, reviews)
     checks = {name: Sampled(check, essentials.settings.node.name) for name, check in checks.items()}
@@ -72,19 +73,22 @@ def enforcing(background: Background, monitor: Monitor) -> tuple[ComplianceParts
     return parts, reviews
 
 
-def _crypto(background: Background) -> CryptoChecks:
+def _crypto(background: Background, watch: SettingsWatch) -> CryptoChecks:
     """Plugs in the refusal of old access keys, and returns the checks."""
     essentials, meta = background.essentials, background.metadata.client
     ages = KeyAges(meta, essentials.clock, lambda: background.network.certificate.standing().life)
     essentials.seam.checks.append(
         lambda request: ages.check(request) if CheckId.KEY_AGE in switches_of(meta.view).guard(request.bucket) else None
     )
-    return CryptoChecks(
+    checks = CryptoChecks(
         ages=ages,
         cluster=essentials.identity.cluster_id,
         clock=essentials.clock,
         signature_v2=essentials.settings.s3.signature_v2 is SignatureV2.ALWAYS,
+        elsewhere=watch.violation_elsewhere,
     )
+    watch.own_violations = checks.own_violations
+    return checks
 
 
 @asynccontextmanager

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from dwd.base.clock import Clock
-from dwd.base.compliance import Finding, NotRefused, Scope, State
+from dwd.base.compliance import CheckId, Finding, NotRefused, Scope, State
 from dwd.base.crypto_policy import AGE_DAYS_MAX, TLS_SUITES
 from dwd.base.errors import Unavailable
 from dwd.base.ids import ClusterId, NodeId, Stamp
-from dwd.classification.crypto import KEY_TOO_OLD, RENEWALS, KeyAges
+from dwd.classification.crypto import KEY_TOO_OLD, RENEWALS, Age, KeyAges
 from dwd.compliance.canary import NAME
 from dwd.compliance.checks.classes import refusal
 from dwd.connections.tls import server_context, shakes_hands
@@ -22,22 +23,33 @@ from dwd.security.credentials import request_certificate
 from dwd.security.fips import failed_answers
 
 _WITH_CBC = "ECDHE-ECDSA-AES128-SHA256"
+_WEAK_SIGNATURES = Finding(
+    state=State.VIOLATED,
+    why="a node takes Signature Version 2, which rests on SHA-1",
+    hint="remove s3.signature_v2 = true from every node",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CryptoChecks:
-    """`signature_v2` is true if this node accepts that version even under a framework. Other nodes are not seen."""
+    """`signature_v2` is true if this node accepts that version even under a framework."""
 
     ages: KeyAges
     cluster: ClusterId
     clock: Clock
     signature_v2: bool
+    elsewhere: Callable[[CheckId], Finding | None]
+    """Returns what another node has reported of itself."""
+
+    def own_violations(self) -> dict[str, Finding]:
+        """Returns, by check, what only this node can see."""
+        found: dict[str, Finding] = {CheckId.ALGORITHMS: _WEAK_SIGNATURES} if self.signature_v2 else {}
+        if (age := self.ages.of_certificate()).too_old:
+            found[CheckId.KEY_AGE] = _too_old(age)
+        return found
 
     async def weak_signatures(self, _: Scope) -> Finding | None:
-        if not self.signature_v2:
-            return None
-        why = "a node takes Signature Version 2, which rests on SHA-1"
-        return Finding(state=State.VIOLATED, why=why, hint="remove s3.signature_v2 = true from every node")
+        return _WEAK_SIGNATURES if self.signature_v2 else self.elsewhere(CheckId.ALGORITHMS)
 
     async def algorithms(self, _: Scope) -> str:
         return await asyncio.to_thread(self._try_algorithms)
@@ -45,15 +57,15 @@ class CryptoChecks:
     async def old_keys(self, _: Scope) -> Finding | None:
         for age in self.ages.oldest():
             if age.too_old:
-                why = f"the {age.kind} {age.name} is beyond the {AGE_DAYS_MAX[age.kind]} days that the policy allows"
-                return Finding(state=State.VIOLATED, why=why, hint=RENEWALS[age.kind])
-        return None
+                return _too_old(age)
+        return self.elsewhere(CheckId.KEY_AGE)
 
     async def key_age(self, scope: Scope) -> str:
         key = AccessKeyRow(access_key=NAME, user=NAME, sealed_secret=b"", standing=Standing.ENABLED, created=Stamp(0))
         with refusal("an access key that is too old", KEY_TOO_OLD):
             self.ages.require_young(key, scope.bucket)
-        return f"the check of the doors refused an access key that is too old ({KEY_TOO_OLD})"
+        unseen = "named keys, the authority and the certificates of HTTP listeners were not checked"
+        return f"the check of the doors refused an access key that is too old ({KEY_TOO_OLD}); {unseen}"
 
     def _try_algorithms(self) -> str:
         if failed := failed_answers():
@@ -75,3 +87,8 @@ class CryptoChecks:
         if shakes_hands(server, _WITH_CBC):
             raise NotRefused("compliance.not_refused", "a TLS suite with CBC was taken", hint="report this as a bug")
         return "a TLS context like the listeners' refused a suite with CBC, and all algorithms passed their tests"
+
+
+def _too_old(age: Age) -> Finding:
+    why = f"the {age.kind} {age.name} is beyond the {AGE_DAYS_MAX[age.kind]} days that the policy allows"
+    return Finding(state=State.VIOLATED, why=why, hint=RENEWALS[age.kind])

@@ -62,7 +62,7 @@ async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(no
     clock = ManualClock()
     clock.advance(CLOCK.monotonic())
     ages = KeyAges(node.meta, clock, lambda: Life(begins_unix_ms=0, ends_unix_ms=90 * DAY_MS))
-    checks = CryptoChecks(ages=ages, cluster=CLUSTER, clock=CLOCK, signature_v2=False)
+    checks = CryptoChecks(ages=ages, cluster=CLUSTER, clock=CLOCK, signature_v2=False, elsewhere=lambda _: None)
     sealed = node.ring.seal(b"secret", context=b"OLD")
     await node.meta.control(CreateAccessKey(access_key="OLD", user="u", sealed_secret=sealed), deadline=soon())
     request = Request(door=Door.S3, credential="OLD", bucket="bkt")
@@ -87,7 +87,7 @@ async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(no
 
 async def test_self_test_of_algorithms_notices_a_weak_suite(node: ObjectNode, monkeypatch: pytest.MonkeyPatch) -> None:
     ages = KeyAges(node.meta, CLOCK, lambda: Life(begins_unix_ms=0, ends_unix_ms=0))
-    checks = CryptoChecks(ages=ages, cluster=CLUSTER, clock=CLOCK, signature_v2=False)
+    checks = CryptoChecks(ages=ages, cluster=CLUSTER, clock=CLOCK, signature_v2=False, elsewhere=lambda _: None)
     assert "refused" in await checks.algorithms(SCOPE)
     assert await replace(checks, signature_v2=True).weak_signatures(SCOPE) is not None
     monkeypatch.setattr("dwd.connections.tls.TLS_SUITES", "ECDHE")

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
+from dwd.audit.witness.witness import TrailWitness
+from dwd.base.audit.acts import Outcome
 from dwd.base.compliance import CheckId, Framework, Scope
+from dwd.base.errors import Unavailable
 from dwd.compliance.core.grants import GrantRole
-from dwd.doors.request import Door, Effect, Request
+from dwd.compliance.safeguards import record_job_first
+from dwd.doors.request import Audit, Door, Effect, Request
 from dwd.dr.catalogue.entries import Policy, policies
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.schedules import set_schedule
@@ -114,3 +121,21 @@ async def test_job_needs_its_starters_grant_as_long_as_it_touches_objects(clinic
     clinic.clock.set_unix_ms(clinic.clock.unix_ms() + 61_000)
     assert "needs a grant" in missing()
     assert missing(step=2) == missing("archiver") == ""
+
+
+async def test_job_in_a_strict_bucket_starts_only_once_that_is_recorded(clinic: Clinic) -> None:
+    seam = clinic.seam
+    seam.witness = TrailWitness(clinic.trail, clinic.clock)
+    seam.demands.append(lambda request: Audit.STRICT if request.bucket == "phi" else Audit.OFF)
+    seam.admin_checks.append(partial(record_job_first, seam))
+    await seam.admit(job("bucket.empty", {"bucket": "phi"}))
+    assert [act.outcome for act in clinic.trail.acts] == [Outcome.BEGUN]
+    clinic.trail.quorum = False
+    for request in (
+        job("bucket.copy", {"from": "phi/a", "to": "lobby"}),
+        job("bucket.mirror", {"here": "phi", "outward": "yes"}),
+    ):
+        with pytest.raises(Unavailable):
+            await seam.admit(request)
+    await seam.admit(job("bucket.empty", {"bucket": "lobby"}))
+    await seam.admit(job("backup.restore", {"bucket": "phi"}))

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.units import DAY_MS
+from dwd.classification.crypto import KeyAges
+from dwd.compliance.checks.crypto import CryptoChecks
 from dwd.compliance.core.baseline import Baseline
-from dwd.compliance.settings_watch import BROKEN, KIND, MENDED, MENDED_SECONDS
+from dwd.compliance.settings_watch import BROKEN, KIND, MENDED, MENDED_SECONDS, SettingsWatch
 from dwd.meta.records import Records
+from dwd.security.renewal import Life
+from tests.twins.meta_group import CLUSTER
 from tests.twins.meta_nodes import soon
-from tests.unit.compliance.conftest import OWNER, Clinic, by_jane
+from tests.unit.compliance.conftest import OWNER, PHI, Clinic, by_jane
 
 
 async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -> None:
@@ -70,3 +75,19 @@ async def test_framework_of_another_region_gets_a_baseline_and_its_settings(clin
     await clinic.assessing({})[1].work()
     assert not clinic.watch.drift()
     assert clinic.meta.view.topology().setting("security.monitor") == "on"
+
+
+async def test_weak_cryptography_of_another_node_violates_the_checks(clinic: Clinic) -> None:
+    def checks(*, weak: bool) -> CryptoChecks:
+        ages = KeyAges(meta, clock, lambda: Life(begins_unix_ms=0, ends_unix_ms=(999 if weak else 90) * DAY_MS))
+        return CryptoChecks(
+            ages=ages, cluster=CLUSTER, clock=clock, signature_v2=weak, elsewhere=own.violation_elsewhere
+        )
+
+    meta, clock = clinic.meta, clinic.clock
+    own = SettingsWatch(node=NodeId(2), meta=meta, clock=clock, ring=clinic.dr.ring, names=())
+    leader = checks(weak=False)
+    for weak in (True, False):
+        clinic.watch.own_violations = checks(weak=weak).own_violations
+        await clinic.watch.work()
+        assert [bool(await probe(PHI)) for probe in (leader.weak_signatures, leader.old_keys)] == [weak, weak]
