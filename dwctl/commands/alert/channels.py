@@ -149,6 +149,7 @@ def remove(name: NameArgument, yes: YesFlag = False, context: ContextOption = No
         request = client.alert_channels_pb.RemoveAlertChannelRequest(name=name)
         client.change(client.alert_channels.RemoveAlertChannel, request)
     output(as_json).value({"removed": name}, f"removed channel {name}")
+    output(as_json).note("incidents that are open at its vendor stay open: resolve them there")
 
 
 def try_out(

@@ -75,6 +75,10 @@ def add(
         made = client.change(client.siem.AddSink, request)
     said = f"sink {made.name} at {made.endpoint} is sent {_takes(made)} records from number {made.next_sequence} on"
     output(as_json).value(as_document(made), f"{said}\nnext: dwctl security siem test {made.name}")
+    if kind in {"syslog", "cef"}:
+        output(as_json).note(
+            "syslog confirms nothing: after a crash of the receiver, fill gaps with `dwctl audit export`"
+        )
 
 
 @app.command("list", epilog="Example: dwctl security siem list")
