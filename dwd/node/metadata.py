@@ -65,13 +65,7 @@ class Metadata:
         transport = _transport(essentials, network)
         clocks = GrpcClocks(network.channels, essentials.clock)
         clocks.register(network.server)
-        databases = Databases(
-            essentials.paths.groups,
-            cluster=essentials.identity.cluster_id,
-            files=essentials.files,
-            vfs=essentials.vfs,
-            started_unix_ms=essentials.clock.unix_ms(),
-        )
+        databases = _databases(essentials)
         lanes = ThreadLanes(threads=MACHINE_THREADS, name="dwd-group")
         bulk = ThreadLanes(threads=SNAPSHOT_THREADS, name="dwd-snapshot")
         host = Host(
@@ -127,6 +121,16 @@ class Metadata:
 def _heed_links(network: Network, host: Host) -> None:
     if network.routes.has_poor_links():
         host.note_poor_links()
+
+
+def _databases(essentials: Essentials) -> Databases:
+    return Databases(
+        essentials.paths.groups,
+        cluster=essentials.identity.cluster_id,
+        files=essentials.files,
+        vfs=essentials.vfs,
+        started_unix_ms=essentials.clock.unix_ms(),
+    )
 
 
 def _transport(essentials: Essentials, network: Network) -> GrpcTransport:
