@@ -40,8 +40,7 @@ class Warden:
         elif moves.may_fence_unasked(federation.charter, parts.clock.unix_ms()):
             matrix = await parts.matrix()
             for region in federation.peers():
-                lost = region.takes_writes and matrix.is_lost(region, federation.charter.auto_failover_seconds)
-                if lost and matrix.stand_in(region) == federation.own:
+                if region.takes_writes and matrix.should_take_over(region):
                     await self._take_over(matrix, region)
         return Progress.IDLE
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from enum import StrEnum
 
 from dwd.base.failovers import Risk
@@ -119,10 +120,21 @@ class Matrix:
         missing = sum(one.silent_ms >= seconds * 1000 for one in seen)
         return 2 * missing > len(self.names) and not any(one.hears for one in seen)
 
-    def stand_in(self, region: Region) -> Region | None:
+    def stand_in(self, region: Region, *, by_votes: bool = True) -> Region | None:
         """Returns the best active region for the clients of this one, among those that are not known to be down."""
-        active = (one for one in self.federation.charter.stand_ins(region) if one.state is RegionState.ACTIVE)
+        charter = self.federation.charter if by_votes else replace(self.federation.charter, pacts=())
+        active = (one for one in charter.stand_ins(region) if one.state is RegionState.ACTIVE)
         return next((one for one in active if not one.seeding and one.name not in self.out_of_reach()), None)
+
+    def should_take_over(self, region: Region) -> bool:
+        """Returns whether the automatic failover of that region is due, and falls to this one.
+
+        A voter of release 1.1 does not know that it is preferred. So the region that it waits for acts too, but later.
+        """
+        own, seconds = self.federation.own, self.federation.charter.auto_failover_seconds
+        if self.stand_in(region) == own:
+            return self.is_lost(region, seconds)
+        return self.stand_in(region, by_votes=False) == own and self.is_lost(region, 2 * seconds)
 
 
 def _complaints(reporter: str, seen: Observation) -> list[str]:

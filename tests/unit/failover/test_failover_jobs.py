@@ -37,6 +37,7 @@ from tests.twins.meta_nodes import CLOCK, soon
 from tests.twins.regions import BUCKET, USER, Site, World, federation
 from tests.twins.solo_job import SoloJob
 from tests.twins.waiting import until
+from tests.unit.geo.test_levels import configure
 
 
 @pytest.fixture(autouse=True)
@@ -262,6 +263,20 @@ async def test_a_region_is_failed_over_unasked_only_when_nobody_hears_it(three: 
     three.wires.cut("eu", "ap")
     await until(lambda: any(one.rto_ms for one in charter(us).failovers))
     assert [(one.manner, one.source, one.target) for one in charter(us).failovers] == [(Manner.AUTOMATIC, 1, 2)]
+
+
+@pytest.mark.slow
+async def test_a_region_is_failed_over_unasked_when_the_preferred_voter_does_not_act(tmp_path: Path) -> None:
+    async with federation(tmp_path, "eu", "us", "ap") as world:
+        eu, us, ap = world.sites
+        await ap.workers.remove(Warden.name)  # in release 1.1 it would leave the failover to us
+        await configure(eu, regions=["eu", "ap"], consistency="strong")
+        await sees(world, us, Partition.NONE)
+        await us.parts.failover.change(lambda known: replace(known, auto_failover_seconds=1))
+        for other in ("us", "ap"):
+            world.wires.cut("eu", other)
+        await until(lambda: charter(us).failovers)
+        assert [(one.target, one.silent_ms >= 2000) for one in charter(us).failovers] == [(us.region.number, True)]
 
 
 @pytest.mark.parametrize("closing", ["drain", "fence"])
