@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 
-from dwd.base.errors import Corrupt, NoSpace, PermissionDenied, VersionRefused
+from dwd.base.errors import Corrupt, NoSpace, PermissionDenied, StorageFailed, VersionRefused
 from dwd.dr.repository.core.values import ArchiveEnd
 from dwd.dr.repository.repository import Repository
 
@@ -20,7 +20,7 @@ _MARKER = re.compile(REACHED + r"([^/]+)/([0-9a-f]{16})-([0-9a-f]{16})")
 
 async def mark_end(repository: Repository, policy: str, end: ArchiveEnd, former: ArchiveEnd | None) -> None:
     """Replaces the writer's former marker. A target that is full, or refuses to delete, keeps that."""
-    with suppress(NoSpace, PermissionDenied):
+    with suppress(NoSpace, PermissionDenied, StorageFailed):  # a directory refuses with the last
         _ = await repository.store(_path(policy, end), b"")
         if former and former.stamp < end.stamp:
             await repository.target.delete(_path(policy, former))
@@ -39,7 +39,7 @@ async def marked_ends(repository: Repository) -> dict[str, ArchiveEnd]:
 
 async def sweep_markers(repository: Repository) -> None:
     """Deletes the markers that earlier writers have left."""
-    with suppress(PermissionDenied):
+    with suppress(PermissionDenied, StorageFailed):
         for policy, end in (await marked_ends(repository)).items():
             async for file in repository.target.files(f"{REACHED}{policy}/"):
                 if file.path < _path(policy, end) and _MARKER.fullmatch(file.path):

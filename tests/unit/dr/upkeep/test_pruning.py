@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -13,8 +14,12 @@ from dwd.base.errors import (
     NotFound,
     PermissionDenied,
     SafetyRefused,
+    StorageFailed,
     Unavailable,
 )
+from dwd.base.ids import Stamp
+from dwd.dr.backup.shipper import Shipper
+from dwd.dr.backup.tracks import tracks
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import written
 from dwd.dr.repository.targets.directory import DirectoryTarget
@@ -170,6 +175,19 @@ async def test_prune_leaves_only_the_newest_end_marker(keep: Keep) -> None:
     _, newest = keep.files("reached")
     await keep.done("backup.prune", repo="r")
     assert keep.files("reached") == [newest]
+
+
+async def test_archive_goes_on_when_a_directory_keeps_end_markers(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
+    await keep.retain(continuous=True)
+    await keep.back_up()
+    track = await tracks(keep.parts).find("p")
+    assert track
+    shipper = Shipper(keep.parts, "p", keep.policy, track.value)
+    monkeypatch.setattr(DirectoryTarget, "delete", AsyncMock(side_effect=StorageFailed("storage.failed", "EPERM")))
+    for key in "ab":
+        await keep.put(key)
+        await shipper.ship(Stamp(0))
+    assert len(keep.files("reached")) == 2
 
 
 async def test_plan_says_so_when_what_stays_was_never_read_back(keep: Keep) -> None:
