@@ -15,6 +15,7 @@ from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.view import View
 from dwd.dr.restore.core.wish import parse_wish
 from dwd.dr.restore.history import Restoration, record_of
+from dwd.dr.restore.planning import BEGIN
 from dwd.dr.restore.source import Source, wished_view
 from dwd.runtime.budget import ByteBudget
 
@@ -46,8 +47,10 @@ class Sources:
 
     async def state(self, job: JobId, arguments: Mapping[str, str]) -> View | None:
         """Returns the state that a job chose, or else the one that it would choose. None: it cannot be restored."""
-        with suppress(NotFound):
-            return (await self.of(job, arguments)).view
+        row = self.parts.meta.view.job(job)
+        if row is None or row.over or row.step_name != BEGIN:  # that step chooses anew if it is repeated
+            with suppress(NotFound):
+                return (await self.of(job, arguments)).view
         wish = parse_wish(arguments)
         try:
             async with self._choosing:

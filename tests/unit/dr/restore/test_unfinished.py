@@ -14,6 +14,7 @@ from dwd.base.errors import Conflict, PermissionDenied, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import Lock, LockMode
 from dwd.dr.restore.instant import InstantRestores
+from dwd.dr.restore.job import RestoreKind
 from dwd.dr.restore.progress import status_lines
 from dwd.dr.restore.sources import Sources
 from dwd.gateway.core.head import parse_head
@@ -114,6 +115,25 @@ async def test_lock_holds_when_the_restore_is_queued(site: Site, fresh: Site, mo
     await fresh.start()
     with pytest.raises(PermissionDenied):
         await delete(fresh, made.version)
+
+
+async def test_restore_is_proven_when_its_first_step_is_repeated_after_a_deletion(
+    site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    made, run = await site.put("k", b"1"), RestoreKind.run
+    await site.back_up()
+
+    async def repeating(kind: RestoreKind, job: LeasedJob) -> None:
+        if job.step == 0:
+            await run(kind, job)
+            await delete(fresh, made.version)
+            await site.put("later", b"2")
+            await site.back_up()
+        await run(kind, job)
+
+    monkeypatch.setattr(RestoreKind, "run", repeating)
+    await fresh.restore()
+    assert await fresh.get("later") == b"2"
 
 
 async def test_gateway_worker_leaves_only_deletions_to_the_daemon_when_a_restore_has_failed(
