@@ -43,6 +43,7 @@ from dwd.gateway.exchange import XML_TYPE, Exchange, Reply
 from dwd.gateway.main_server import MainServer
 from dwd.gateway.options import GatewayOptions
 from dwd.gateway.other_regions import OtherRegions
+from dwd.gateway.overload import OverloadQueue
 from dwd.gateway.passage import answered, request_of
 from dwd.gateway.redirects import redirection
 from dwd.gateway.s3.table import HANDLERS
@@ -99,6 +100,7 @@ class S3Server:
         """While this is false each answer ends its connection, so that the client comes back to another process."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Says whether the node is failed over, or stopping."""
+        self.queue = OverloadQueue(clock)
         self.other_regions: OtherRegions | None = None
         self.meter = SloMeter()
         """Counts the requests against the SLOs."""
@@ -178,7 +180,8 @@ class S3Server:
         record.trace = sampling.begin_request(self._clock)
         place = self._places.take_now(1) or await self._wait_for_place(request)
         try:
-            reply = await self._reply(request, headers, body, record) if place else self._shed(request, record)
+            answer = self._reply_in_turn if self.queue.applies(self.active) else self._reply
+            reply = await answer(request, headers, body, record) if place else self._shed(request, record)
             if "origin" in headers:
                 reply = told(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
             stays = self.keeps_connections and self.admission() is Admission.OPEN
@@ -215,6 +218,14 @@ class S3Server:
     def _shed(self, request: web.BaseRequest, record: AccessRecord) -> Reply:
         telemetry.shed()
         return self._refuse(Busy("s3.slow_down", "Please reduce your request rate."), request.raw_path, record)
+
+    async def _reply_in_turn(
+        self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
+    ) -> Reply:
+        async with self.queue.turn():
+            if request.transport is None:  # the client gave up, and may have sent something newer since
+                return self._shed(request, record)
+            return await self._reply(request, headers, body, record)
 
     async def _reply(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord

@@ -15,6 +15,7 @@ whose age by either clock is past the limit is confirmed anew. A wall clock that
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound, Unavailable
@@ -36,6 +37,7 @@ LED_WAIT_SECONDS = 15.0
 """A caller waits so long while control has a leader: the cluster is only busy, and a refusal fails uploads."""
 START_SECONDS = 5.0
 """So long after the doors open, callers wait for the first confirmation: the other nodes have yet to call back."""
+STARVED_AGE_SECONDS, STARVED_LAG_SECONDS = 2.0, 0.2
 HINT = "ask another node, and `dwctl why cluster`; with a majority of voters gone for good: dwctl cluster recover plan"
 
 
@@ -105,6 +107,10 @@ class Freshness:
         """Whether the copy may be trusted now; who asks needs `ensure` only where not."""
         age = self.age_seconds()
         return age is not None and age <= FRESHNESS_SECONDS and self._host.serves(CONTROL_GROUP)
+
+    def is_starved(self, loop_lag_seconds: Callable[[], float]) -> bool:
+        """Returns whether confirmations fall behind while the event loop is late."""
+        return (self.age_seconds() or 0) > STARVED_AGE_SECONDS and loop_lag_seconds() >= STARVED_LAG_SECONDS
 
     def _is_led(self) -> bool:
         status = self._host.status(CONTROL_GROUP)

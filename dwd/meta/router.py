@@ -33,6 +33,8 @@ PAUSE_SECONDS_MIN = 0.02
 PAUSE_SECONDS_MAX = 0.25
 ATTEMPT_SECONDS = 5.0
 """One node is waited for at most so long while the caller's deadline allows another."""
+SLOW_LEADER_SECONDS = 25.0
+"""A node that took longer and still leads is overloaded. Each new attempt would add to its queue, and time out too."""
 LOCAL_SECONDS = 1.0
 """The local copy is waited for at most so long when others can be asked: it may be far behind."""
 LAGGING_SECONDS = 2.0
@@ -84,7 +86,7 @@ class Router:
         attempts = _Attempts()
         while True:
             target = self._leader(group, attempts)
-            until = min(deadline, self._clock.monotonic() + ATTEMPT_SECONDS)
+            until = min(deadline, self._attempt_ends(group, target, attempts))
             try:
                 if target == self._node:
                     return await self._local.propose(group, payload, deadline=until), ambiguous
@@ -113,7 +115,7 @@ class Router:
             now = self._clock.monotonic()
             near = not attempts.count and self._lagging.get(group, now) <= now and self._local.holds(group)
             target = self._node if near else self._leader(group, attempts)
-            until = min(deadline, now + (LOCAL_SECONDS if near else ATTEMPT_SECONDS))
+            until = min(deadline, now + LOCAL_SECONDS if near else self._attempt_ends(group, target, attempts))
             try:
                 if target == self._node:
                     return await self._local.answer(group, query, deadline=until)
@@ -148,6 +150,13 @@ class Router:
 
     def leads(self, group: GroupId) -> bool:
         return self._host.leads(group)
+
+    def _attempt_ends(self, group: GroupId, target: NodeId, attempts: _Attempts) -> float:
+        now = self._clock.monotonic()
+        is_slow = now - attempts.first_asked.setdefault(target, now) >= ATTEMPT_SECONDS
+        if is_slow and (target in attempts.hinted or self._host.leader_node(group) == target):
+            return now + SLOW_LEADER_SECONDS
+        return now + ATTEMPT_SECONDS
 
     def _is_replaced(self, group: GroupId) -> bool:
         topology = self._view.topology_or_none()
@@ -219,6 +228,7 @@ class _Attempts:
         self.count = 0
         self.tried: set[NodeId] = set()
         self.hinted: set[NodeId] = set()
+        self.first_asked: dict[NodeId, float] = {}
         self.at_once = False
         self.error: Exception | None = None
 

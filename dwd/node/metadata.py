@@ -84,8 +84,8 @@ class Metadata:
             clocks=clocks,
         )
         audit, local = Audit(host), LocalGroups(host, databases)
-        network.server.add(MetaService(local, host, audit, essentials.clock).register)
-        peers = GrpcPeers(network.channels, essentials.clock)
+        network.server.add(MetaService(local, host, audit, essentials.clock, transport.gaps).register)
+        peers = GrpcPeers(network.channels, essentials.clock, transport.gaps)
         client = MetaClient(
             node=essentials.identity.node_id,
             host=host,

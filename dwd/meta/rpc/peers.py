@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 import grpc
@@ -22,6 +23,7 @@ from dwd.meta.core.query import Query
 from dwd.meta.rpc.silence import Silence
 from dwd.observability import tracing
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
+from dwd.raft.rpc.gaps import Gaps
 from dwd.rpc.channels import Channels, Lane
 from dwd.rpc.exchange.asker import Asker
 from dwd.rpc.exchange.core.asking import Asked
@@ -41,10 +43,13 @@ _log = structlog.get_logger("dwd.meta")
 class GrpcPeers:
     """`dwd.meta.peers.Peers` over the channels of the node."""
 
-    def __init__(self, channels: Channels, clock: Clock) -> None:
+    def __init__(self, channels: Channels, clock: Clock, gaps: Gaps | None = None) -> None:
         self._clock = clock
         self._links: Links[_Link] = Links(
-            channels, Lane.URGENT, Tasks("meta.peers", _failed), lambda _, channel: _Link(channel, clock)
+            channels,
+            Lane.URGENT,
+            Tasks("meta.peers", _failed),
+            lambda node, channel: _Link(node, channel, clock, gaps or Gaps()),
         )
 
     async def propose(self, node: NodeId, group: GroupId, payload: bytes, *, deadline: float) -> Outcome:
@@ -85,12 +90,14 @@ class GrpcPeers:
 class _Link(Asker[meta_pb2.Request, meta_pb2.Reply, None, Any]):
     """The exchange with one node, which gives up on groups that the node says nothing about."""
 
-    def __init__(self, channel: grpc.aio.Channel, clock: Clock) -> None:
+    def __init__(self, node: NodeId, channel: grpc.aio.Channel, clock: Clock, gaps: Gaps) -> None:
         def connect() -> GrpcStream[Any]:
             call: Any = meta_pb2_grpc.MetaStub(channel).Exchange()
             return GrpcStream(call)
 
-        super().__init__(connect, _Batches(), clock, unanswered=_unanswered, heard=self._hear)
+        pause = partial(gaps.seconds_for, node)
+        super().__init__(connect, _Batches(), clock, unanswered=_unanswered, heard=self._hear, pause=pause)
+        self._is_overloaded = partial(gaps.is_overloaded, node)
         self._silence = Silence()
         self._looking: asyncio.TimerHandle | None = None
 
@@ -121,8 +128,8 @@ class _Link(Asker[meta_pb2.Request, meta_pb2.Reply, None, Any]):
         waiting = [(GroupId(asked.request.group), asked.sent_at) for asked in self._awaited()]
         if not waiting:
             return
-        silent = self._silence.fallen(waiting, self._clock.monotonic())
-        if silent:
+        # An overloaded node answers late, and requests that were given up would reach it a second time.
+        if not self._is_overloaded() and (silent := self._silence.fallen(waiting, self._clock.monotonic())):
             self.give_up_groups(silent, "it is silent")
         self._looking = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
 

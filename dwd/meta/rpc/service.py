@@ -24,6 +24,8 @@ from dwd.meta.local import LocalGroups
 from dwd.meta.rpc.leaderships import encode_leading
 from dwd.observability.tracing import Recording
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
+from dwd.raft.rpc.gaps import Gaps
+from dwd.raft.rpc.service import caller_node
 from dwd.rpc.exchange.core.serving import Call, ServeLimits
 from dwd.rpc.exchange.grpc_carriers import GrpcServed
 from dwd.rpc.exchange.server import Served
@@ -46,7 +48,10 @@ _log = structlog.get_logger("dwd.meta")
 class MetaService(meta_pb2_grpc.MetaServicer):
     """Add with `RpcServer.add(lambda server: meta_pb2_grpc.add_MetaServicer_to_server(service, server))`."""
 
-    def __init__(self, local: LocalGroups, host: LeadingHost, audit: Audit, clock: Clock) -> None:
+    def __init__(
+        self, local: LocalGroups, host: LeadingHost, audit: Audit, clock: Clock, gaps: Gaps | None = None
+    ) -> None:
+        self._gaps = gaps or Gaps()
         self._local = local
         self._host = host
         self._audit = audit
@@ -62,10 +67,11 @@ class MetaService(meta_pb2_grpc.MetaServicer):
 
     async def _exchange(self, context: Any) -> None:
         _require_node(context)
+        pause = partial(self._gaps.seconds_for, caller_node(context))
         requests = _Requests(self._local, self._clock)
         carrier: GrpcServed[Any] = GrpcServed(context)
         async with Tasks("meta.exchange", _failed) as tasks:
-            await Served(carrier, _Batches(), requests, requests.handle, limits=STREAM_LIMITS).run(tasks)
+            await Served(carrier, _Batches(), requests, requests.handle, limits=STREAM_LIMITS, pause=pause).run(tasks)
 
     async def Testify(self, request: meta_pb2.TestifyRequest, context: Any) -> meta_pb2.TestifyReply:
         _require_node(context)

@@ -36,7 +36,7 @@ class Asker(Generic[Q, A, T, Message]):
 
     `connect` opens the carrier when `run` begins. `unanswered(request, why)` makes the error of a request that gets no
     answer, from whether it was `sent` and its `tag`. `heard`, if given, is told of each answer before its caller is;
-    None: an answer that nobody waits for.
+    None: an answer that nobody waits for. `pause` gives the seconds for which requests gather after a message.
     """
 
     def __init__(
@@ -49,9 +49,10 @@ class Asker(Generic[Q, A, T, Message]):
         limits: AskLimits | None = None,
         heard: Heard[Q, T, A] | None = None,
         stall_seconds: float = STALL_SECONDS,
+        pause: Callable[[], float] = float,
     ) -> None:
         self._connect, self._codec, self._clock = connect, codec, clock
-        self._unanswered, self._heard = unanswered, heard
+        self._unanswered, self._heard, self._pause = unanswered, heard, pause
         self._loop = asyncio.get_running_loop()
         self._core: Asking[Q, T, asyncio.Future[A]] = Asking(limits or AskLimits())
         self._over: asyncio.Future[DwError] = self._loop.create_future()
@@ -174,6 +175,8 @@ class Asker(Generic[Q, A, T, Message]):
                 entries = core.take(self._clock.monotonic())
                 if entries:
                     await self._watch.write(carrier, self._codec.join(entries))
+                    if seconds := self._pause():
+                        await asyncio.sleep(seconds)
                 else:
                     self._end_if_finished()
                     self._wake = self._loop.create_future()

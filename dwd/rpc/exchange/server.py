@@ -46,6 +46,7 @@ class Served(Generic[R, A, Message]):
     """One stream. `handler(calls, stream)` is given the requests that may be carried out now, in their order, and has
     each answered once, now or later, by one of `answer`, `fail`, `answer_from` and `carry_out`. What it returns, if
     anything, is awaited before more is read: so a handler holds a peer up.
+    `pause` gives the seconds for which answers gather after a message.
     """
 
     def __init__(
@@ -57,8 +58,10 @@ class Served(Generic[R, A, Message]):
         *,
         limits: ServeLimits | None = None,
         stall_seconds: float = STALL_SECONDS,
+        pause: Callable[[], float] = float,
     ) -> None:
         self._carrier, self._codec, self._rules, self._handler = carrier, codec, rules, handler
+        self._pause = pause
         self._loop = asyncio.get_running_loop()
         self._limits = limits or ServeLimits()
         self._core: Serving[R, A] = Serving(self._limits)
@@ -180,6 +183,8 @@ class Served(Generic[R, A, Message]):
                     await self._watch.write(self._carrier, self._codec.join(answers))
                     core.sent()
                     self._wake_reader()
+                    if seconds := self._pause():
+                        await asyncio.sleep(seconds)
                 else:
                     self._made = self._loop.create_future()
                     await self._made

@@ -14,6 +14,7 @@ from dwd.access.actions import Action
 from dwd.base.errors import Busy, Corrupt, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.connections.http import DRAIN_BYTES_MAX, Sender, sender_of
+from dwd.gateway import overload
 from dwd.gateway.options import GatewayOptions
 from dwd.gateway.sending import Patience
 from dwd.objects.values import BucketInfo, Caller, ObjectInfo
@@ -151,6 +152,26 @@ async def test_a_request_waits_for_a_place_when_few_do(place_seconds: float, ser
         for one in clients:
             one.forget()
     assert sorted(call.result().status for call in calls) == [404] * served + [503] * (4 - served)
+
+
+@pytest.mark.parametrize(("overloaded", "wait_seconds", "at_once"), [(False, 600, 5), (True, 600, 2), (True, 0.01, 5)])
+async def test_an_overloaded_node_queues_requests_and_refuses_none(
+    monkeypatch: pytest.MonkeyPatch, overloaded: bool, wait_seconds: float, at_once: int
+) -> None:
+    monkeypatch.setattr(overload, "REQUESTS_MAX", 1)
+    monkeypatch.setattr(overload, "WAIT_SECONDS", wait_seconds)
+    store, signs = Gated(), iter([overloaded])
+    async with gateway(GatewayOptions(port=0), store) as running:
+        running.server.queue.is_overloaded = lambda: next(signs, False)
+        clients = [Gateway(port=running.port, server=running.server, objects=store) for _ in range(5)]
+        async with asyncio.TaskGroup() as tasks:
+            calls = [tasks.create_task(one.call("GET", "/bkt?location")) for one in clients]
+            await until(lambda: running.server.active == 5 and store.waiting >= at_once)
+            begun = store.waiting
+            store.gate.set()
+        for one in clients:
+            one.forget()
+    assert (begun, [call.result().status for call in calls]) == (at_once, [404] * 5)
 
 
 async def test_only_that_caller_is_slowed_down_when_one_is_over_its_rate() -> None:

@@ -39,6 +39,7 @@ from dwd.meta.rpc.service import ASIDE_BYTES, MetaService
 from dwd.meta.rpc.silence import SILENT_SECONDS
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 from dwd.raft.core.types import Configuration, Member, MemberRole
+from dwd.raft.rpc.gaps import OVERLOADED_MS, Gaps
 from dwd.rpc.channels import Channels
 from dwd.rpc.exchange.core.serving import ServeLimits
 from dwd.rpc.server import RpcServer
@@ -113,15 +114,17 @@ class Everyone:
 
 
 @asynccontextmanager
-async def connected(leading: Any = None) -> AsyncIterator[tuple[GrpcPeers, Groups, RpcServer]]:
+async def connected(
+    leading: Any = None, gaps: Gaps | None = None
+) -> AsyncIterator[tuple[GrpcPeers, Groups, RpcServer]]:
     authority = create_authority(CLUSTER, clock=CLOCK)
     everyone, groups = Everyone(), Groups()
     server = RpcServer("127.0.0.1:0", credential(authority, SERVER), everyone, clock=CLOCK)
-    service = MetaService(groups, leading, Audit(Everyone()), CLOCK)  # type: ignore[arg-type]
+    service = MetaService(groups, leading, Audit(Everyone()), CLOCK, gaps)  # type: ignore[arg-type]
     server.add(service.register)
     everyone.addresses[SERVER] = f"127.0.0.1:{await server.start()}"
     channels = Channels(credential(authority, CLIENT), everyone)
-    peers = GrpcPeers(channels, TIME)
+    peers = GrpcPeers(channels, TIME, gaps)
     groups.channels = channels
     groups.renew_caller = lambda: channels.renew(credential(authority, CLIENT), leave_seconds=SECONDS)
     try:
@@ -333,6 +336,31 @@ async def test_a_slow_node_is_not_silent_when_it_answers_somebody() -> None:
             assert not slow.done()
             groups.gate.set()
         assert isinstance(slow.result(), Receipt)
+
+
+async def test_an_overloaded_node_is_not_left_for_its_silence() -> None:
+    gaps = Gaps()
+    gaps.asked_ms[SERVER] = OVERLOADED_MS
+    gaps.look()
+    async with connected(gaps=gaps) as (peers, groups, _):
+        async with asyncio.TaskGroup() as tasks:
+            slow = tasks.create_task(peers.propose(SERVER, GROUP, said("wait"), deadline=soon()))
+            await until(lambda: groups.waiting == 1)
+            TIME.advance(2 * SILENT_SECONDS)
+            peers._links.to(SERVER)._look()
+            groups.gate.set()
+        assert isinstance(slow.result(), Receipt)
+
+
+@pytest.mark.parametrize("busy", [SERVER, CLIENT])
+async def test_messages_to_a_busy_node_keep_the_gap_that_it_asks_for(busy: NodeId) -> None:
+    gaps = Gaps()
+    async with connected(gaps=gaps) as (peers, _, _server):
+        await peers.propose(SERVER, GROUP, said("warm"), deadline=soon())
+        gaps.asked_ms[busy], began = 200, CLOCK.monotonic()
+        for _ in range(2):
+            await peers.propose(SERVER, GROUP, said("x"), deadline=soon())
+        assert CLOCK.monotonic() - began > 0.19
 
 
 class LeadsTwo:

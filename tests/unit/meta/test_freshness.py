@@ -243,3 +243,12 @@ async def test_callers_wait_again_when_the_leader_is_back_after_a_refusal() -> N
     status.leader_node = 1
     await copy.ensure()
     assert copy.is_fresh()
+
+
+async def test_node_is_starved_only_when_its_copy_ages_and_its_loop_is_late(tmp_path: Path) -> None:
+    async with follower(tmp_path) as watched:
+        is_starved = watched.freshness.is_starved
+        watched.clock.pass_seconds(-LATER)
+        assert not is_starved(lambda: 1.0)
+        watched.clock.pass_seconds(2 * LATER)
+        assert (is_starved(lambda: 0.0), is_starved(lambda: 1.0)) == (False, True)

@@ -27,9 +27,10 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.queries import HeadObject, ObjectAnswer
 from dwd.meta.core.since import SINCE
 from dwd.meta.proposer import Proposer
-from dwd.meta.router import LOCAL_SECONDS, Router
+from dwd.meta.router import ATTEMPT_SECONDS, LOCAL_SECONDS, SLOW_LEADER_SECONDS, Router
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.tasks import Tasks
+from tests.twins.manual_clock import ManualClock
 from tests.twins.meta_group import ONE_SHARD
 
 GROUP = GroupId(1)
@@ -201,3 +202,19 @@ async def test_nobody_waits_for_a_leader_when_the_node_stops() -> None:
             with pytest.raises(Unavailable):
                 await task
     await tasks.close()
+
+
+async def test_a_slow_leader_gets_more_time_instead_of_more_attempts() -> None:
+    clock, given = ManualClock(), []
+
+    async def propose(_group: GroupId, _payload: bytes, *, deadline: float) -> Receipt:
+        given.append(deadline - clock.monotonic())
+        if given[-1] > 2 * ATTEMPT_SECONDS:
+            return DONE
+        clock.advance(given[-1])
+        raise OutcomeUnknown("t.late", "late")
+
+    made: Any = router(Script(NotLeader("raft.not_leader", "not me", leader_node=HERE)))
+    made._clock, made._local.propose = clock, propose
+    assert await made.propose(GROUP, b"x", deadline=clock.monotonic() + 60) == (DONE, True)
+    assert given == [ATTEMPT_SECONDS, SLOW_LEADER_SECONDS]
