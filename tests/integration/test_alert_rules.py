@@ -242,7 +242,8 @@ def test_full_disk_wrong_clock_and_cut_way_each_raise_their_alerts(alerts: Alert
     cluster.obey(clock_ms={cluster.id_of(ill): 60_000})
     alerts.fires("ClockOff", node=ill)
     alerts.resolve("NodeFull", "DeviceFull", "DeviceFilling", "HistoryNotKept", meanwhile=lambda: cluster.put("copies"))
-    cluster.obey(delay_ms=[[cluster.id_of(cluster.leader("control")), cluster.id_of(ill), 4_000]])
+    others = [cluster.id_of(name) for name in ("n1", "n2", "n3") if name != ill]
+    cluster.obey(delay_ms=[[one, cluster.id_of(ill), 4_000] for one in others])  # so that no detour is faster
     alerts.fires("MetricsMissing", node=ill)
     cluster.obey()
     alerts.resolve("ClockOff", "MetricsMissing")
@@ -402,7 +403,7 @@ def test_killed_workers_and_receivers_that_are_gone_raise_alerts(alerts: AlertWa
 
     def kill() -> None:
         for worker in alerts.do("worker", "gateways").json["gateway_workers"]:
-            if worker["state"] == "serving":
+            if worker["pid"]:  # also while it starts, which on a slow machine fills the window of the rule
                 with suppress(ProcessLookupError):
                     os.kill(worker["pid"], signal.SIGKILL)
 
