@@ -14,7 +14,9 @@ from dwd.base.errors import Busy
 from dwd.runtime.budget import ByteBudget
 
 REQUESTS_MAX = 16
-"""What an overloaded node works on at a time."""
+"""So many requests never queue, and those beyond them share as many turns."""
+OF_ONE_METHOD_MAX = 12
+"""Slow uploads leave turns for reads and probes."""
 WAIT_SECONDS = 20.0
 """After this a request goes ahead anyway, since slow clients may hold all turns."""
 LASTS_SECONDS = 30.0
@@ -26,7 +28,7 @@ class OverloadQueue:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._turns = ByteBudget(clock, REQUESTS_MAX, name="requests of an overloaded node")
+        self._turns = ByteBudget(clock, REQUESTS_MAX, name="queued requests", of_one_max=OF_ONE_METHOD_MAX)
         self._until = float("-inf")
         self.is_overloaded: Callable[[], bool] = bool
 
@@ -40,9 +42,10 @@ class OverloadQueue:
         return now < self._until
 
     @asynccontextmanager
-    async def turn(self) -> AsyncIterator[None]:
+    async def turn(self, method: str) -> AsyncIterator[None]:
         """Waits for a turn, and holds it for the time of the block."""
         async with AsyncExitStack() as stack:
             with suppress(Busy):
-                await stack.enter_async_context(self._turns.holding(1, deadline=self._turns.soon(WAIT_SECONDS)))
+                deadline = self._turns.soon(WAIT_SECONDS)
+                await stack.enter_async_context(self._turns.holding(1, deadline=deadline, line=method))
             yield

@@ -180,7 +180,8 @@ class S3Server:
         record.trace = sampling.begin_request(self._clock)
         place = self._places.take_now(1) or await self._wait_for_place(request)
         try:
-            answer = self._reply_in_turn if self.queue.applies(self.active) else self._reply
+            queues = self.queue.applies(self.active) and self.admission() is Admission.OPEN
+            answer = self._reply_in_turn if queues else self._reply
             reply = await answer(request, headers, body, record) if place else self._shed(request, record)
             if "origin" in headers:
                 reply = told(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
@@ -222,7 +223,7 @@ class S3Server:
     async def _reply_in_turn(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
     ) -> Reply:
-        async with self.queue.turn():
+        async with self.queue.turn(request.method):
             if request.transport is None:  # the client gave up, and may have sent something newer since
                 return self._shed(request, record)
             return await self._reply(request, headers, body, record)

@@ -37,7 +37,7 @@ LED_WAIT_SECONDS = 15.0
 """A caller waits so long while control has a leader: the cluster is only busy, and a refusal fails uploads."""
 START_SECONDS = 5.0
 """So long after the doors open, callers wait for the first confirmation: the other nodes have yet to call back."""
-STARVED_AGE_SECONDS, STARVED_LAG_SECONDS = 2.0, 0.2
+STARVED_AGE_SECONDS, STARVED_LAG_SECONDS = 2.0, 0.1
 HINT = "ask another node, and `dwctl why cluster`; with a majority of voters gone for good: dwctl cluster recover plan"
 
 

@@ -155,7 +155,7 @@ class Router:
         now = self._clock.monotonic()
         is_slow = now - attempts.first_asked.setdefault(target, now) >= ATTEMPT_SECONDS
         if is_slow and (target in attempts.hinted or self._host.leader_node(group) == target):
-            return now + SLOW_LEADER_SECONDS
+            return min(now + SLOW_LEADER_SECONDS, max(now + ATTEMPT_SECONDS, self._leaves_at))
         return now + ATTEMPT_SECONDS
 
     def _is_replaced(self, group: GroupId) -> bool:

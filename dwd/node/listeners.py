@@ -95,7 +95,7 @@ class Listeners:
             admin_tls, s3_tls = _certificates(background)
             options = gateway_options(settings, essentials.descriptors.s3, s3_tls)
             s3 = _s3_server(background, admin_context, options)
-            s3.queue.is_overloaded = partial(metadata.client.freshness.is_starved, lag.seconds)
+            s3.queue.is_overloaded = partial(metadata.client.freshness.is_starved, lag.sustained_seconds)
             queries = await stack.enter_async_context(serving_sql(background, admin_context, s3))
             services = servicers(admin_context, queries)
             seam, door = essentials.seam, _open_seam(network, metadata, background, admin_context, stack)

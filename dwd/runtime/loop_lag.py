@@ -39,6 +39,10 @@ class LoopLag:
         """The longest delay of late; 0.0 before the first probe."""
         return max(self._recent, default=0.0)
 
+    def sustained_seconds(self) -> float:
+        """Returns the median of the last five delays, which a single pause does not raise."""
+        return sorted([0.0] * 5 + list(self._recent)[-5:])[-3]
+
     async def run(self) -> None:
         """Measure until cancelled."""
         while True:

@@ -97,7 +97,7 @@ class _Link(Asker[meta_pb2.Request, meta_pb2.Reply, None, Any]):
 
         pause = partial(gaps.seconds_for, node)
         super().__init__(connect, _Batches(), clock, unanswered=_unanswered, heard=self._hear, pause=pause)
-        self._is_overloaded = partial(gaps.is_overloaded, node)
+        self._is_only_slow = partial(gaps.is_only_slow, node)
         self._silence = Silence()
         self._looking: asyncio.TimerHandle | None = None
 
@@ -129,7 +129,7 @@ class _Link(Asker[meta_pb2.Request, meta_pb2.Reply, None, Any]):
         if not waiting:
             return
         # An overloaded node answers late, and requests that were given up would reach it a second time.
-        if not self._is_overloaded() and (silent := self._silence.fallen(waiting, self._clock.monotonic())):
+        if not self._is_only_slow() and (silent := self._silence.fallen(waiting, self._clock.monotonic())):
             self.give_up_groups(silent, "it is silent")
         self._looking = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
 

@@ -8,6 +8,8 @@ late. So each frame says how long its sender takes to read one, and peers gather
 from __future__ import annotations
 
 import asyncio
+from collections import deque
+from collections.abc import Iterable
 
 from dwd.base.ids import NodeId
 
@@ -18,6 +20,8 @@ GAP_MS_MIN, GAP_MS_MAX = 80, 400
 """Below the first a node keeps up anyway. The second leaves room for two heartbeats in an election timeout."""
 OVERLOADED_MS, OVERLOADED_LOOKS = 200, 40
 """A node that asks for such a gap counts as overloaded for so many looks, since some of its turns are still short."""
+HEARD_LOOKS = 6
+"""An overloaded node that sends no frame for so many looks may be dead."""
 
 
 class Gaps:
@@ -28,6 +32,7 @@ class Gaps:
         self.asked_ms: dict[NodeId, int] = {}
         """What the last frame of each peer asked for."""
         self._overloaded: dict[NodeId, int] = {}
+        self._heard: deque[frozenset[NodeId]] = deque(maxlen=HEARD_LOOKS)
 
     def seconds_for(self, node: NodeId) -> float:
         """Returns the pause after a frame to the node."""
@@ -37,7 +42,13 @@ class Gaps:
         """Returns whether that node or this one is so slow that a silence between them says little about the link."""
         return node in self._overloaded
 
-    def look(self) -> None:
+    def is_only_slow(self, node: NodeId) -> bool:
+        """Returns whether overload explains late answers of a node whose frames still arrive."""
+        return self.is_overloaded(node) and any(node in heard for heard in self._heard)
+
+    def look(self, heard: Iterable[NodeId] = ()) -> None:
+        """`heard` are the nodes that have sent a frame since the last look."""
+        self._heard.append(frozenset(heard))
         self._overloaded = {node: left - 1 for node, left in self._overloaded.items() if left > 1}
         for node, asked_ms in self.asked_ms.items():
             if max(self.own_ms, asked_ms) >= OVERLOADED_MS:

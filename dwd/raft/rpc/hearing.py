@@ -37,7 +37,7 @@ class Hearing:
             self.look()
 
     def look(self) -> None:
-        self.gaps.look()
+        self.gaps.look(self.heard)
         for node in self.heard | self._looks.keys():
             steady, silent = self._looks.pop(node, (0, 0))
             if node in self.heard:

@@ -39,7 +39,7 @@ from dwd.meta.rpc.service import ASIDE_BYTES, MetaService
 from dwd.meta.rpc.silence import SILENT_SECONDS
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 from dwd.raft.core.types import Configuration, Member, MemberRole
-from dwd.raft.rpc.gaps import OVERLOADED_MS, Gaps
+from dwd.raft.rpc.gaps import HEARD_LOOKS, OVERLOADED_MS, Gaps
 from dwd.rpc.channels import Channels
 from dwd.rpc.exchange.core.serving import ServeLimits
 from dwd.rpc.server import RpcServer
@@ -338,10 +338,10 @@ async def test_a_slow_node_is_not_silent_when_it_answers_somebody() -> None:
         assert isinstance(slow.result(), Receipt)
 
 
-async def test_an_overloaded_node_is_not_left_for_its_silence() -> None:
+async def test_an_overloaded_node_is_waited_for_while_its_frames_arrive() -> None:
     gaps = Gaps()
     gaps.asked_ms[SERVER] = OVERLOADED_MS
-    gaps.look()
+    gaps.look([SERVER])
     async with connected(gaps=gaps) as (peers, groups, _):
         async with asyncio.TaskGroup() as tasks:
             slow = tasks.create_task(peers.propose(SERVER, GROUP, said("wait"), deadline=soon()))
@@ -350,6 +350,9 @@ async def test_an_overloaded_node_is_not_left_for_its_silence() -> None:
             peers._links.to(SERVER)._look()
             groups.gate.set()
         assert isinstance(slow.result(), Receipt)
+    for _ in range(HEARD_LOOKS):
+        gaps.look()
+    assert not gaps.is_only_slow(SERVER)
 
 
 @pytest.mark.parametrize("busy", [SERVER, CLIENT])
