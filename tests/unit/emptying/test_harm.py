@@ -44,6 +44,9 @@ class TwoShards:
 
     def federation(self) -> None: ...
 
+    def live_jobs(self) -> tuple[JobRow, ...]:
+        return ()
+
     def group_of(self, _bucket: str, key: str) -> GroupId:
         return owner(key)
 
