@@ -90,7 +90,7 @@ class Databases:
             versions=self._versions,
             meter=self.meter,
             just_made=group in self._just_made,
-            started_unix_ms=self._started_unix_ms,
+            started_unix_ms=0 if group in self._just_made or group in self._machines else self._started_unix_ms,
         )
         with self._lock:
             self._just_made.discard(group)
@@ -99,7 +99,7 @@ class Databases:
         return machine
 
     def stopped_unix_ms(self) -> int:
-        """Returns the time of the newest applied entry from before `started_unix_ms`, or 0."""
+        """Returns the time of the newest applied entry from before this process, or 0."""
         with self._lock:
             return max((one.stopped_unix_ms for one in self._machines.values()), default=0)
 

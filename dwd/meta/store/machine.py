@@ -90,7 +90,8 @@ class SqliteMachine:
         started_unix_ms: int = 0,
     ) -> None:
         """Opens, or creates at the oldest version. `vfs` names a registered SQLite VFS, empty for the system's.
-        The pages of a database that was `just_made` are not checked. Raises Corrupt, VersionRefused, StorageFailed.
+        The pages of a database that was `just_made` are not checked. `started_unix_ms` is 0 if this process has
+        written to it. Raises Corrupt, VersionRefused, StorageFailed.
         """
         self._cluster = cluster
         self._group = group
@@ -124,7 +125,7 @@ class SqliteMachine:
             except BaseException:
                 connection.close()
                 raise
-        self.stopped_unix_ms = found if (found := stamp_ms(self._position.stamp)) < started_unix_ms else 0
+        self.stopped_unix_ms = stamp_ms(self._position.stamp) if started_unix_ms else 0
         """The time of the last entry from before this process. It rises while the log is replayed."""
 
     @property

@@ -168,6 +168,26 @@ async def test_a_write_that_ended_a_rest_just_before_the_copy_stays_deleted(eu: 
 
 
 @in_two_regions
+async def test_a_write_stays_deleted_when_the_clock_was_set_back_before_the_copy(
+    eu: Site, us: Site, net: Nemesis
+) -> None:
+    await asyncio.sleep(3 * SETTLE_SECONDS)
+    net.cut(eu, us)
+    await put(us, "last")
+    us.clock.skew_ms = 400
+    await put(us, "ahead")
+    us.clock.skew_ms = 0
+    old = us.back_up()
+    net.heal(eu, us)
+    await asyncio.sleep(SETTLE_SECONDS)
+    await delete(eu, "last", "ahead")
+    await forget_deletions(eu, us)
+    old()
+    await caught_up(us)
+    assert keys(us) == set()
+
+
+@in_two_regions
 async def test_a_write_that_a_power_loss_left_only_in_the_log_stays_deleted(eu: Site, us: Site, net: Nemesis) -> None:
     without_the_log = us.back_up()
     us.log = log = []
