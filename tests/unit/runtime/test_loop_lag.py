@@ -58,3 +58,18 @@ def test_lag_is_near_zero_and_unlogged_when_nothing_blocks_the_loop() -> None:
 def test_lag_is_forgotten_when_the_loop_has_been_calm_since() -> None:
     _, recent, _ = measured(2.0, calm_seconds=10.0)
     assert recent < 0.001
+
+
+@pytest.mark.parametrize(("pauses", "sustained"), [([9], 0), ([9, 9], 0), ([1, 9, 2], 1), ([9, 9, 9, 0, 0, 0], 0)])
+def test_lag_is_sustained_only_while_most_recent_probes_are_late(pauses, sustained):
+    async def main():
+        lag = LoopLag(VirtualClock(), probe_seconds=0.25)
+        probe = asyncio.create_task(lag.run())
+        await asyncio.sleep(0)
+        for seconds in pauses:
+            asyncio.get_running_loop().jump(0.25 + seconds)
+            await asyncio.sleep(0.001)
+        probe.cancel()
+        return lag.sustained_seconds()
+
+    assert run_virtually(main()) == pytest.approx(sustained, abs=0.01)
