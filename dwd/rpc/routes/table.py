@@ -35,6 +35,8 @@ PADDING = bytes(20 * KIB)
 TEST_SECONDS = 2.0
 HEAD_START_SECONDS = 0.25
 """The present route gets so long before others are tried, and at least so long again after one of them has worked."""
+LOOK_SECONDS = 0.05
+"""A search looks so often whether an intermediary is reached in another way."""
 INTERMEDIARIES_AT_ONCE = 3
 LOSSY_TESTS = 3
 """A route whose open connection works is left only if so many more new connections fail."""
@@ -217,11 +219,12 @@ class Routes:
                     if (path := self._path(route)) not in paths:
                         paths.add(path)
                         tests[trying(route)] = route, self._clock.monotonic()
-                winner = await _first_success(tests, HEAD_START_SECONDS)
+                winner = await _first_success(tests, LOOK_SECONDS)
                 if winner is None and all(task.done() and not task.result() for task in tests):
                     return None
             route, began = tests[winner]
-            grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began))
+            more_hops = max(1, len(self._path(route)) - len(self._path(present)))  # each has cost a handshake
+            grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began) / more_hops)
             if route == present or await _first_success([first, trying(present)], grace):
                 return present
             worked = {route for task, (route, _) in tests.items() if task.done() and task.result()}

@@ -41,9 +41,12 @@ async def leave(routes: SimRoutes, links: Iterable[Link], *, missed: Iterable[No
     await asyncio.sleep(seconds)
 
 
-def test_far_end_of_a_line_is_found_before_the_first_tests_time_out() -> None:
+@pytest.mark.parametrize(("handshake_seconds", "seconds"), [(0.02, 1.4), (0.1, 2.3)])
+def test_far_end_of_a_line_is_found_in_time(handshake_seconds, seconds, monkeypatch) -> None:
+    monkeypatch.setattr("tests.sim.routes.network.HANDSHAKE_SECONDS", (handshake_seconds, handshake_seconds))
+
     async def play() -> None:
-        await leave(routes := table_of_a(), pairwise(NODES), missed=(C, D, E), seconds=2)
+        await leave(routes := table_of_a(), pairwise(NODES), missed=(C, D, E), seconds=seconds)
         assert routes.detours() == {C: Route(via=B), D: Route(via=C), E: Route(via=D)}
 
     run_mortally(play())
