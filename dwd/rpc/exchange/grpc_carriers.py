@@ -3,12 +3,14 @@
 Messages are whatever the method's serializers take: bytes where it has none.
 
 Hazard: gRPC raises CancelledError also when it was the peer who cancelled the call; only the task knows which it was.
+Hazard: closing a channel during its handshake wakes only `read` and `connected`. A first `write` needs one beside it.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Generic
 
 import grpc
@@ -59,8 +61,16 @@ class GrpcOneWay(Generic[Message]):
 
     async def connected(self, seconds: float) -> None:
         """Return once there is a connection. Raises Unavailable when there is none in time."""
+        limit = asyncio.timeout(seconds)
+
+        def ended(_: object) -> None:
+            if self._call.cancelled():
+                with suppress(RuntimeError):  # the wait is over
+                    limit.reschedule(0)
+
         try:
-            async with asyncio.timeout(seconds):
+            async with limit:
+                self._call.add_done_callback(ended)
                 await _translated(self._call.wait_for_connection())
         except BaseException as error:
             self.cut()
