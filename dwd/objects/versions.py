@@ -19,7 +19,7 @@ from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.version_commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
 from dwd.objects.authorisation import bucket_for, visit
 from dwd.objects.consistency import begin_listing, begin_write, end_write, look, settle
-from dwd.objects.context import Context, converted, listed, object_info, propose, require_object
+from dwd.objects.context import Context, converted, fresh_bucket, listed, object_info, propose, require_object
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.version_names import parse_version, version_name
 from dwd.objects.keeping import changing, classification_of, keeping_of, require_class_kept, require_not_kept
@@ -79,14 +79,24 @@ async def delete_version(
         at.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
     name = parse_version(version)
     majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
-    found = None
-    if at.row.object_lock and (restores := context.restores.port):
+
+    async def present() -> ObjectRow | None:
+        return (await context.meta.read(HeadObject(bucket=bucket, key=key, version=name), deadline=deadline)).object
+
+    found: ObjectRow | None = None
+    if at.row.object_lock and (restores := context.restores.port) and (found := await present()) is None:
+        await fresh_bucket(context, bucket, deadline=deadline)  # this node then knows every restore that has started
         found = await restores.unplaced(at.row, key, name, deadline=deadline)
+        if found is None and not context.meta.view.pact(bucket) and await present() is None:
+            # A restore that starts now would take a command for the deletion of its version, whatever the lock.
+            await context.gate.await_open(deadline=deadline)
+            await end_write(majority, name)
+            return Deletion(existed=False, version=version)
         if found and found.lock.protects(context.clock.unix_ms(), bypass=bypass):
             hint = "it can be deleted once its retention and legal hold are over"
             raise PermissionDenied("objects.locked", "the version is locked, and still to be restored", hint=hint)
     if (judged := keeping_of(context.meta.view, at.row).keeps) and found is None:
-        found = (await context.meta.read(HeadObject(bucket=bucket, key=key, version=name), deadline=deadline)).object
+        found = await present()
 
     def command(now: BucketRow) -> DeleteVersion:
         keeping = keeping_of(context.meta.view, now)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -200,3 +201,29 @@ async def test_key_shows_nothing_when_its_latest_version_was_saved_without_bytes
     await site.back_up()
     await fresh.restore()
     assert await fresh.get("k") == BLOCK
+
+
+async def test_lock_holds_when_the_restore_starts_during_the_deletion(
+    site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    made, unplaced = await site.put("k", b"1", headers=HELD), InstantRestores.unplaced
+    await site.back_up()
+    jobs = []
+
+    async def overtaken(*arguments: Any, deadline: float) -> Any:
+        found = await unplaced(*arguments, deadline=deadline)
+        jobs.append(await halted.enter_async_context(fresh.halted_restore()))
+        return found
+
+    monkeypatch.setattr(InstantRestores, "unplaced", overtaken)
+    async with AsyncExitStack() as halted:
+        await delete(fresh, made.version)
+    assert ((await fresh.proof(jobs[0])).spared, await fresh.get("k")) == (0, b"1")
+
+
+async def test_marker_and_older_version_of_a_locked_bucket_do_not_count_as_missing(site: Site) -> None:
+    made = await site.put("k", b"1")
+    marker = await site.objects.delete(OWNER, "photos", "k", deadline=soon())
+    for one in (made.version, marker.version):
+        await delete(site, one)
+    assert not await site.rows()
