@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from dwd.base.errors import Corrupt, DwError, InvariantViolation, Unavailable
+from dwd.base.errors import Corrupt, DwError, InvariantViolation, StorageFailed, Unavailable
 from dwd.base.ids import GroupId
 from dwd.base.versions import CURRENT, LATEST, Versioning
 from dwd.dr.core.saved import SavedVersion, Scope, VersionName
@@ -22,7 +22,7 @@ from dwd.dr.restore.awaited import awaited, chosen, leading
 from dwd.dr.restore.core.items import Item, fitted, laid_out
 from dwd.dr.restore.core.wish import KIND, Which, Wish, parse_wish
 from dwd.dr.restore.placer import Placer, fetch, own_form
-from dwd.dr.restore.planning import OBJECTS, SETTINGS
+from dwd.dr.restore.planning import BEGIN, OBJECTS, SETTINGS
 from dwd.dr.restore.source import Source
 from dwd.dr.restore.sources import Sources
 from dwd.geo import freight
@@ -107,8 +107,10 @@ class InstantRestores:
                 return None
             try:
                 return await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
-            except Corrupt:
-                self._sources.forget_ended()  # a job that is over keeps no prune away
+            except (Corrupt, StorageFailed):
+                row = self._parts.meta.view.job(attempt.job)
+                if row is None or row.over or row.step_name == BEGIN:  # such a job keeps no prune away
+                    self._sources.forget(attempt.job)
                 raise
 
 

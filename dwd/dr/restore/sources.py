@@ -1,4 +1,4 @@
-"""Keeps the repositories of running restores open on one node, for their jobs and for reads that go through."""
+"""Keeps the repositories of unfinished restores open on one node, for their jobs, reads and checks of locks."""
 
 from __future__ import annotations
 
@@ -11,10 +11,12 @@ from dwd.base.ids import JobId
 from dwd.base.units import MIB
 from dwd.dr.catalogue.opening import open_named
 from dwd.dr.parts import DrParts
+from dwd.dr.repository.archive import FOR_EVER
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.view import View
+from dwd.dr.restore.attempts import RESTORES_MAX, outstanding
 from dwd.dr.restore.core.wish import parse_wish
-from dwd.dr.restore.history import Restoration, record_of
+from dwd.dr.restore.history import Earlier, Restoration, record_of
 from dwd.dr.restore.planning import BEGIN
 from dwd.dr.restore.source import Source, wished_view
 from dwd.runtime.budget import ByteBudget
@@ -29,21 +31,15 @@ class Sources:
     def __init__(self, parts: DrParts) -> None:
         self.parts = parts
         self.budget = ByteBudget(parts.clock, BLOCK_BYTES_MAX, name="blocks being restored")
-        self._opened: dict[JobId, asyncio.Task[Source | DwError]] = {}
-        self._choosing = asyncio.Lock()
+        self._opened: dict[tuple[JobId, bool], asyncio.Task[Source | DwError]] = {}
+        """By job, and by whether the job has chosen that state."""
 
     async def reader(self, repo: str) -> Reader:
         return Reader(await open_named(self.parts, repo))
 
     async def of(self, job: JobId, arguments: Mapping[str, str]) -> Source:
         """Returns the job's source. Opening may take longer than a request waits, and goes on without it."""
-        opening = self._opened.get(job)
-        if opening is None:
-            opening = self._opened[job] = self.parts.objects.tasks.spawn(self._open(job, arguments), name="restore")
-        found = await asyncio.shield(opening)
-        if isinstance(found, DwError):
-            raise found
-        return found
+        return await self._kept(job, arguments, chosen=True)
 
     async def state(self, job: JobId, arguments: Mapping[str, str]) -> View | None:
         """Returns the state that a job chose, or else the one that it would choose. None: it cannot be restored."""
@@ -51,10 +47,8 @@ class Sources:
         if row is None or row.over or row.step_name != BEGIN:  # that step chooses anew if it is repeated
             with suppress(NotFound):
                 return (await self.of(job, arguments)).view
-        wish = parse_wish(arguments)
         try:
-            async with self._choosing:
-                return await wished_view(await self.reader(wish.repo), wish)
+            return (await self._kept(job, arguments, chosen=False)).view
         except NotFound as error:
             if error.code not in _GONE:
                 raise
@@ -67,16 +61,33 @@ class Sources:
         return Source(self.parts, wish, view, job=record.job, started=record.started, earlier=record.earlier)
 
     def forget_ended(self) -> None:
-        """Lets go of the sources of jobs that are over."""
-        live = {row.job for row in self.parts.meta.view.live_jobs()}
-        self._opened = {job: opening for job, opening in self._opened.items() if job in live or not opening.done()}
+        """Lets go of the sources of jobs that are over, except those of the last unfinished restores."""
+        if self._opened:
+            unfinished = sorted(one.job for one in outstanding(self.parts))[-RESTORES_MAX:]
+            needed = {*unfinished, *(row.job for row in self.parts.meta.view.live_jobs())}
+            self._opened = {key: task for key, task in self._opened.items() if key[0] in needed or not task.done()}
 
     def forget(self, job: JobId) -> None:
-        self._opened.pop(job, None)
+        self._opened = {key: task for key, task in self._opened.items() if key[0] != job}
 
-    async def _open(self, job: JobId, arguments: Mapping[str, str]) -> Source | DwError:
+    async def _kept(self, job: JobId, arguments: Mapping[str, str], *, chosen: bool) -> Source:
+        if (job, chosen) not in self._opened:
+            opening = self._open(job, arguments, chosen=chosen)
+            self._opened[job, chosen] = self.parts.objects.tasks.spawn(opening, name="restore")
+        found = await asyncio.shield(self._opened[job, chosen])
+        if isinstance(found, DwError):
+            raise found
+        return found
+
+    async def _open(self, job: JobId, arguments: Mapping[str, str], *, chosen: bool) -> Source | DwError:
         try:
-            return await self.open(await record_of(self.parts, job), arguments)
+            if not chosen:
+                wish = parse_wish(arguments)
+                view = await wished_view(await self.reader(wish.repo), wish)
+                return Source(self.parts, wish, view, job=JobId(0), started=FOR_EVER, earlier=Earlier())
+            source = await self.open(await record_of(self.parts, job), arguments)
         except DwError as error:
-            self.forget(job)
+            self._opened.pop((job, chosen), None)
             return error
+        self._opened.pop((job, False), None)
+        return source

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -14,6 +15,7 @@ from dwd.base.classification import CLASSIFICATION, Classification, DataClass, H
 from dwd.base.errors import Conflict, PermissionDenied, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import Lock, LockMode
+from dwd.dr.repository.reader import Reader
 from dwd.dr.restore.instant import InstantRestores
 from dwd.dr.restore.job import RestoreKind
 from dwd.dr.restore.progress import status_lines
@@ -227,3 +229,32 @@ async def test_marker_and_older_version_of_a_locked_bucket_do_not_count_as_missi
     for one in (made.version, marker.version):
         await delete(site, one)
     assert not await site.rows()
+
+
+@pytest.mark.parametrize("state", ["queued", "failed"])
+async def test_archive_is_read_once_when_that_takes_longer_than_a_deletion_waits(
+    site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch, state: str
+) -> None:
+    made = await site.put("k", b"1", headers=HELD)
+    await site.back_up()
+    if state == "failed":
+        await fail_restore(fresh)
+    else:
+        monkeypatch.setattr(JobRunner, "work", AsyncMock(return_value=Progress.IDLE))
+        await fresh.start()
+    fresh.parts.objects.restores.port = InstantRestores(sources := Sources(fresh.parts))
+    view, reads = Reader.view, list[object]()
+
+    async def outlasting(*arguments: Any) -> Any:
+        reads.append(arguments)
+        first.cancel()
+        return await view(*arguments)
+
+    monkeypatch.setattr(Reader, "view", outlasting)
+    async with asyncio.TaskGroup() as group:
+        first = group.create_task(delete(fresh, made.version))
+    for _ in range(2):
+        with pytest.raises(PermissionDenied):
+            await delete(fresh, made.version)
+        sources.forget_ended()  # as whenever any job makes progress
+    assert len(reads) == 1
