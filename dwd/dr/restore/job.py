@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from dwd.base.errors import AlreadyExists, Conflict, Corrupt, NotFound, VersionRefused
+from dwd.base.errors import AlreadyExists, Conflict, Corrupt, DwError, NotFound, VersionRefused
 from dwd.base.ids import JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.policy import AUTO, Policy
@@ -29,7 +29,7 @@ from dwd.dr.restore.core.wish import KIND, Which, Wish, parse_wish, time_of
 from dwd.dr.restore.history import Proof, Restoration, restorations
 from dwd.dr.restore.placer import Placer
 from dwd.dr.restore.planning import BEGIN, OBJECTS, SETTINGS, plan_restore, require_restorable, shortened
-from dwd.dr.restore.progress import note_placed
+from dwd.dr.restore.progress import note_placed, pendings
 from dwd.dr.restore.prover import Prover
 from dwd.dr.restore.remaining import remaining
 from dwd.dr.restore.settings import Settings
@@ -50,6 +50,8 @@ from dwd.objects.encryption import EncryptionMode
 
 _log = structlog.get_logger("dwd.dr")
 
+GIVE_UP = "give the restore up"
+"""The only step of a restore of no versions that cannot use its backup."""
 STRAY_OWNER = "admin"
 """This user gets a bucket whose objects were archived, but whose settings were not yet."""
 
@@ -74,6 +76,26 @@ class RestoreKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         del force
         wish = parse_wish(arguments)
+        try:
+            return await self._plan(wish)
+        except DwError as error:
+            if wish.versions is not Which.NONE or not await self._is_unfinished(wish):
+                raise
+            if wish.accounts or wish.connect:
+                error.hint = "to give the restore up without its backup, leave out --accounts and --connect"
+                raise
+            return JobPlan(
+                steps=(GIVE_UP,),
+                lines=(f"give up the unfinished restore from repository {wish.repo}; what it has placed stays",),
+                warnings=("missing versions and settings stay missing, and their locks no longer hold",),
+                estimates=(f"the backup cannot be used: {error.message}",),
+            )
+
+    async def _is_unfinished(self, wish: Wish) -> bool:
+        pending = not wish.scope.bucket and await pendings(self._parts).find(wish.repo) is not None
+        return pending or bool(await attempts.like(self._parts, wish))
+
+    async def _plan(self, wish: Wish) -> JobPlan:
         reader = await self._sources.reader(wish.repo)
         try:
             view = await wished_view(reader, wish)
@@ -91,6 +113,9 @@ class RestoreKind:
         await attempts.begin(self._parts, job, arguments)
 
     async def run(self, job: RunningJob) -> None:
+        if job.step_name == GIVE_UP:
+            await self._give_up(job)
+            return
         if job.step_name == BEGIN:
             await self._begin(job)
             return
@@ -101,6 +126,9 @@ class RestoreKind:
             await self._walk(job, source)
 
     async def verify(self, job: RunningJob) -> None:
+        if GIVE_UP in job.plan.steps:
+            job.conclude("the restore was given up without its backup, so versions and settings may be missing")
+            return
         record = await history.record_of(self._parts, job.id)
         proof = record.proof
         await self.cancelled(job)
@@ -146,6 +174,18 @@ class RestoreKind:
         for group in attempts.shards_of(self._parts, parse_wish(job.arguments)):
             while (await job.shard(group, CloseVigil(job=job.id))).more:
                 await job.report()
+
+    async def _give_up(self, job: RunningJob) -> None:
+        parts, wish = self._parts, parse_wish(job.arguments)
+        await note_placed(parts, job, wish)
+        await self.cancelled(job)
+        for attempt in await attempts.like(parts, wish, before=job.id):
+            await attempts.end(parts, attempt.job)
+        await attempts.end(parts, job.id)
+        started = (await parts.jobs().get(job.id, deadline=parts.deadline())).created
+        record = Restoration(job=job.id, repo=wish.repo, backup="", recovered=Stamp(0), started=started)
+        await self._keep(job, replace(record, ended_unix_ms=parts.clock.unix_ms()))
+        await history.trim(parts)
 
     async def _begin(self, job: RunningJob) -> None:
         parts, wish = self._parts, parse_wish(job.arguments)

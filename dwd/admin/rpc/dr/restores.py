@@ -34,7 +34,7 @@ class RestoresServicer(restores_pb2_grpc.RestoresServicer):
             job=job_name(record.job),
             repo=record.repo,
             backup=record.backup,
-            recovered=time_of(record.recovered),
+            recovered=time_of(record.recovered) if record.backup else "",
             recovered_unix_ms=stamp_ms(record.recovered),
             started_unix_ms=stamp_ms(record.started),
             ended_unix_ms=record.ended_unix_ms,

@@ -12,13 +12,13 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from dwd.base.classification import CLASSIFICATION, Classification, DataClass, Hold, Label, encode_classification
-from dwd.base.errors import Conflict, PermissionDenied, Unavailable
+from dwd.base.errors import Conflict, DwError, PermissionDenied, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import Lock, LockMode
 from dwd.dr.repository.reader import Reader
 from dwd.dr.restore.instant import InstantRestores
 from dwd.dr.restore.job import RestoreKind
-from dwd.dr.restore.progress import status_lines
+from dwd.dr.restore.progress import Pending, pendings, status_lines
 from dwd.dr.restore.sources import Sources
 from dwd.gateway.core.head import parse_head
 from dwd.gateway.core.routing import Operation
@@ -258,3 +258,24 @@ async def test_archive_is_read_once_when_that_takes_longer_than_a_deletion_waits
             await delete(fresh, made.version)
         sources.forget_ended()  # as whenever any job makes progress
     assert len(reads) == 1
+
+
+@pytest.mark.parametrize("pending", [False, True])
+async def test_restore_is_given_up_when_its_backup_cannot_be_read(
+    site: Site, fresh: Site, tmp_path: Path, pending: bool
+) -> None:
+    await site.put("k", b"1", headers=HELD)
+    await site.back_up()
+    if pending:
+        await pendings(fresh.parts).put("vault", Pending(nodes=1, command="", begun=True))
+    else:
+        await fail_restore(fresh)
+    (tmp_path / "vault").rename(tmp_path / "away")
+    for other in ({}, {"versions": "none", "accounts": "true"}, {"versions": "none", "bucket": "other"}):
+        with pytest.raises(DwError):
+            await fresh.plan(**other)
+    assert "given up" in (await fresh.node.ended(await fresh.start(versions="none"))).result
+    assert not list(status_lines(fresh.parts))
+    await fresh.objects.delete_bucket(OWNER, "photos", deadline=soon())
+    with pytest.raises(DwError):
+        await fresh.plan(versions="none")
