@@ -225,7 +225,11 @@ async def _withdraw_by_deleting(job: RunningJob, repository: Repository, census:
     for number in what.remove:
         await job.report(flush=True)
         if not await repository.target.exists(numbered("stubs", number)):
-            await retire_without_room(repository, number)
+            try:
+                await retire_without_room(repository, number)
+            except PermissionDenied as error:  # the backup stays listed, so its files must stay too
+                message = f"the target is full, and refuses deletions: {error.message}"
+                raise DwError("backup.target_full", message, hint="enlarge it, or allow deletions") from error
     if not await _try_to_withdraw(job, repository, what):
         async for files in batches(census.spare()):
             await _delete(job, repository, [one.path for one in files if isinstance(archived_at(one.path), Segment)])

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import DwError, NotFound, Unavailable
+from dwd.base.errors import DwError, NotFound, PermissionDenied, Unavailable
 from dwd.dr.backup import gathering
 from dwd.dr.backup.archiver import Archiver
 from dwd.dr.backup.status import BLOCKED, Watch, status_of
@@ -221,3 +221,21 @@ async def test_server_without_room_counts_as_full(status: int, code: str, *, ful
     with pytest.raises(DwError) as raised:
         await S3Target(bucket, "").put("packs/a", [b"a"])
     assert is_full(raised.value) is full
+
+
+@pytest.mark.parametrize("kept", [("",), ("manifests/", "reserve")])
+async def test_prune_says_that_the_target_is_full_when_it_refuses_deletions(
+    keep: Keep, monkeypatch: pytest.MonkeyPatch, kept: tuple[str, ...]
+) -> None:
+    async def delete(target: DirectoryTarget, path: str) -> None:
+        if path.startswith(kept):
+            raise PermissionDenied("test.refused", "the file is locked")
+        await real(target, path)
+
+    stamps, real = [await keep.back_up("a") for _ in range(2)], DirectoryTarget.delete
+    monkeypatch.setattr(DirectoryTarget, "delete", delete)
+    with monkeypatch.context() as patch:
+        fill(keep, patch)
+        assert (await keep.node.run("backup.prune", repo="r")).error_code == "backup.target_full"
+    assert await keep.restorable() == stamps
+    await keep.done("backup.prune", repo="r")
