@@ -96,8 +96,14 @@ async def read_through(
 async def lent(loan: Loan, row: BucketRow, key: str, version: int, query: Query[A]) -> A:
     """Answers such a query from a loan."""
     content, inline = await loan.describe()
-    found = ObjectRow(
-        bucket=row.name,
+    found = borrowed_row(row.name, key, CURRENT if version == CURRENT else loan.name, content, inline)
+    return cast("A", _about_parts(query, found, content) or LentAnswer(object=found, inline=inline, loan=loan))
+
+
+def borrowed_row(bucket: str, key: str, version: int, content: Content, inline: bytes | None = None) -> ObjectRow:
+    """Describes a version that only another region or a backup has."""
+    return ObjectRow(
+        bucket=bucket,
         key=key,
         size=content.size,
         etag=content.etag,
@@ -109,11 +115,10 @@ async def lent(loan: Loan, row: BucketRow, key: str, version: int, query: Query[
         manifest=0,
         inline_bytes=-1 if inline is None else len(inline),
         sealing=content.sealing,
-        version=CURRENT if version == CURRENT else loan.name,
+        version=version,
         marker=content.marker,
         lock=content.lock,
     )
-    return cast("A", _about_parts(query, found, content) or LentAnswer(object=found, inline=inline, loan=loan))
 
 
 def _is_miss(answer: object) -> bool:

@@ -35,9 +35,10 @@ from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.shared.rows import Content, Slot
 from dwd.objects.at_rest import Unsealer
+from dwd.objects.borrowed import borrowed_row
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import STEP_SECONDS
-from dwd.objects.regions_port import BORROWED, Loan
+from dwd.objects.regions_port import Loan
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
 
@@ -84,7 +85,7 @@ class InstantRestores:
                 name = VersionName(bucket=bucket, key=saved_key, version=version)
                 saved = await self._next(attempt, replace(name, version=version - 1), deadline)
                 if saved and saved.name == name:
-                    return _row_of(row.name, key, saved)
+                    return borrowed_row(row.name, key, version, replace(saved.content, sealing=b""))  # no bare data key
         return None
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
@@ -166,27 +167,6 @@ async def _awaited(source: Source, row: BucketRow, key: str, version: int, *, se
     if item and item.saved.unsaved:
         raise _not_yet()
     return item
-
-
-def _row_of(bucket: str, key: str, saved: SavedVersion) -> ObjectRow:
-    """Describes a saved version as far as locks and data classes need it."""
-    content = saved.content
-    return ObjectRow(
-        bucket=bucket,
-        key=key,
-        size=content.size,
-        etag=content.etag,
-        modified=content.modified,
-        changed=BORROWED,
-        headers=content.headers,
-        checksum=content.checksum,
-        part_count=len(content.parts),
-        manifest=0,
-        inline_bytes=-1,
-        version=saved.name.version,
-        marker=content.marker,
-        lock=content.lock,
-    )
 
 
 @asynccontextmanager
