@@ -23,7 +23,7 @@ async def test_a_wait_ends_when_its_channel_is_closed_during_the_handshake(wait)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.setblocking(False)
         channel = grpc.aio.insecure_channel(f"127.0.0.1:{silent.getsockname()[1]}", [("grpc.enable_http_proxy", 0)])
-        waiting = asyncio.create_task(WAITS[wait](channel))
+        waiting = asyncio.get_running_loop().create_task(WAITS[wait](channel))
         connection, _ = await asyncio.get_running_loop().sock_accept(silent)
         with connection:
             await channel.close()

@@ -64,7 +64,7 @@ def test_lag_is_forgotten_when_the_loop_has_been_calm_since() -> None:
 def test_lag_is_sustained_only_while_most_recent_probes_are_late(pauses, sustained):
     async def main():
         lag = LoopLag(VirtualClock(), probe_seconds=0.25)
-        probe = asyncio.create_task(lag.run())
+        probe = asyncio.get_running_loop().create_task(lag.run())
         await asyncio.sleep(0)
         for seconds in pauses:
             asyncio.get_running_loop().jump(0.25 + seconds)
