@@ -13,6 +13,7 @@ from dwd.alerting.engine.core.response import ResponseTimes
 from dwd.alerting.engine.core.tuning import rule_named
 from dwd.alerting.engine.core.values import Alert, State
 from dwd.alerting.engine.desk import AlertDesk
+from dwd.alerting.engine.evaluation import OWN_RULES
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
@@ -105,7 +106,8 @@ async def list_rules(context: AdminContext, name: str, *, forwarded: bool) -> pb
     rules = [rule_named(look.scene.rules, name)] if name else look.scene.rules.values()
     infos = await in_turns(collect((rule_info(look, rule) for rule in rules), 10))
     for info in infos:
-        info.unjudged = "" if info.disabled else desk.evaluation.unjudged.get(info.name, "")
+        if not info.disabled and info.name not in OWN_RULES:
+            info.unjudged = desk.evaluation.unjudged.get(info.name, "the leader of control has reported no result yet")
     return pb.ListAlertRulesReply(rules=infos)
 
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from asyncio import sleep
+from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
 
+from dwd.admin.rpc.alerts.reading import list_rules
 from dwd.admin.why.alert import explained
 from dwd.alerting.core.rule import Severity
 from dwd.alerting.engine import store
@@ -62,6 +64,14 @@ async def test_nothing_is_sent_twice_or_early_when_a_condition_flaps(cluster: Al
             cluster.clear(DISK, disk="1")
             await sleep(6)
         assert cluster.receivers["chat"].actions == expected
+
+
+@story
+async def test_a_rule_is_listed_as_not_judged_by_a_node_that_has_not_evaluated_it(cluster: AlertCluster) -> None:
+    await sleep(SETTLED)
+    for node, expected in zip(cluster.nodes, ("", "the leader of control has reported no result yet"), strict=False):
+        context = SimpleNamespace(host=SimpleNamespace(leader_node=lambda _: None), alerts=node.desk)
+        assert [rule.unjudged for rule in (await list_rules(context, "Disk", forwarded=False)).rules] == [expected]
 
 
 @story
