@@ -79,7 +79,7 @@ def consult(
     doubts = []
     if days >= days_max + 1:
         doubts.append(f"the database is stale: it is {age} old, and {days_max} are allowed")
-    if days < -1:
+    if is_future := days < -1:
         doubts.append("the database is dated in the future, so a clock is wrong")
     if lacking := sorted({one.name for one in components if one.cpe and one.cpe not in head.products}):
         doubts.append(f"the database was built without NVD, so it knows nothing of {first_few(lacking, 10)}")
@@ -87,6 +87,7 @@ def consult(
         advisories=tuple(from_json(Advisory, one) for one in kept),
         sources=(f"a database of {head.count:,} advisories as of {format_time(head.as_of_unix_ms)}, {age} old",),
         doubts=tuple(doubts),
+        database_unix_ms=0 if is_future else head.as_of_unix_ms,
     )
 
 

@@ -17,6 +17,7 @@ from dwd.advisories.core.ratings import worst
 from dwd.advisories.core.values import Advisory, Component, Finding, Knowledge, Scan, Verdict, tamed, worst_first
 from dwd.advisories.core.versions import affects, fix_for, ordered
 from dwd.base.advisories import Severity
+from dwd.base.units import format_time
 
 _PREFERRED = ("CVE-", "GHSA-")
 """A finding is known by the first of these names that it has."""
@@ -38,6 +39,9 @@ def judge(
     """`before` is the last scan of the same thing."""
     unordered = (one for one in components if ordered(one.version, one.subject) is None)
     doubts = (*knowledge.doubts, *(f"the version of {one} cannot be compared" for one in unordered))
+    newest = max(knowledge.database_unix_ms, before.newest_database_unix_ms if before else 0)
+    if 0 < knowledge.database_unix_ms < newest:
+        doubts += (f"the database is older than one that an earlier scan read, which was as of {format_time(newest)}",)
     found, earlier, today = (
         list(_findings(components, knowledge)),
         before.findings if before else (),
@@ -65,6 +69,7 @@ def judge(
         sources=knowledge.sources,
         doubts=doubts,
         notes=tuple(_about_ignores(ignores, findings, today, is_complete=not doubts)),
+        newest_database_unix_ms=newest,
     )
 
 

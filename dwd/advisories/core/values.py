@@ -88,12 +88,15 @@ class Knowledge:
     advisories: tuple[Advisory, ...] = ()
     sources: tuple[str, ...] = ()
     doubts: tuple[str, ...] = ()
+    database_unix_ms: int = 0
+    """The date of the database that was read. It is 0 without one, and for one that is dated in the future."""
 
     def __add__(self, other: Knowledge) -> Knowledge:
         return Knowledge(
             advisories=self.advisories + other.advisories,
             sources=tuple(dict.fromkeys(self.sources + other.sources)),
             doubts=tuple(dict.fromkeys(self.doubts + other.doubts)),
+            database_unix_ms=max(self.database_unix_ms, other.database_unix_ms),
         )
 
 
@@ -140,6 +143,8 @@ class Scan:
     sources: tuple[str, ...] = ()
     doubts: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    newest_database_unix_ms: int = 0
+    """The date of the newest database that this scan or one before it has read."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

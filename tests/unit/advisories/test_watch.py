@@ -12,7 +12,7 @@ from dwd.advisories.online.asking import Online
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.units import DAY_SECONDS
 from dwd.meta.core.since import TOO_EARLY
-from tests.twins.advisory_sources import osv
+from tests.twins.advisory_sources import osv, write_database
 from tests.twins.manual_clock import ManualClock
 from tests.unit.advisories.rig import Rig
 
@@ -86,3 +86,29 @@ async def test_database_goes_stale_between_two_weekly_scans(tmp_path: Path) -> N
     rig = Rig(tmp_path, ManualClock())
     rig.publish()
     assert [await rig.verdict_after(days) for days in (13, 2)] == ["clean", "unknown"]
+
+
+async def test_older_database_clears_no_finding_and_is_never_clean(tmp_path: Path) -> None:
+    rig = Rig(tmp_path, ManualClock())
+    rig.publish()
+    older = rig.database.read_bytes()
+    rig.clock.advance(DAY_SECONDS)
+    rig.publish(FLAW)
+    assert await rig.verdict_after() == "vulnerable"
+    for content in (older, b"damaged", older):
+        rig.database.write_bytes(content)
+        rig.restart()
+        assert await rig.verdict_after() == "vulnerable"
+    rig.version = "2"
+    assert await rig.verdict_after() == "unknown"
+    assert "is older than" in rig.watch.standing().doubts[0]
+    rig.publish(FLAW)
+    assert await rig.verdict_after() == "clean"
+
+
+async def test_database_dated_in_the_future_does_not_outdate_the_next_one(tmp_path: Path) -> None:
+    rig = Rig(tmp_path, ManualClock())
+    write_database(rig.database, as_of_unix_ms=2 * rig.clock.unix_ms())
+    assert await rig.verdict_after() == "unknown"
+    rig.publish()
+    assert await rig.verdict_after(1) == "clean"
