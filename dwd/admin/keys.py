@@ -11,6 +11,7 @@ from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import first_few
 from dwd.base.work import collect
+from dwd.custody.vault import is_vault
 from dwd.dr.catalogue.entries import repos
 from dwd.meta import events
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
@@ -79,11 +80,12 @@ async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> N
 async def warn_of_kept_data(context: AdminContext, name: str) -> str:
     """Records that a disabled key may shut protected objects, and returns the warning, or nothing.
 
-    A request can name any key, so each bucket whose classes keep data counts, whatever its own key is.
+    A request can name any key, so each bucket with object lock counts, whatever its own key is. The audit archive is
+    an exception, because only the cluster writes to it.
     """
     view = context.meta.view
     judged = (
-        (row.name, row.object_lock and (row.at_rest.named_key == name or view.classification(row.name).keeps))
+        (row.name, row.object_lock and (row.at_rest.named_key == name or not is_vault(view, row.name)))
         for page in view.bucket_pages()
         for row in page
     )

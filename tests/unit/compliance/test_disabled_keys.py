@@ -9,11 +9,13 @@ from dwd.admin.keys import create_named_key
 from dwd.admin.rpc.keys import KeysServicer
 from dwd.base.classification import DataClass, Hold
 from dwd.base.compliance import State
+from dwd.base.versions import Versioning
 from dwd.classification.classifying import Classifier
 from dwd.classification.core.changes import Selector
 from dwd.compliance.checks.classes import ClassChecks
 from dwd.meta.core.control.events.commands import ListEvents
 from dwd.objects.bodies import GivenBody
+from dwd.objects.core.locking import LockRule, encode_rule
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
 from dwd.pb.admin.v1.keys_pb2 import SetNamedKeyRequest
@@ -47,3 +49,12 @@ async def test_disabling_the_key_of_held_data_is_told_and_can_be_undone(clinic: 
     assert await checks.keeping(PHI) is None
     reader = await clinic.objects.open(OWNER, "phi", "a", deadline=soon())
     assert b"".join([chunk async for chunk in reader.chunks()]) == b"chart"
+
+
+async def test_bucket_with_object_lock_is_named_when_the_key_is_not_its_default(clinic: Clinic) -> None:
+    context: Any = SimpleNamespace(dr=clinic.dr, meta=clinic.meta, deadline=soon, keyring=lambda: clinic.dr.ring)
+    await create_named_key(context, "k")
+    await clinic.objects.set_versioning(OWNER, "phi", Versioning.ENABLED, deadline=soon())
+    await clinic.objects.set_document(OWNER, "phi", "object-lock", encode_rule(LockRule()), deadline=soon())
+    reply = await KeysServicer(context).SetNamedKey(SetNamedKeyRequest(name="k", enabled=False), context)
+    assert "holds or retention in phi may need" in reply.warning
