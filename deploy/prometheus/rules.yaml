@@ -164,8 +164,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: Control has lost its quorum
-      description: Most voters of control are down or cut off. The nodes that are left send this alert themselves. Requests are refused, nothing can be changed, and no other alert is raised or resolved.
+      summary: Control has lost its quorum or cannot be written
+      description: Most voters of control are down, cut off or unable to write. Nodes send this alert themselves. Requests are refused, nothing can be changed, and no other alert is raised or resolved.
       command: dwctl status
       runbook: docs/how-to/recover-a-lost-quorum.md
   - alert: GroupsWithoutLeader

@@ -53,11 +53,23 @@ def alerting(
     def leads() -> bool:
         return meta.leads(CONTROL_GROUP) and meta.version(CONTROL_GROUP) >= TOGETHER_VERSION
 
-    quorum = ControlQuorum(essentials.identity.node_id, host, meta, GrpcClocks(network.channels, clock))
+    raft, clocks = essentials.settings.raft, GrpcClocks(network.channels, clock)
+    election_seconds = raft.election_ticks * raft.tick_ms / 1000
+    quorum = ControlQuorum(essentials.identity.node_id, host, meta, clocks, clock, election_seconds=election_seconds)
     memo = MemoFile(essentials.files, essentials.paths.outage)
     evaluation = Evaluation(store, Evaluator(history, clock), scene=scene, leads=leads, clock=clock, rng=rng)
     courier = Courier(store, channels, background.tasks, tenure=evaluation.tenure, rng=rng)
-    lookout = Lookout(store, channels, background.tasks, quorum=quorum, memo=memo, scene=scene, clock=clock, rng=rng)
+    lookout = Lookout(
+        store,
+        channels,
+        background.tasks,
+        quorum=quorum,
+        why_unwritable=evaluation.why_unwritable,
+        memo=memo,
+        scene=scene,
+        clock=clock,
+        rng=rng,
+    )
     workers = background.workers
     for worker in (evaluation, courier, lookout, HeartbeatWorker(kept, clock, evaluation.is_watching)):
         workers.add(worker, pace=PACE_FULL)

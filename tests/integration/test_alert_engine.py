@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.integration.faulty import Faulty
 from tests.integration.harness import Cluster, until
 from tests.twins.vendors import Incident, PagerDuty, Slack, Vendor
 
@@ -123,3 +124,17 @@ def test_pager_hears_of_a_killed_leader_and_of_a_lost_quorum_and_of_their_ends(
         for rule in ("ControlQuorumLost", "NodeDown", "AlertDeliveryFailed"):
             until(f"{rule} is resolved", lambda: set(states(pager, rule)) == {"resolved"}, seconds=120)  # noqa: B023
         assert len(incidents(pager, "ControlQuorumLost")) == 1
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_pager_hears_when_the_disks_of_all_voters_are_full(tmp_path: Path, nodes: int) -> None:
+    cluster = Faulty(tmp_path / "own", nodes)
+    with PagerDuty() as pager, ExitStack() as afterwards:
+        afterwards.callback(cluster.down)
+        cluster.up().wait_healthy()
+        alert(cluster, "channels", "add", "pager", *pager.arguments(tmp_path))
+        cluster.obey(full=[node["id"] for node in cluster.status()["nodes"]])
+        until("it is paged", lambda: incidents(pager, "ControlQuorumLost"), seconds=180)
+        cluster.obey()
+        until("it is resolved", lambda: states(pager, "ControlQuorumLost") == ["resolved"], seconds=120)

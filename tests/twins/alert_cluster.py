@@ -182,7 +182,17 @@ class AlertNode:
             store, self, scene=cluster.scene, leads=lambda: self.believes_it_leads, clock=self, rng=rng
         )
         courier = Courier(store, self, tasks, tenure=evaluation.tenure, rng=rng)
-        lookout = Lookout(store, self, tasks, quorum=self, memo=self, scene=cluster.scene, clock=self, rng=rng)
+        lookout = Lookout(
+            store,
+            self,
+            tasks,
+            quorum=self,
+            why_unwritable=evaluation.why_unwritable,
+            memo=self,
+            scene=cluster.scene,
+            clock=self,
+            rng=rng,
+        )
         self.workers = WorkerRunner(tasks, self, rng)
         for worker in (evaluation, courier, lookout):
             self.workers.add(worker, pace=PACE_FULL)

@@ -76,7 +76,7 @@ class AlertDesk:
             scene=scene,
             unix_ms=unix_ms,
             stale=stale,
-            alerts=(*([outage.alert] if outage and stale else ()), *alerts),
+            alerts=(*([outage.alert] if outage and (stale or self.evaluation.why_unwritable()) else ()), *alerts),
             muting=Muting(alerts, (*ledger.silences.values(), *scene.maintenance), scene.rules, unix_ms),
         )
 

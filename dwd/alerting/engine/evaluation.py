@@ -6,7 +6,8 @@ node has claimed one. So a leader that stood still cannot act on what it saw bef
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 
 from dwd.alerting.core.judgement import Judgement
@@ -19,6 +20,7 @@ from dwd.alerting.engine.core.tuning import in_force
 from dwd.alerting.engine.store import LedgerStore
 from dwd.alerting.evaluator import Judge
 from dwd.base.clock import Clock, Rng
+from dwd.base.errors import DwError
 from dwd.base.work import Work
 from dwd.runtime.worker import Progress
 
@@ -28,6 +30,8 @@ FOLLOWER_SECONDS = 30.0
 WATCHING_SECONDS = 30.0
 JUDGEMENT_SECONDS = 20.0
 """Older judgements are not acted on: the process has stood still since it made them."""
+UNWRITABLE_SECONDS = 30.0
+"""Control counts as unwritable once every write of its leader has failed for this long."""
 OWN_RULES = frozenset({QUORUM_RULE, FAILED_RULE})
 """The engine judges these itself."""
 
@@ -52,6 +56,8 @@ class Evaluation:
         self._tenure: Tenure | None = None
         self._unfinished: Sequence[Judgement] = ()
         self._played = self._judged_at = float("-inf")
+        self._failing_since: float | None = None
+        self._write_error = ""
         self.on_round: Callable[[], None] = lambda: None
         self.unjudged: dict[str, str] = {}
         """Why a rule could not be judged when it was tried last."""
@@ -67,28 +73,49 @@ class Evaluation:
         """Returns whether this node has evaluated the rules lately, and could write what followed."""
         return self.tenure() is not None and self._clock.monotonic() - self._played <= WATCHING_SECONDS
 
+    def why_unwritable(self) -> str:
+        """Returns the last error if this node leads a control that is unwritable, or else an empty string."""
+        return self._write_error if self._write_error and self._leads() else ""
+
     async def work(self) -> Progress:
         if not self._leads():
             self._tenure, self._unfinished, self.unjudged = None, (), {}
+            self._failing_since, self._write_error = None, ""
             return Progress.IDLE
         if self._tenure is None:
-            self._tenure = await self._store.change(self._claim)
+            with self._tracking_failures():
+                self._tenure = await self._store.change(self._claim)
         tenure, judgements, self._unfinished = self._tenure, self._unfinished, ()
         judgements = judgements or await self._judged()
 
         def play(draft: Draft) -> Work[bool | None]:
             if not tenure.holds(draft.head):
                 return None
+            if self._failing_since is not None:  # only a write shows that control works again, so force one
+                draft.head = replace(draft.head, steady_ms=draft.steady_ms)
             recent = self._clock.monotonic() - self._judged_at <= JUDGEMENT_SECONDS
             return (yield from rounds.play(draft, self._scene(), judgements if recent else ()))
 
-        finished = await self._store.change_in_pieces(play, tenure=tenure, nearby=True)
+        with self._tracking_failures():
+            finished = await self._store.change_in_pieces(play, tenure=tenure, nearby=True)
         if finished is None:
             self._tenure = None
             return Progress.THROTTLED
         self._played, self._unfinished = self._clock.monotonic(), () if finished else judgements
         self.on_round()
         return Progress.IDLE if finished else Progress.BUSY
+
+    @contextmanager
+    def _tracking_failures(self) -> Iterator[None]:
+        try:
+            yield
+        except DwError as error:
+            if self._failing_since is None:
+                self._failing_since = self._clock.monotonic()
+            elif self._clock.monotonic() - self._failing_since >= UNWRITABLE_SECONDS:
+                self._write_error = error.message
+            raise
+        self._failing_since, self._write_error = None, ""
 
     def _claim(self, draft: Draft) -> Tenure:
         token = self._rng.token_bytes(8).hex()

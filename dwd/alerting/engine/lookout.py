@@ -2,6 +2,8 @@
 
 The nodes stand in one order, voters first. The first one that answers speaks for all. The other voters tell only the
 channels that merge messages by their dedup key, in case the speaker cannot reach them.
+
+A leader that cannot write to control sends the same alert. No other node knows of that, so it tells every channel.
 """
 
 from __future__ import annotations
@@ -90,6 +92,7 @@ class Lookout:
         tasks: Tasks,
         *,
         quorum: Quorum,
+        why_unwritable: Callable[[], str],
         memo: Memo,
         scene: Callable[[], Scene],
         clock: Clock,
@@ -97,6 +100,7 @@ class Lookout:
     ) -> None:
         self._store, self._channels, self._tasks, self._quorum = store, channels, tasks, quorum
         self._memo, self._scene, self._clock, self._rng = memo, scene, clock, rng
+        self._why_unwritable = why_unwritable
         self._led_at = self._looked_at = clock.monotonic()
         self._was_led = self._loaded = False
         self._sending = _Sending()
@@ -110,8 +114,8 @@ class Lookout:
         looked_at, self._looked_at = self._looked_at, self._clock.monotonic()
         if self._looked_at - looked_at > STILL_SECONDS:
             self._led_at += self._looked_at - looked_at
-        if not self._quorum.is_led():
-            await self._raise_alarm()
+        if (write_error := self._why_unwritable()) or not self._quorum.is_led():
+            await self._raise_alarm(write_error)
             return Progress.IDLE
         self._led_at, self._was_led = self._clock.monotonic(), True
         if (known := self.outage) is not None and not self._under_way:  # the resolution comes after every trigger
@@ -120,7 +124,7 @@ class Lookout:
             await self._memo.keep(None)
         return Progress.IDLE
 
-    async def _raise_alarm(self) -> None:
+    async def _raise_alarm(self, write_error: str) -> None:
         try:
             scene, ledger = self._scene(), await self._store.read(nearby=True)
         except DwError:  # it has no copy of control, and so no channels
@@ -133,9 +137,9 @@ class Lookout:
         waited = now - self._led_at - max(rule.for_seconds, 0.0 if self._was_led else START_SECONDS)
         if waited < 0:
             return
-        known = self.outage or outage.begun(
-            rule, self._quorum.node, since_unix_ms=unix_ms - int((now - self._led_at) * 1000), unix_ms=unix_ms
-        )
+        since = unix_ms - int((now - self._led_at) * 1000)
+        known = self.outage or outage.begun(rule, self._quorum.node, write_error, since_unix_ms=since, unix_ms=unix_ms)
+        self._sending.speaker |= bool(write_error)
         due = await self._due(known, scene, ledger, int(waited * 1000))
         known = replace(known, told=tuple(dict.fromkeys((*known.told, *due))))
         if known != self.outage:

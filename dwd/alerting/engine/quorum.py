@@ -6,7 +6,8 @@ import asyncio
 from pathlib import Path
 
 from dwd.alerting.engine.core.outage import Outage
-from dwd.base.errors import DwError
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id
 from dwd.base.json_form import from_json, to_json
 from dwd.meta.client import MetaClient
@@ -19,13 +20,21 @@ SILENCE_SECONDS = 3.0
 ASK_SECONDS = 1.5
 ASKED_MAX = 8
 """A node asks the first so many of the order, and so many that stand right before it."""
+SHORT_TERM_TIMEOUTS = 12
+"""A term is short if it ends within so many election timeouts, of at least a second each."""
+SHORT_TERMS_MAX = 5
+"""After so many short terms in a row, a node with a full disk counts a new leader only once it has lasted."""
 
 
 class ControlQuorum:
     """Implements `Quorum`. It looks at memory only, until the quorum is lost."""
 
-    def __init__(self, node: NodeId, host: Host, meta: MetaClient, clocks: GrpcClocks) -> None:
+    def __init__(
+        self, node: NodeId, host: Host, meta: MetaClient, clocks: GrpcClocks, clock: Clock, *, election_seconds: float
+    ) -> None:
         self._node, self._host, self._meta, self._clocks = node, host, meta, clocks
+        self._clock, self._short_term_seconds = clock, SHORT_TERM_TIMEOUTS * max(1.0, election_seconds)
+        self._term, self._term_seen_at, self._short_terms = 0, float("-inf"), 0
 
     @property
     def node(self) -> str:
@@ -34,7 +43,7 @@ class ControlQuorum:
 
     def is_led(self) -> bool:
         leader = self._host.leader_node(CONTROL_GROUP)
-        return leader != 0 and self._host.last_contact(leader) <= SILENCE_SECONDS
+        return not self._leaders_resign() and leader != 0 and self._host.last_contact(leader) <= SILENCE_SECONDS
 
     def votes(self) -> bool:
         return self._node in self._voters()
@@ -45,6 +54,20 @@ class ControlQuorum:
         order.sort(key=lambda node: node not in voters)
         before = order[: order.index(self._node)]
         return not any(await asyncio.gather(*map(self._answers, {*before[:ASKED_MAX], *before[-ASKED_MAX:]})))
+
+    def _leaders_resign(self) -> bool:
+        """Voters with full disks still elect leaders. Each resigns at once, but its followers are not told."""
+        if self._host.full() is None:
+            return False
+        try:
+            term, now = self._host.status(CONTROL_GROUP).term, self._clock.monotonic()
+        except NotFound:
+            return False
+        if now - self._term_seen_at > self._short_term_seconds:
+            self._short_terms = 0
+        if term != self._term:
+            self._term, self._term_seen_at, self._short_terms = term, now, self._short_terms + 1
+        return self._short_terms > SHORT_TERMS_MAX
 
     def _voters(self) -> set[NodeId]:
         members = self._host.status(CONTROL_GROUP).configuration.members

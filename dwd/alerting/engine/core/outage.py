@@ -26,13 +26,17 @@ class Outage:
     """The channels that may have the trigger."""
 
 
-def begun(rule: Rule, node: str, *, since_unix_ms: int, unix_ms: int) -> Outage:
+def begun(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_ms: int) -> Outage:
+    """`write_error` is empty unless the node leads control and cannot write to it."""
+    explanation = f"{node} reaches no leader of control: most voters are down or have full disks, or {node} is cut off."
+    if write_error:
+        explanation = f"{node} leads control, but cannot write to it: {write_error}. Check the disks of the voters."
     alert = Alert(
         rule=rule.name,
         labels=(),
         severity=rule.severity,
         state=State.FIRING,
-        explanation=f"{node} reaches no leader of control: most voters are down, or {node} is cut off from them.",
+        explanation=explanation,
         since_unix_ms=since_unix_ms,
         fired_unix_ms=unix_ms,
     )

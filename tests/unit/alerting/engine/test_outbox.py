@@ -263,3 +263,39 @@ async def test_dead_letters_alert_only_above_the_threshold_when_it_is_tuned(clus
         cluster.hold(NODE, node=node)
         await sleep(2 * SETTLED)
         assert await states_of(cluster) == ["firing"] * alerts
+
+
+def no_space(_node: object, moment: str) -> None:
+    if moment == "before write":
+        raise NoSpace("raft.no_space", "no leader has room")
+
+
+@story
+async def test_leader_alerts_by_itself_while_control_cannot_be_written(cluster: AlertCluster) -> None:
+    pager, chat, leader = cluster.receivers["pager"], cluster.receivers["chat"], cluster.nodes[1]
+    cluster.elect(leader)  # not the node that would tell chats of a lost quorum
+    await sleep(5)
+    working, cluster.hook = cluster.hook, no_space
+    cluster.hold(DISK, disk="1")
+    await sleep(3)
+    cluster.holding.clear()  # later rounds have nothing to write
+    await sleep(120)
+    assert pager.actions == chat.actions == ["trigger"]
+    (alert,) = (await leader.desk.look()).alerts
+    assert "n2 leads control, but cannot write to it: no leader has room" in alert.explanation
+    cluster.hook = working
+    await sleep(70)
+    assert pager.actions == chat.actions == ["trigger", "resolve"]
+
+
+@story
+async def test_short_failures_to_write_control_alert_nobody(cluster: AlertCluster) -> None:
+    for disk in "12":
+        await sleep(5)
+        working, cluster.hook = cluster.hook, no_space
+        cluster.hold(DISK, disk=disk)
+        await sleep(25)
+        cluster.holding.clear()
+        cluster.hook = working
+        await sleep(60)
+    assert cluster.receivers["pager"].attempts == []
