@@ -46,6 +46,12 @@ def restores(register: Register) -> bool:
     return not register.deleted and origin_of(register) != register.dated
 
 
+def missed_edits(ruling: Register, winner: Register) -> bool:
+    """Returns whether a strategy replaced this winner without having seen all edits of its tags and access."""
+    replaces = not ruling.deleted and ruling.dated == winner.dated
+    return replaces and not all(covers(ruling.vector, dot) for dot in winner.notes.seen)
+
+
 def origin_of(register: Register) -> Stamp:
     """Returns the dot of the client's write that the register holds."""
     return _behind(register).origin

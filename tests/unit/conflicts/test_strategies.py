@@ -7,6 +7,7 @@ import hmac
 import json
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from aiohttp import test_utils, web
@@ -19,8 +20,9 @@ from dwd.conflicts import hook, strategies
 from dwd.geo import lanes
 from dwd.meta.core.control.remote_commands import SetRemote
 from dwd.meta.core.control.remote_rows import KeySource
-from dwd.notifying.webhook import SIGNATURE
-from dwd.objects.values import Caller
+from dwd.notifying.webhook import SIGNATURE, HttpPoster
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.values import Caller, ObjectHeaders
 from dwd.security.remote_keys import seal_remote_keys
 from tests.twins.meta_nodes import soon
 from tests.twins.regions import BUCKET, USER, Site, World, federation
@@ -209,3 +211,44 @@ async def test_loser_expires_unless_it_waits_for_an_operator(world: World, monke
     (decision,) = (await call(eu, "ListConflictDecisions")).decisions
     assert decision.decided_unix_ms >= shown.current.written_unix_ms + 400
     assert await everywhere(world, "k") == b"won"
+
+
+async def tag(site: Site, **tags: str) -> None:
+    await site.objects.describe(USER, BUCKET, "k", lambda was: replace(was, tags=tags), deadline=soon())
+
+
+def tags_in(site: Site, table: str) -> list[dict[str, str]]:
+    return [dict(decode_headers(headers).tags) for (headers,) in site.rows(f"SELECT headers FROM {table}")]
+
+
+async def test_merged_object_gets_the_tags_that_its_winner_got_meanwhile(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us = world.sites
+    monkeypatch.setattr(HttpPoster, "ask", AsyncMock(return_value=b"merged"))
+    await add_remote(eu, "http://127.0.0.1:1")
+    headers = ObjectHeaders(tags={"changed": "0", "removed-in-eu": "0", "removed-in-us": "0"})
+    await clash(world, (eu, "k", b"lost"), (us, "k", b"won"), headers=headers)
+    world.wires.cut("eu", "us")
+    await tag(us, **{"changed": "1", "removed-in-eu": "0", "us": "1"})
+    await call(eu, "SetConflictStrategy", strategy="merge", hook="shop/union")
+    await until(lambda: eu.rows("SELECT 1 FROM decisions"))
+    await tag(eu, **{"changed": "0", "removed-in-us": "0", "eu": "1"})
+    world.wires.heal()
+    await settled(world)
+    assert await everywhere(world, "k") == b"merged"
+    assert tags_in(eu, "objects") == tags_in(us, "objects") == [{"changed": "1", "eu": "1", "us": "1"}]
+
+
+async def test_overruled_winner_keeps_the_tags_that_it_got_meanwhile(world: World) -> None:
+    eu, us = world.sites
+    await amend(world, 2, 1)
+    await clash(world, (eu, "k", b"lost"), (us, "k", b"won"))
+    world.wires.cut("eu", "us")
+    await tag(us, late="1")
+    await call(eu, "SetConflictStrategy", strategy="priority")
+    await until(lambda: eu.rows("SELECT 1 FROM decisions"))
+    world.wires.heal()
+    await settled(world)
+    for site in world.sites:
+        assert (tags_in(site, "objects"), tags_in(site, "displaced")) == ([{}], [{"late": "1"}])

@@ -11,17 +11,24 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
-from dwd.base.versions import NULL_VERSION, Versioning, displaced_name
+from dwd.base.versions import NULL_VERSION, UNLOCKED, Versioning, displaced_name
 from dwd.crdt.clock import region_of
+from dwd.crdt.notes import UNEDITED, edit_notes
 from dwd.crdt.register import Register
 from dwd.crdt.rulings import origin_of, overrule
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import blocks, objects, quotas, versions
-from dwd.meta.core.shard.shared import entries, losers, read_conflicts, slots
-from dwd.meta.core.shard.shared.conflict_commands import DECISIONS_MAX, CloseConflict, ConflictRecord, Keep
+from dwd.meta.core.shard.shared import entries, losers, noted, read_conflicts, slots
+from dwd.meta.core.shard.shared.conflict_commands import (
+    DECISIONS_MAX,
+    KEEP_EDITS_VERSION,
+    CloseConflict,
+    ConflictRecord,
+    Keep,
+)
 from dwd.meta.core.shard.shared.rows import Content, Slot
 from dwd.meta.core.shard.state import Shard, check_facts, check_sealing
-from dwd.meta.core.tx import At, Tx
+from dwd.meta.core.tx import At, Tx, has_version
 
 
 def no_such_conflict(bucket: str) -> NotFound:
@@ -100,6 +107,12 @@ def _write(shard: Shard, command: CloseConflict, record: ConflictRecord, lost: o
     if _is_ruling(command) and record.current is not None:
         restored = record.loser if command.keep is Keep.LOSER else None
         ruling = overrule(record.current, entries.upcoming_dot(shard, bucket, at), restored=restored)
+        if command.keep is Keep.MERGED and has_version(shard.tx, KEEP_EDITS_VERSION):
+            # The result continues the winner's notes, so that edits of the winner in other regions merge into it.
+            notes = record.current.notes
+            if notes == UNEDITED:
+                notes = edit_notes(notes, noted.values_of(new.headers, UNLOCKED), record.current.dot)
+            ruling = replace(ruling, notes=notes)
         _rule(shard, command, ruling, new, at)
     else:
         versions.write(shard, bucket, key, new, old, at, versioning=command.versioning, lock=command.lock)

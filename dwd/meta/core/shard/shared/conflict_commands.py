@@ -15,6 +15,8 @@ from dwd.meta.core.shard.rows import ObjectRow, Room
 RECORDS_PAGE_MAX = 100
 DECISIONS_MAX = 500
 """A shard remembers so many decisions of each bucket."""
+KEEP_EDITS_VERSION = 19
+"""From this version on, edits of tags and access survive a concurrent ruling."""
 
 
 class Keep(IntEnum):

@@ -14,10 +14,11 @@ from dwd.base.versions import NULL_VERSION, Versioning, displaced_name
 from dwd.crdt import merkle, rulings
 from dwd.crdt.register import Register, displaces
 from dwd.meta.core.shard.shared import entries, slots
+from dwd.meta.core.shard.shared.conflict_commands import KEEP_EDITS_VERSION
 from dwd.meta.core.shard.shared.rows import SharedEntry, Slot
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.versions import Version
-from dwd.meta.core.tx import At, Reader
+from dwd.meta.core.tx import At, Reader, has_version
 
 SUCCESSORS_MAX = 64
 """So many of a key's next losers are asked whether they had seen a write."""
@@ -32,7 +33,10 @@ def give_way(
 ) -> int:
     """Notes what `there` had not seen of the write that it replaces. Returns as `record` does."""
     if found is not None and not found.marker:
-        return record(shard, bucket, slot.key, here, there, found, at) if displaces(there, here) else 0
+        # The arbiter has made the same record of a winner that it put aside, but without the edits.
+        edited = rulings.restores(there) and rulings.missed_edits(there, here)
+        is_kept = displaces(there, here) or (edited and has_version(shard.tx, KEEP_EDITS_VERSION))
+        return record(shard, bucket, slot.key, here, there, found, at) if is_kept else 0
     trace = rulings.trace_of(here, there) if slot.name == NULL_VERSION else None
     beside = Slot(key=slot.key, name=displaced_name(here.dot))
     if trace is not None and entries.find(shard.tx, bucket, beside) is None:

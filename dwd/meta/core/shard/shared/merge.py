@@ -13,17 +13,19 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
 from dwd.base.ids import Stamp, stamp_ms
-from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning, is_displaced
+from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning, displaced_name, is_displaced
 from dwd.crdt.clock import covers, require_in_time
-from dwd.crdt.notes import UNEDITED
+from dwd.crdt.notes import UNEDITED, merge_notes
 from dwd.crdt.register import Register, merge
+from dwd.crdt.rulings import missed_edits, origin_of
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import quotas, versions
 from dwd.meta.core.shard.shared import arrival, entries, losers, noted, shares, slots
 from dwd.meta.core.shard.shared.commands import MergeRemote
+from dwd.meta.core.shard.shared.conflict_commands import KEEP_EDITS_VERSION
 from dwd.meta.core.shard.shared.rows import HERE, Content, SharedEntry, Slot
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At
+from dwd.meta.core.tx import At, has_version
 
 
 def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
@@ -37,6 +39,8 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
     merged = merge(here, there)
     if here is not None and merged.rank == here.rank:
         if merged != here and not here.deleted:
+            if noted.lock_of(merged.notes) != UNLOCKED:
+                _require_versioning(command)
             _take_edits(shard, command, merged, old, found, at)
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
 
@@ -56,6 +60,7 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
     slots.refill(shard, bucket, slot, coming, at, versioning=command.versioning, keep_as=keep_as)
     size, etag = (0, "") if content is None else (content.size, content.etag)
     entries.put(shard, bucket, slot, there, at, old=old, size=size, etag=etag, source=command.source)
+    _pass_edits_on(shard, command, here, at)
     if there.ruling is not None or is_displaced(slot.name):
         losers.retract(shard, bucket, slot.key, command.versioning, at)
     return Receipt(index=at.index, stamp=at.stamp, existed=content is None, more=bool(keep_as))
@@ -85,6 +90,25 @@ def _admit(shard: Shard, command: MergeRemote, at: At) -> Stamp:
     return Stamp(row[0])
 
 
+def _pass_edits_on(shard: Shard, command: MergeRemote, replaced: Register | None, at: At) -> None:
+    """Merges the edits of a replaced write into its conflict record, and into what a merge hook made of it."""
+    if replaced is None or replaced.notes == UNEDITED or command.slot != NULL_VERSION:
+        return
+    if not has_version(shard.tx, KEEP_EDITS_VERSION):
+        return
+    there, names = command.register, [displaced_name(replaced.dot)]
+    if there.notes != UNEDITED and origin_of(there) == origin_of(replaced) and missed_edits(there, replaced):
+        names.append(NULL_VERSION)
+    for name in names:
+        slot = Slot(key=command.key, name=name)
+        old, found = entries.find(shard.tx, command.bucket, slot), slots.find(shard.tx, command.bucket, slot)
+        if old is None or found is None:
+            continue
+        merged = replace(old.register, notes=merge_notes(old.register.notes, replaced.notes))
+        if merged != old.register:
+            _take_edits(shard, replace(command, slot=name), merged, old, found, at)
+
+
 def _take_edits(
     shard: Shard,
     command: MergeRemote,
@@ -98,8 +122,6 @@ def _take_edits(
     slot, held = Slot(key=command.key, name=command.slot), found.content
     if merged.notes != UNEDITED:
         lock = noted.lock_of(merged.notes)
-        if lock != UNLOCKED:
-            _require_versioning(command)
         slots.describe(shard, command.bucket, slot, found, noted.headers_with(held.headers, merged.notes), lock, at)
     source = command.source if merged == command.register else HERE
     entries.put(shard, command.bucket, slot, merged, at, old=old, size=held.size, etag=held.etag, source=source)
