@@ -180,7 +180,8 @@ def _checks(report: Report) -> Section:
     rows = [(one.check, one.status.state, _check(one)) for one in report.assessment.checks]
     note = (
         "The last self-test may be later than the period. Checks are probed every 30 seconds, and a gap of less than "
-        "2 minutes (15 minutes before release 1.2) may be missing."
+        "2 minutes (15 minutes before release 1.2) may be missing. The states come from the cluster's metadata, and "
+        "were not compared with the audit log."
     )
     return Section("Checks", (25, 14, 61), ("Check", "At the end", "What it does, and where"), rows, note=note)
 

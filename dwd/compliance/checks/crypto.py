@@ -65,7 +65,7 @@ class CryptoChecks:
         with refusal("an access key that is too old", KEY_TOO_OLD):
             self.ages.require_young(key, scope.bucket)
         unseen = "named keys, the authority and the certificates of HTTP listeners were not checked"
-        return f"the check of the doors refused an access key that is too old ({KEY_TOO_OLD}); {unseen}"
+        return f"the authorization check refused an access key that is too old ({KEY_TOO_OLD}); {unseen}"
 
     def _try_algorithms(self) -> str:
         if failed := failed_answers():
