@@ -177,7 +177,10 @@ class Watermarks:
             return None
         known = await self._behind.find(peer.cluster)
         if known is None or known.value.purged:
-            text = f"Region {peer.name} remembers a later state of this region, whose disks are therefore old"
+            text = (
+                f"Region {peer.name} remembers a later state of this region, whose disks are therefore old. Later "
+                "multipart uploads and idempotency keys are lost, so a repeated request can take effect twice"
+            )
             event = RecordEvent(kind="region.old_disks", text=text, severity=Severity.WARNING)
             await self._behind.put(peer.cluster, Behind(), expected=known.revision if known else ABSENT, event=event)
             _log.warning("this region runs on old disks, and catches up", region=peer.name)

@@ -319,6 +319,8 @@ def test_a_clash_holds_nothing_up_before_buckets_can_merge(tmp_path: Path) -> No
         restore()
         await caught_up(us)
         assert us.rows("SELECT 1 FROM events WHERE kind = 'region.caught_up'", control=True)
+        ((warning,),) = us.rows("SELECT text FROM events WHERE kind = 'region.old_disks'", control=True)
+        assert warning.endswith("can take effect twice")
 
     with patch("tests.sim.regions.site.NEWEST", MERGE_BUCKETS_VERSION - 1):
         in_two_regions(scenario)(tmp_path)
