@@ -21,6 +21,10 @@ class Restores(Protocol):
         """Returns None where the cluster answers by itself. Raises Unavailable restore.not_here_yet."""
         ...
 
+    def cover(self, row: BucketRow, key: str) -> bool:
+        """Returns whether a running or unfinished restore may place versions of the key. It asks nobody."""
+        ...
+
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
         """Returns a version that only the backup of a running or unfinished restore has. Raises as `find` does."""
         ...

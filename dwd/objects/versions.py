@@ -86,8 +86,9 @@ async def delete_version(
     found: ObjectRow | None = None
     if at.row.object_lock and (restores := context.restores.port) and (found := await present()) is None:
         await fresh_bucket(context, bucket, deadline=deadline)  # this node then knows every restore that has started
+        is_covered = restores.cover(at.row, key)
         found = await restores.unplaced(at.row, key, name, deadline=deadline)
-        if found is None and not context.meta.view.pact(bucket) and await present() is None:
+        if not is_covered and not context.meta.view.pact(bucket) and await present() is None:
             # A restore that starts now would take a command for the deletion of its version, whatever the lock.
             await context.gate.await_open(deadline=deadline)
             await end_write(majority, name)

@@ -73,6 +73,9 @@ class InstantRestores:
                     return _SavedLoan(source, row, item, self._sources.budget, deadline)
         return None
 
+    def cover(self, row: BucketRow, key: str) -> bool:
+        return any(wish.target.covers(row.name, key) for _, wish in self._into(row))
+
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
         sought = (SoughtVersion(slot=Slot(key=key, name=version)),)
         for attempt, wish in self._into(row):

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 import structlog
 
 from dwd.base.errors import AlreadyExists, Conflict, Corrupt, DwError, NotFound, VersionRefused
-from dwd.base.ids import JobId, Stamp, job_name
+from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.policy import AUTO, Policy
 from dwd.base.units import format_bytes
@@ -22,6 +22,7 @@ from dwd.dr.core.saved_control import SavedBucket, SavedControl
 from dwd.dr.repository.archive import FOR_EVER
 from dwd.dr.repository.core.content_root import content_root
 from dwd.dr.repository.reader import named_key_states
+from dwd.dr.repository.view import View
 from dwd.dr.restore import attempts, history, records
 from dwd.dr.restore.awaited import leading
 from dwd.dr.restore.core.items import Item, check_name, fitted
@@ -75,11 +76,13 @@ class RestoreKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         del force
-        wish = parse_wish(arguments)
+        wish, view = parse_wish(arguments), None
         try:
-            return await self._plan(wish)
+            view = await self._view(wish)
+            return await self._plan(wish, view)
         except DwError as error:
-            if wish.versions is not Which.NONE or not await self._is_unfinished(wish):
+            is_unreadable = view is None or isinstance(error, Corrupt)
+            if wish.versions is not Which.NONE or not is_unreadable or not await self._is_unfinished(wish):
                 raise
             if wish.accounts or wish.connect:
                 error.hint = "to give the restore up without its backup, leave out --accounts and --connect"
@@ -92,18 +95,22 @@ class RestoreKind:
             )
 
     async def _is_unfinished(self, wish: Wish) -> bool:
+        if self._parts.meta.version(CONTROL_GROUP) < attempts.VERSION:
+            return False
         pending = not wish.scope.bucket and await pendings(self._parts).find(wish.repo) is not None
         return pending or bool(await attempts.like(self._parts, wish))
 
-    async def _plan(self, wish: Wish) -> JobPlan:
+    async def _view(self, wish: Wish) -> View:
         reader = await self._sources.reader(wish.repo)
         try:
-            view = await wished_view(reader, wish)
+            return await wished_view(reader, wish)
         except NotFound as error:
             if wish.at is None or error.code != "repository.not_covered":
                 raise
             await self._urge(wish.repo, wish.at)
-            view = await wished_view(reader, wish)
+            return await wished_view(reader, wish)
+
+    async def _plan(self, wish: Wish, view: View) -> JobPlan:
         earlier = await attempts.unfinished(self._parts, wish)
         plan = await plan_restore(Source(self._parts, wish, view, job=JobId(0), started=FOR_EVER, earlier=earlier))
         return replace(plan, estimates=(*plan.estimates, *await self._losses(wish)))
