@@ -94,6 +94,8 @@ class Databases:
         )
         with self._lock:
             self._just_made.discard(group)
+            if (closed := self._machines.get(group)) is not None:
+                machine.stopped_unix_ms = closed.stopped_unix_ms
             self._machines[group] = machine
         self._changed(frozenset(Part))
         return machine

@@ -104,3 +104,13 @@ def test_nothing_comes_back_when_the_power_fails_after_everything_was_discarded(
     files.power_loss(SeededRng(seed))
     assert generations.databases() == []
     assert generations.live() is None
+
+
+def test_time_of_the_last_stop_is_kept_when_a_database_is_opened_again(tmp_path: Path) -> None:
+    found = Databases(tmp_path, cluster=CLUSTER, files=OsFiles(), started_unix_ms=9_000)
+    first = found.open(SHARD)
+    first.stopped_unix_ms = 7_000
+    first.close()
+    found.open(SHARD).close()
+    found.close()
+    assert found.stopped_unix_ms() == 7_000
