@@ -18,10 +18,10 @@ from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.way_back import GuardedWayBack
 from dwd.observability.history.query import MetricHistory
+from dwd.slo.core.burns import breach
 from dwd.slots.switcher import SlotSwitcher
 from dwd.upgrade.book import UpgradeBook
 from dwd.upgrade.cluster import LiveCluster
-from dwd.upgrade.core.burns import breach
 from dwd.upgrade.core.values import FINALIZE, Finding, Method, Order
 from dwd.upgrade.desk import UpgradeDesk
 from dwd.upgrade.finalize import FinalizeKind

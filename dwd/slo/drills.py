@@ -12,6 +12,7 @@ from dwd.meta.core.control.tallies.commands import MINUTE, AddTallies, Dimension
 from dwd.meta.core.control.tallies.table import VERSION
 from dwd.meta.records import CALL_SECONDS
 from dwd.slo.catalogue import Catalogue
+from dwd.slo.core.burns import breach
 from dwd.slo.core.objectives import Indicator, Unit
 from dwd.slo.ledger import Ledger
 
@@ -48,3 +49,9 @@ async def burning(meta: MetaClient, clock: Clock) -> list[str]:
         for one in await Ledger(meta, clock).current()
         if one.objective.unit is Unit.REQUESTS and {"fast", "medium"} & set(one.burning)
     ]
+
+
+async def slowed(meta: MetaClient, clock: Clock, since_unix_ms: int) -> str:
+    """Names an objective of latency that has burnt since then, without waiting for the long window of its alert."""
+    burns = await Ledger(meta, clock).burns(since_unix_ms // 1000 // MINUTE * MINUTE)
+    return breach(one for one in burns if one.objective.indicator is Indicator.LATENCY)

@@ -15,8 +15,10 @@ from dwd.meta.core.query import Query
 from dwd.meta.records import CALL_SECONDS, Records
 from dwd.slo.catalogue import Catalogue
 from dwd.slo.core.budgets import Standing, spans_of, standing
+from dwd.slo.core.burns import Burn
+from dwd.slo.core.burns import spans_of as spans_around
 from dwd.slo.core.explanation import CONSUMERS_MAX, EVENT_SECONDS, Episode, Explanation, explained, with_event
-from dwd.slo.core.objectives import Objective
+from dwd.slo.core.objectives import Objective, Unit
 from dwd.slo.core.periods import ROLLING, Exclusion, Period, rolling
 from dwd.slo.core.slo_settings import TIME_ZONE
 
@@ -57,6 +59,13 @@ class Ledger:
     async def current(self) -> tuple[Standing, ...]:
         """Returns how the objectives in force stand over the last 30 days."""
         return await self.standings(self.catalogue.known(), self.rolling())
+
+    async def burns(self, since: int) -> tuple[Burn, ...]:
+        """Returns the counts of the objectives of requests before and after the minute `since`, in Unix seconds."""
+        objectives = [one for one in self.catalogue.known() if one.unit is Unit.REQUESTS]
+        query = SumTallies(series=tuple(one.series for one in objectives), spans=spans_around(since, self.now))
+        found = zip(objectives, (await self.read(query)).series, strict=True)
+        return tuple(Burn(objective=one, before=told.sums[0], since=told.sums[1]) for one, told in found)
 
     async def standings(self, objectives: Sequence[Objective], period: Period) -> tuple[Standing, ...]:
         now = self._now_in(period)

@@ -11,13 +11,11 @@ from dwd.failover.local.core.heirs import moves_away
 from dwd.failover.local.core.preflight import preflight
 from dwd.failover.local.handing import Handing
 from dwd.jobs.kinds import RunningJob
-from dwd.meta.core.control.tallies.commands import SumTallies
 from dwd.observability.history.query import NODE, NOW, Match, Matcher, MetricHistory, Query, Read
 from dwd.rpc.channels import Channels
-from dwd.slo.core.objectives import Unit
+from dwd.slo.core.burns import Burn
 from dwd.slo.ledger import Ledger
 from dwd.survival.assessor import Assessor
-from dwd.upgrade.core.burns import Burn, spans_of
 from dwd.upgrade.core.canary import QUANTILE, Served
 from dwd.upgrade.core.sight import Sight
 from dwd.upgrade.rpc.sight import sight_of
@@ -68,8 +66,4 @@ class LiveCluster:
         )
 
     async def burns(self, since: int) -> tuple[Burn, ...]:
-        ledger = Ledger(self._meta, self._clock)
-        objectives = [one for one in ledger.catalogue.known() if one.unit is Unit.REQUESTS]
-        query = SumTallies(series=tuple(one.series for one in objectives), spans=spans_of(since, ledger.now))
-        found = zip(objectives, (await ledger.read(query)).series, strict=True)
-        return tuple(Burn(objective=one, before=told.sums[0], since=told.sums[1]) for one, told in found)
+        return await Ledger(self._meta, self._clock).burns(since)

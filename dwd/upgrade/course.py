@@ -13,7 +13,7 @@ from dwd.base.errors import DwError
 from dwd.base.releases import Release
 from dwd.base.units import first_few, format_duration
 from dwd.jobs.kinds import RunningJob
-from dwd.upgrade.core.burns import breach
+from dwd.slo.core.burns import breach
 from dwd.upgrade.core.preflight import Check
 from dwd.upgrade.core.sight import NodeSight, Sight, no_quorum, not_caught_up, not_redundant, not_whole
 from dwd.upgrade.core.values import Passage, Stage, Straggler, Upgrade

@@ -11,7 +11,7 @@ from dwd.base.policy import Goal
 from dwd.base.releases import Release
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.rows import NodeRow
-from dwd.upgrade.core.burns import Burn
+from dwd.slo.core.burns import Burn
 from dwd.upgrade.core.canary import Served
 from dwd.upgrade.core.sight import Sight
 

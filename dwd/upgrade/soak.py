@@ -8,7 +8,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.units import format_duration
 from dwd.jobs.kinds import RunningJob
 from dwd.observability.history.local import STEP
-from dwd.upgrade.core.burns import breach
+from dwd.slo.core.burns import breach
 from dwd.upgrade.core.canary import Watch, evidence, ill_served, leak, restarted
 from dwd.upgrade.core.sight import NodeSight
 from dwd.upgrade.core.values import Upgrade

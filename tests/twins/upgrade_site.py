@@ -29,8 +29,8 @@ from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.rows import Domain, Liveness, NodeRow
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
+from dwd.slo.core.burns import Burn
 from dwd.upgrade.book import UpgradeBook
-from dwd.upgrade.core.burns import Burn
 from dwd.upgrade.core.canary import Served
 from dwd.upgrade.core.sight import GroupSight, NodeSight, Sight
 from dwd.upgrade.core.values import FINALIZE, ROLL, Finding, Method, Order, Passage, Upgrade

@@ -37,7 +37,7 @@ from dwd.runtime.abreast import first_of
 from dwd.runtime.clock import SystemRng
 from dwd.s3client.server import Server
 from dwd.slo.core.objectives import Indicator
-from dwd.slo.drills import burning, count_drill
+from dwd.slo.drills import burning, count_drill, slowed
 
 BEAT_SECONDS = 0.2
 LOOK_SECONDS = 2.0
@@ -176,22 +176,25 @@ class DrillKind:
 
     async def _watch(self, job: RunningJob) -> None:
         forced = from_json(_Details, job.plan.details).forced
+        began_unix_ms = self._parts.clock.unix_ms()
         while True:
             await asyncio.sleep(LOOK_SECONDS)
             require_room(self._parts.scratch, 0)
             if not forced:
-                await self._require_health()
+                await self._require_health(began_unix_ms)
 
-    async def _require_health(self) -> None:
-        if trouble := await self._lasting_trouble():
+    async def _require_health(self, began_unix_ms: int = 0) -> None:
+        if trouble := await self._lasting_trouble(began_unix_ms):
             raise SafetyRefused("drill.degraded", f"this cluster degraded: {trouble}")
 
-    async def _lasting_trouble(self) -> str:
+    async def _lasting_trouble(self, began_unix_ms: int = 0) -> str:
         found: list[str] = []
         for look in range(BAD_LOOKS_MAX):
             await asyncio.sleep(LOOK_SECONDS if look else 0)
             try:
                 found = [*await self._troubles(), *await burning(self._parts.meta, self._parts.clock)]
+                if began_unix_ms and (slow := await slowed(self._parts.meta, self._parts.clock, began_unix_ms)):
+                    found.append(slow)
                 if (await self._canaries.notes()).overdue(self._parts.clock.unix_ms()):
                     found.append("canary writes fail")
             except DwError as error:

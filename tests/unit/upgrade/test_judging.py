@@ -15,9 +15,9 @@ from dwd.base.units import MIB, natural
 from dwd.meta.core.control.jobs import CURSOR_BYTES_MAX
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses, NodeRow
 from dwd.meta.core.control.tallies.commands import TallySum
+from dwd.slo.core.burns import Burn, breach, spans_of
 from dwd.slo.core.objectives import Indicator, Objective
 from dwd.upgrade.core.arguments import order_of
-from dwd.upgrade.core.burns import Burn, breach, spans_of
 from dwd.upgrade.core.canary import Served, Watch, evidence, ill_served, leak, restarted
 from dwd.upgrade.core.sight import NodeSight, Sight
 from dwd.upgrade.core.values import Method, OnFailure, Order

@@ -17,9 +17,9 @@ from dwd.base.units import MIB
 from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.tallies.commands import TallySum
+from dwd.slo.core.burns import Burn
 from dwd.slo.core.objectives import Indicator, Objective
 from dwd.upgrade import course, ferry
-from dwd.upgrade.core.burns import Burn
 from dwd.upgrade.core.values import FINALIZE, ROLLBACK, Phase, Stage
 from tests.twins.upgrade_site import FIRST, NEW, OLD, Flaws, Site
 from tests.twins.virtual_time import run_mortally

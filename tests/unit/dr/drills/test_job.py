@@ -28,7 +28,9 @@ from dwd.meta.core.control.job_commands import CreateJob
 from dwd.meta.core.control.job_rows import JobState, JobWish, arguments_of, plan_hash
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import NodeStanding
+from dwd.meta.core.control.tallies.commands import MINUTE, AddTallies, TallyCell
 from dwd.meta.records import Records
+from dwd.slo.core.objectives import Indicator
 from dwd.slo.ledger import Ledger
 from tests.twins.dr_node import DrNode, dr_node
 from tests.twins.meta_nodes import add_node, soon
@@ -214,3 +216,18 @@ async def test_drill_counts_for_its_objectives_and_stops_when_an_slo_burns(
     assert (report.result, "availability burns" in report.failures[0]) == (Result.STOPPED, True)
     standings = await Ledger(stage.node.parts.meta, stage.node.parts.clock).current()
     assert [(one.counts.total, one.counts.bad) for one in standings[-2:]] == [(1, 0), (1, 1)]
+
+
+async def test_drill_stops_after_one_slow_minute_in_a_good_hour(stage: Stage) -> None:
+    job, parts = await stage.hanging(), stage.node.parts
+    ledger = Ledger(parts.meta, parts.clock)
+    latency = next(one for one in ledger.catalogue.known() if one.indicator is Indicator.LATENCY)
+    minute = ledger.now // MINUTE * MINUTE
+    cells = [
+        TallyCell(series=latency.series, start=minute - ago * MINUTE, total=1_000, bad=0) for ago in range(59, 1, -1)
+    ]
+    cells.append(TallyCell(series=latency.series, start=minute, total=100, bad=100))
+    await parts.meta.control(AddTallies(stream="test", sequence=1, cells=tuple(cells)), deadline=soon())
+    async with asyncio.timeout(10):
+        report = await stage.report(job)
+    assert (report.result, f"{latency.name} is burning" in report.failures[0]) == (Result.STOPPED, True)

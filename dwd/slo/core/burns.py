@@ -1,6 +1,6 @@
-"""Judges whether an upgrade spends error budget faster than anybody would allow.
+"""Judges whether an upgrade or a drill spends error budget faster than anybody would allow.
 
-The rate is that of the alert for a fast burn. What the cluster did before the upgrade is not held against it.
+The rate is that of the alert for a fast burn. What the cluster did before that work is not held against it.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def spans_of(since: int, now: int) -> tuple[TallySpan, TallySpan]:
 
 
 def breach(burns: Iterable[Burn]) -> str:
-    """Returns why the upgrade must not go on, or nothing."""
+    """Returns why the work must not go on, or nothing."""
     for one in burns:
         objective, before, since = one.objective, one.before, one.since
         if since.bad < BAD_MIN or (objective.indicator is Indicator.LATENCY and before.total < BEFORE_MIN):
