@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from dwd.admin.context import RegionParts
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.releases import series_at
+from dwd.base.releases import Release, series_at
 from dwd.dr.parts import DrParts
 from dwd.failover.local.parts import LocalParts
 from dwd.jobs.kinds import JobKind
@@ -76,7 +76,8 @@ def node_upgrades(
         return switchers[method]
 
     async def findings(order: Order) -> tuple[Finding, ...]:
-        return await preflight.findings(order, switcher(order.method))
+        versions, *others = await preflight.findings(order, switcher(order.method))
+        return (await of_regions.steward.with_other_regions(versions, Release.parse(order.target)), *others)
 
     parts = UpgradeParts(
         node=node,
@@ -87,11 +88,12 @@ def node_upgrades(
         method=next(reversed(switchers)),
         switcher=switcher,
     )
+    of_regions = _of_regions(parts, regions, dr)
     return NodeUpgrades(
         parts=parts,
         desk=UpgradeDesk(parts, jobs=dr.jobs, findings=findings, migrations=_migrations(essentials, network, metadata)),
         tending=Tending(parts, copy=meta.view, jobs=dr.jobs),
-        regions=_of_regions(parts, regions, dr),
+        regions=of_regions,
     )
 
 
@@ -114,7 +116,13 @@ def _of_regions(parts: UpgradeParts, regions: RegionParts, dr: DrParts) -> Regio
 
     return RegionUpgrades(
         steward=Steward(
-            meta=meta, links=regions.links, federation=meta.view.federation, jobs=dr.jobs, misses=misses, clock=clock
+            meta=meta,
+            links=regions.links,
+            federation=meta.view.federation,
+            jobs=dr.jobs,
+            misses=misses,
+            series=lambda: series_at(meta.version(CONTROL_GROUP)),
+            clock=clock,
         ),
         itineraries=Itineraries(meta, clock),
         weight=Weight(meta, clock),

@@ -219,7 +219,7 @@ def blockers(findings: Sequence[Finding], waived: Collection[str]) -> list[Findi
 
 
 def require_clear(findings: Sequence[Finding], waived: Collection[str]) -> tuple[str, ...]:
-    """Returns a warning for each waiver. They hold no figure, for a plan's hash covers them.
+    """Returns waivers and the hints of passed checks as warnings. They hold no figure, for a plan's hash covers them.
 
     Raises SafetyRefused upgrade.blocked, and as `check_waivers` does.
     """
@@ -232,4 +232,5 @@ def require_clear(findings: Sequence[Finding], waived: Collection[str]) -> tuple
             hint="; ".join(hints),
             checks=",".join(one.check for one in found),
         )
-    return tuple(f"the check {name} is waived" for name in WAIVABLE if name in waived)
+    waivers = (f"the check {name} is waived" for name in WAIVABLE if name in waived)
+    return (*waivers, *(one.hint for one in findings if one.passed and one.hint))

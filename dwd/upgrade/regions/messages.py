@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from dwd.federation.ports import Ask
 from dwd.meta.core.control.job_rows import JobArgument
@@ -54,6 +54,8 @@ class Claimant:
 
     region: str = ""
     job: int = 0
+    series: str = field(default="", compare=False)
+    """The series that the answering region is finalised at. Release 1.1 does not say."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

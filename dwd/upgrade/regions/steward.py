@@ -5,6 +5,7 @@ Each region keeps its own weight, and not the charter. So no majority of the reg
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar, cast
@@ -13,16 +14,17 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.base.regions import Federation, Region
-from dwd.base.releases import Release
-from dwd.federation.ports import Ask, Links
+from dwd.base.releases import Release, Series, skips_a_series
+from dwd.base.units import first_few
+from dwd.federation.ports import UNKNOWN_METHOD, Ask, Links
 from dwd.jobs.book import JobBook
 from dwd.meta.core.control.job_rows import JobArgument
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import CALL_SECONDS, RecordKeeper, Records, until_uncontended
 from dwd.upgrade.book import UpgradeBook
 from dwd.upgrade.core.arguments import bad_arguments, order_of
-from dwd.upgrade.core.preflight import WAIVABLE
-from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Upgrade
+from dwd.upgrade.core.preflight import WAIVABLE, Check, failed
+from dwd.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Finding, Phase, Upgrade
 from dwd.upgrade.preflight import PREFLIGHT_SECONDS
 from dwd.upgrade.regions.core import claims
 from dwd.upgrade.regions.core.values import UPGRADED, Claim, Consent, RegionProgress, Warrant
@@ -41,6 +43,7 @@ A = TypeVar("A")
 
 CONSENTS, OWN = "upgrade.consent", "own"
 ASK_SECONDS = 15.0
+SERIES_SECONDS = 5.0
 PLAN_SECONDS = PREFLIGHT_SECONDS + ASK_SECONDS
 
 
@@ -55,10 +58,12 @@ class Steward:
         federation: Callable[[], Federation | None],
         jobs: Callable[[], JobBook],
         misses: Callable[[int], Awaitable[str]],
+        series: Callable[[], Series],
         clock: Clock,
     ) -> None:
         """`misses` says which SLOs this region has missed since a time in Unix seconds."""
         self._links, self._federation, self._jobs, self._misses, self._clock = links, federation, jobs, misses, clock
+        self._series = series
         self._consents = Records(CONSENTS, Consent, meta=meta, clock=clock)
         self._upgrades = UpgradeBook(meta, clock)
         self._handlers: dict[type[Ask[Any]], Callable[[Region, Any], Awaitable[object]]] = {
@@ -94,6 +99,34 @@ class Steward:
     async def withdraw(self) -> Consent:
         """Takes this region out of any upgrade of regions, and gives it its full weight. Its own upgrade goes on."""
         return await self._change(claims.withdrawn)
+
+    async def with_other_regions(self, versions: Finding, target: Release) -> Finding:
+        """Fails the check of versions if a region would be two series behind. A silent one is a warning."""
+        federation = self._federation()
+        if federation is None or not versions.passed or target.series == self._series().name:
+            return versions
+        others = federation.others()
+        found = list(zip(others, await asyncio.gather(*map(self._series_of, others)), strict=True))
+        if faults := [
+            f"region {region.name} is at {series}, and cannot work with {target}"
+            for region, series in found
+            if series and skips_a_series(Release.parse(f"{series}.0"), target)
+        ]:
+            return failed(Check.VERSIONS, faults, f"bring that region to {self._series().name} first, and finalise it")
+        if silent := [region.name for region, series in found if not series]:
+            hint = (
+                f"no answer from region {first_few(silent)}: it must run {self._series().name} or later when it returns"
+            )
+            return replace(versions, hint=hint)
+        return versions
+
+    async def _series_of(self, region: Region) -> str:
+        """Returns nothing for a region that does not answer."""
+        try:
+            answer = await self._links.ask(region, AskClaimant(), deadline=self._clock.monotonic() + SERIES_SECONDS)
+        except DwError as error:
+            return "1.0" if error.code == UNKNOWN_METHOD else ""
+        return answer.series or "1.1"
 
     async def _plan(self, asker: Region, request: PlanRegion) -> RegionPlan:
         arguments = _by_name(request.arguments)
@@ -140,7 +173,8 @@ class Steward:
 
     async def _claimant(self, _asker: Region, _request: AskClaimant) -> Claimant:
         claim = (await self.consent()).live_claim
-        return Claimant(region=claim.region, job=claim.warrant.job) if claim else Claimant()
+        found = Claimant(region=claim.region, job=claim.warrant.job) if claim else Claimant()
+        return replace(found, series=self._series().name)
 
     async def _claim(self, asker: Region, warrant: Warrant, percent: int | None) -> Claim:
         """An upgrade to the same release that is under way here counts as the job's own."""

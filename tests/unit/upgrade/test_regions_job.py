@@ -8,11 +8,13 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyRefused, Unavailable, VersionRefused
 from dwd.base.ids import JobId
+from dwd.base.releases import SERIES, Release
 from dwd.failover import lookout
 from dwd.failover.core.verdicts import Partition
 from dwd.geo import lag_watch, sender
@@ -28,6 +30,7 @@ from dwd.runtime.clock import SystemRng
 from dwd.runtime.pacing import PACE_FULL
 from dwd.runtime.tasks import Tasks
 from dwd.upgrade.book import UPGRADES, UpgradeBook
+from dwd.upgrade.core.preflight import Check, passed, require_clear
 from dwd.upgrade.core.values import ROLL, Order, Phase, Upgrade
 from dwd.upgrade.regions import job as regions_job
 from dwd.upgrade.regions.core.values import REGIONS, Leg, LegStage
@@ -83,7 +86,7 @@ class Place:
 
     def __init__(self, world: World, site: Site, tasks: Tasks) -> None:
         meta, self.world, self.site = site.meta, world, site
-        self.misses = ""
+        self.misses, self.series = "", SERIES[2]
         self.weight, self.itineraries = Weight(meta, CLOCK), Itineraries(meta, CLOCK)
         self.roll = PlayedRoll(UpgradeBook(meta, CLOCK), self.weight)
         self.steward = Steward(
@@ -92,6 +95,7 @@ class Place:
             federation=meta.view.federation,
             jobs=lambda: self.jobs,
             misses=self._misses,
+            series=lambda: self.series,
             clock=CLOCK,
         )
         kinds = (self.roll, RegionsKind(self.steward, self.itineraries, site.parts.failover))
@@ -400,3 +404,19 @@ async def test_region_refuses_a_waiver_that_its_consent_does_not_name(tmp_path: 
             await us.steward.allow(TARGET, by="bob", waivable=["all"])
         await us.steward.allow(TARGET, by="bob", waivable=["disk"])
         assert not (await eu.steward.ask(region, wish)).upgraded
+
+
+async def test_preflight_refuses_to_leave_a_region_two_series_behind(
+    two: list[Place], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def warnings(target: str) -> tuple[str, ...]:
+        found = await two[0].steward.with_other_regions(passed(Check.VERSIONS, ""), Release.parse(target))
+        return require_clear([found], ())
+
+    assert await warnings("1.3.0") == ()
+    two[1].series = SERIES[1]
+    assert await warnings("1.2.1") == ()
+    with pytest.raises(SafetyRefused, match=r"is at 1\.1, and cannot work with 1\.3\.0"):
+        await warnings("1.3.0")
+    monkeypatch.setattr(two[0].steward, "_links", Mock(ask=Mock(side_effect=Unavailable("test.cut", "no link"))))
+    assert "must run 1.2 or later" in (await warnings("1.3.0"))[0]

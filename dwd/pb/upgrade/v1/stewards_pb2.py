@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from dwd.pb.meta.v1 import control_pb2 as dwd_dot_meta_dot_v1_dot_control__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/upgrade/v1/stewards.proto\x12\x0e\x64wd.upgrade.v1\x1a\x19\x64wd/meta/v1/control.proto\"5\n\x07Warrant\x12\x0e\n\x06target\x18\x01 \x01(\t\x12\x0b\n\x03job\x18\x02 \x01(\x03\x12\r\n\x05\x65poch\x18\x03 \x01(\x03\"0\n\nRegionPlan\x12\x10\n\x08upgraded\x18\x01 \x01(\x08\x12\x10\n\x08warnings\x18\x02 \x03(\t\"p\n\x0eRegionProgress\x12\x0f\n\x07percent\x18\x01 \x01(\x03\x12\x0f\n\x07held_ms\x18\x02 \x01(\x03\x12\r\n\x05phase\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0e\n\x06misses\x18\x05 \x01(\t\x12\r\n\x05rolls\x18\x06 \x01(\x08\"9\n\nPlanRegion\x12+\n\targuments\x18\x01 \x03(\x0b\x32\x18.dwd.meta.v1.JobArgument\"Y\n\x0bSteerRegion\x12(\n\x07warrant\x18\x01 \x01(\x0b\x32\x17.dwd.upgrade.v1.Warrant\x12\x14\n\x07percent\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\n\n\x08_percent\"c\n\nRollRegion\x12(\n\x07warrant\x18\x01 \x01(\x0b\x32\x17.dwd.upgrade.v1.Warrant\x12+\n\targuments\x18\x02 \x03(\x0b\x32\x18.dwd.meta.v1.JobArgument\"9\n\rDismissRegion\x12(\n\x07warrant\x18\x01 \x01(\x0b\x32\x17.dwd.upgrade.v1.Warrant\"\'\n\x08\x43laimant\x12\x0e\n\x06region\x18\x01 \x01(\t\x12\x0b\n\x03job\x18\x02 \x01(\x03\"\r\n\x0b\x41skClaimantb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/upgrade/v1/stewards.proto\x12\x0e\x64wd.upgrade.v1\x1a\x19\x64wd/meta/v1/control.proto\"5\n\x07Warrant\x12\x0e\n\x06target\x18\x01 \x01(\t\x12\x0b\n\x03job\x18\x02 \x01(\x03\x12\r\n\x05\x65poch\x18\x03 \x01(\x03\"0\n\nRegionPlan\x12\x10\n\x08upgraded\x18\x01 \x01(\x08\x12\x10\n\x08warnings\x18\x02 \x03(\t\"p\n\x0eRegionProgress\x12\x0f\n\x07percent\x18\x01 \x01(\x03\x12\x0f\n\x07held_ms\x18\x02 \x01(\x03\x12\r\n\x05phase\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0e\n\x06misses\x18\x05 \x01(\t\x12\r\n\x05rolls\x18\x06 \x01(\x08\"9\n\nPlanRegion\x12+\n\targuments\x18\x01 \x03(\x0b\x32\x18.dwd.meta.v1.JobArgument\"Y\n\x0bSteerRegion\x12(\n\x07warrant\x18\x01 \x01(\x0b\x32\x17.dwd.upgrade.v1.Warrant\x12\x14\n\x07percent\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\n\n\x08_percent\"c\n\nRollRegion\x12(\n\x07warrant\x18\x01 \x01(\x0b\x32\x17.dwd.upgrade.v1.Warrant\x12+\n\targuments\x18\x02 \x03(\x0b\x32\x18.dwd.meta.v1.JobArgument\"9\n\rDismissRegion\x12(\n\x07warrant\x18\x01 \x01(\x0b\x32\x17.dwd.upgrade.v1.Warrant\"7\n\x08\x43laimant\x12\x0e\n\x06region\x18\x01 \x01(\t\x12\x0b\n\x03job\x18\x02 \x01(\x03\x12\x0e\n\x06series\x18\x03 \x01(\t\"\r\n\x0b\x41skClaimantb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -47,7 +47,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DISMISSREGION']._serialized_start=546
   _globals['_DISMISSREGION']._serialized_end=603
   _globals['_CLAIMANT']._serialized_start=605
-  _globals['_CLAIMANT']._serialized_end=644
-  _globals['_ASKCLAIMANT']._serialized_start=646
-  _globals['_ASKCLAIMANT']._serialized_end=659
+  _globals['_CLAIMANT']._serialized_end=660
+  _globals['_ASKCLAIMANT']._serialized_start=662
+  _globals['_ASKCLAIMANT']._serialized_end=675
 # @@protoc_insertion_point(module_scope)
