@@ -6,9 +6,11 @@ import os
 import signal
 import subprocess
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from dwctl.interrupts import interruptible
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 LOOK_SECONDS = 0.5
+ASK_SECONDS = 2.0
 OUTPUT_BYTES_MAX = 64 * 1024
 """Far more than the cluster keeps, so that it sees whole any secret that it has to take out."""
 
@@ -106,7 +109,8 @@ class Follower:
         chosen = {CONTEXT_VARIABLE: self._context} if self._context else {}
         try:
             with interruptible():
-                ended = run_script(given.script, {**chosen, **given.environment}, given.seconds)
+                cancelled = partial(self._is_cancelled, client, step.step)
+                ended = run_script(given.script, {**chosen, **given.environment}, given.seconds, cancelled)
         except KeyboardInterrupt:
             with suppress(DwError):  # the step can be answered all the same
                 client.change(client.runbooks.AbandonRunbookScript, word)
@@ -116,9 +120,25 @@ class Follower:
             word.negative, word.text = bool(code), f"{said}\nexit code {code}" if code else said
             self._unreported = word
 
+    def _is_cancelled(self, client: AdminClient, path: str) -> bool:
+        """Goes by the step, because a cancelled run still runs its undo scripts. Without an answer a script goes on."""
 
-def run_script(script: str, environment: Mapping[str, str], seconds: float) -> tuple[int, str] | None:
-    """Returns the exit code and the output. One that takes too long is ended with its children, and gives None."""
+        def ask(node: AdminClient) -> bool:
+            request = node.runbooks_pb.GetRunbookRunRequest(job=self._job, brief=True)
+            run = node.ask(node.runbooks.GetRunbookRun, request, seconds=ASK_SECONDS)
+            return run.over or any(one.step == path and one.state == "abandoned" for one in run.steps)
+
+        with suppress(DwError):
+            return ask(client)
+        with suppress(DwError), admin(self._context) as other:
+            return ask(other)
+        return False
+
+
+def run_script(
+    script: str, environment: Mapping[str, str], seconds: float, cancelled: Callable[[], bool] = lambda: False
+) -> tuple[int, str] | None:
+    """Returns the exit code and the output. A late or cancelled one is ended with its children, and gives None."""
     with (
         tempfile.TemporaryFile() as output,
         subprocess.Popen(
@@ -130,15 +150,30 @@ def run_script(script: str, environment: Mapping[str, str], seconds: float) -> t
             start_new_session=True,
         ) as process,
     ):
+        killed = threading.Event()
+
+        def kill() -> None:
+            if process.poll() is None:
+                killed.set()
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+
+        timer = threading.Timer(seconds, kill)  # a slow answer of the cluster must not extend the time-out
         try:
-            code = process.wait(seconds)
-        except subprocess.TimeoutExpired:
-            return None
+            timer.start()
+            while process.returncode is None:
+                try:
+                    process.wait(LOOK_SECONDS)
+                except subprocess.TimeoutExpired:
+                    if cancelled():
+                        kill()
         finally:
-            if process.returncode is None:
-                os.killpg(process.pid, signal.SIGKILL)
+            timer.cancel()
+            kill()
+        if killed.is_set():
+            return None
         output.seek(0)
-        return code, output.read(OUTPUT_BYTES_MAX).decode(errors="replace")
+        return process.returncode, output.read(OUTPUT_BYTES_MAX).decode(errors="replace")
 
 
 def conclude(run: pb.RunbookRun, sink: Output) -> None:

@@ -38,6 +38,7 @@ V = TypeVar("V")
 
 LOOK_SECONDS_MIN = 0.02
 LOOK_SECONDS_MAX = 2.0
+_LATE_CALL = "a runner that only stalled may still make the call, so first stop any node that does not answer"
 _log = structlog.get_logger("dwd.dr")
 
 
@@ -69,7 +70,7 @@ class Performer:
         elif task.stop:
             entry = await self._record(await self._stopped(task, entry))
         elif entry.state is State.RUNNING and not self._repeatable(task):
-            entry = await self._record(in_doubt(entry, "its runner was interrupted"))
+            entry = await self._record(in_doubt(entry, f"its runner was interrupted; {_LATE_CALL}"))
         elif entry.state is State.RUNNING and task.step.action is Action.NOTIFY:
             entry = await self._record(self._anew(entry, "its runner was interrupted, so it may arrive twice"))
         while entry.state in OPEN:

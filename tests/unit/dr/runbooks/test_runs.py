@@ -94,6 +94,7 @@ async def test_nothing_is_done_twice_when_the_runner_dies_at_any_write(desk: Des
         job = await desk.start(f"[{{do: scrub, undo: [{mark(name)}]}}, {FAIL}]")
         if not (run := await desk.halted(job)).over:
             assert run.steps[-1].state == "doubtful"
+            assert "may still make the call" in run.steps[-1].error
             verdicts.add(verdict := "done" if name in await desk.tokens() else "again")
             await desk.say("ann", ANSWER, job, text=verdict)
         assert (await desk.ended(job)).outcome == "bad: expected false; steps undone: 1"
