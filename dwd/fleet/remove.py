@@ -15,6 +15,7 @@ from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, InvariantViolation, SafetyRefused
 from dwd.base.ids import hex_id
+from dwd.base.units import first_few
 from dwd.fleet.arguments import Details, details_of, encode_details, judged, node_alone
 from dwd.fleet.core.departure import Departure
 from dwd.fleet.gather import Survey
@@ -54,7 +55,7 @@ class RemoveKind:
         return JobPlan(
             steps=STEPS,
             lines=self._lines(node, departure, drained=drained),
-            warnings=judged(departure, force=force or drained),
+            warnings=(*judged(departure, force=force or drained), *uninformed(self._survey, node)),
             estimates=departure.estimates if not drained else (),
             total=departure.bytes,
             unit="bytes",
@@ -124,3 +125,15 @@ async def take_back(job: RunningJob, mover: Mover, details: Details) -> None:
     row = await mover.row(details.node_id)
     if row is not None and row.standing is NodeStanding.DRAINING and mover.living_devices(details.node_id):
         await mover.stand(job, details.node_id, NodeStanding.ACTIVE)
+
+
+def uninformed(survey: Survey, leaving: NodeRow) -> tuple[str, ...]:
+    """Warns of the nodes that cannot learn of a removal."""
+    others = (row for row in survey.meta.view.topology().nodes if row.node != leaving.node)
+    if not (down := [row.name for row in others if row.liveness is Liveness.DOWN]):
+        return ()
+    warning = (
+        f"a supervisor on {first_few(down)} lets {leaving.name} switch releases until the daemon there is up again;"
+        f" stop the service there if you do not trust {leaving.name}"
+    )
+    return (warning,)

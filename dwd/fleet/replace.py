@@ -18,7 +18,7 @@ from dwd.base.ids import hex_id
 from dwd.fleet.arguments import SUCCESSOR, Details, details_of, encode_details, judged, node_alone
 from dwd.fleet.gather import Survey
 from dwd.fleet.moving import Mover
-from dwd.fleet.remove import give_up_devices, take_back
+from dwd.fleet.remove import give_up_devices, take_back, uninformed
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.commands import RemoveNode
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
@@ -56,7 +56,7 @@ class ReplaceKind:
         return JobPlan(
             steps=STEPS,
             lines=(*departure.lines, last),
-            warnings=judged(departure, force=force),
+            warnings=(*judged(departure, force=force), *uninformed(self._survey, node)),
             estimates=departure.estimates,
             total=departure.bytes,
             unit="bytes",

@@ -39,7 +39,9 @@ def prune(shelf: Shelf, stint: Stint | None) -> list[Release]:
     if stint is None:
         return []
     active = shelf.slot(Release.parse(stint.release)).release  # all slots are older than a name that was made up
-    oldest_kept, removed = way_back(stint) or active, []
+    # The daemon's user writes the stint, so its word alone does not give up the release before the active one.
+    before = max((release for release in shelf.releases() if release < active), default=active)
+    oldest_kept, removed = min(way_back(stint) or before, before), []
     for release in shelf.releases():
         if release < oldest_kept:
             with suppress(SafetyRefused):  # the supervisor runs from it, or another slot borrows from it

@@ -272,3 +272,13 @@ def test_what_comes_to_others_adds_up_to_what_leaves_the_node() -> None:
         assert len(departure.arrivals) > 1
 
     on_cluster(body)
+
+
+def test_removal_warns_of_supervisors_that_cannot_learn_of_it() -> None:
+    async def body(cluster: JobCluster, world: World) -> None:
+        world.apply(SetNodeLiveness(node=NodeId(5), liveness=Liveness.DOWN))
+        for name in ("n4", "n5"):
+            plan = await kind_of(cluster, "node.remove").plan({"node": name}, force=True)
+            assert any("a supervisor on n5" in warning for warning in plan.warnings) is (name == "n4")
+
+    on_cluster(body)

@@ -321,3 +321,9 @@ def test_package_keeps_a_slot_that_is_in_use(tmp_path: Path, action: str) -> Non
     with in_use(home):
         assert subprocess.run(command, env=variables, check=False).returncode == 1
     subprocess.run(command, env=variables, check=True)
+
+
+@pytest.mark.parametrize("previous", ["", "1.9.0", "3.0.0"])
+def test_prune_keeps_the_slot_before_the_active_one(machine: Machine, node: tuple[object, ...], previous: str) -> None:
+    machine.link.write(Stint(release="2.0.0", previous=previous))
+    assert slot("prune", *node) == {"removed": ["1.0.0"]}
