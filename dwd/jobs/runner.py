@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 import structlog
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import GroupId, JobId, NodeId, job_name
-from dwd.jobs.core.spread import leasable, turn_seconds
+from dwd.jobs.core.spread import TURN_SECONDS, TURNS_MAX, leasable, turn_seconds
 from dwd.jobs.kinds import JobKind, LeaseLost
 from dwd.jobs.leased import JobOptions, LeasedJob
 from dwd.jobs.ports import JobMeta
@@ -35,6 +35,8 @@ HOLD_SECONDS = 5.0
 """How long a new runner waits for shards to shut out its predecessor."""
 DOUBLINGS_MAX = 8
 ADMISSION_SECONDS = 2.0
+DECLINED_SECONDS = (TURNS_MAX + 2) * TURN_SECONDS
+"""A node that has declined a job asks for it again only after every other node has had its turn."""
 
 _ENDED = metrics.counter(
     "dwd.jobs.ended",
@@ -112,6 +114,9 @@ class JobRunner:
         """Returns what a job of that kind has to wait for before it begins, or nothing."""
         self.missing_right: Callable[[JobRow], str] = lambda _: ""
         """Returns the right that a job's starter has lost, or nothing. It stops the job at any step."""
+        self.is_unfit: Callable[[str, Mapping[str, str]], Awaitable[bool]] | None = None
+        """Returns whether this node lacks something that a job of that kind and those arguments needs."""
+        self._declined: set[JobId] = set()
 
     async def work(self) -> Progress:
         rows = self._meta.view.live_jobs()
@@ -145,6 +150,7 @@ class JobRunner:
     def _look_after(self, rows: Iterable[JobRow]) -> None:
         """What this node runs and the rows no longer give it. A row that is older than the lease says nothing."""
         known = {row.job: row for row in rows}
+        self._declined.intersection_update(known)
         for job in self._running.values():
             row = known.get(job.id)
             if row is None:
@@ -165,7 +171,8 @@ class JobRunner:
         return [
             row
             for row in free
-            if now - self._seen[row.job, row.epoch] >= turn_seconds(row, self._node, rows=rows, up=up)
+            if now - self._seen[row.job, row.epoch]
+            >= turn_seconds(row, self._node, rows=rows, up=up) + (DECLINED_SECONDS if row.job in self._declined else 0)
         ]
 
     async def _take(self, row: JobRow) -> None:
@@ -249,6 +256,8 @@ class JobRunner:
             if job.cancelling:
                 ended = JobState.CANCELLED
                 await self._insist(job, lambda: kind.cancelled(job))
+            elif await self._declines(job):
+                return
             else:
                 await self._insist(job, lambda: self._admit(job))
                 job.admitted = True
@@ -267,6 +276,18 @@ class JobRunner:
             told = f"{type(error).__name__}: {error}"
             ended, failure = JobState.FAILED, DwError("job.unexpected", told, hint="the runner's log says more")
         await self._end(job, ended, failure)
+
+    async def _declines(self, job: LeasedJob) -> bool:
+        """Leaves a job to the other nodes, but only once: if none can run it, it has to fail with its own error."""
+        if self.is_unfit is None or job.id in self._declined:
+            return False
+        with contextlib.suppress(DwError):  # the step meets that error too
+            nodes = self._meta.view.topology().nodes
+            others = any(row.node != self._node and row.liveness is Liveness.UP for row in nodes)
+            if others and await self.is_unfit(job.kind, job.arguments):
+                _log.warning("this node lacks what a job needs", job=job_name(job.id), kind=job.kind)
+                self._declined.add(job.id)
+        return job.id in self._declined
 
     def _missing_right(self, job: LeasedJob) -> str:
         try:

@@ -17,6 +17,7 @@ from dwd.blocks.store import ErasureBlockStore
 from dwd.classification.disposal.backups import backups_holding
 from dwd.classification.disposal.job import DisposalKind
 from dwd.devices.purges import Purging
+from dwd.dr.catalogue.opening import lacks_directory
 from dwd.dr.parts import DrParts
 from dwd.dr.runbooks.run_job import RunbookKind
 from dwd.emptying.job import emptying_kinds
@@ -167,6 +168,7 @@ class NodeJobs:
                 rng=essentials.rng,
                 endless=frozenset({MirrorKind.name, RunbookKind.name, REGIONS}),
             )
+            runner.is_unfit = partial(lacks_directory, parts.dr)
             with runner.watched():
                 yield cls(book=JobBook(meta=parts.meta, kinds=kinds, clock=essentials.clock), runner=runner)
 

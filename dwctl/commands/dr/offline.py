@@ -9,14 +9,14 @@ import asyncio
 import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator, Coroutine, Sequence
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from dwctl.output import Output
 from dwctl.tables import table
 from dwctl.text import when
-from dwd.base.errors import AlreadyExists, Corrupt, NotFound, PermissionDenied, VersionRefused
+from dwd.base.errors import AlreadyExists, Corrupt, DwError, NotFound, PermissionDenied, VersionRefused
 from dwd.base.ids import stamp_ms
 from dwd.base.units import counted, format_bytes
 from dwd.dr.core.saved import Scope, VersionName
@@ -66,7 +66,7 @@ class Opened:
         self._location, self._identity, self._sink = location, identity, sink
 
     async def list_backups(self) -> list[str]:
-        async with _repository(self._location, self._identity) as repository:
+        async with self._reading() as repository:
             chain, windows = await read_chain(repository), await Reader(repository).windows()
         backups = [
             {
@@ -94,7 +94,7 @@ class Opened:
         return damage
 
     async def list_objects(self, choice: Choice) -> list[str]:
-        async with _repository(self._location, self._identity) as repository:
+        async with self._reading() as repository:
             async for one in extraction.current_objects(*await self._view(repository, choice)):
                 name, size, modified = one.name, one.content.size, time_of(one.content.modified)
                 document = {"bucket": name.bucket, "key": name.key, "size": size, "modified": modified}
@@ -104,7 +104,7 @@ class Opened:
     async def extract(self, choice: Choice, directory: Path, *, skip_disabled_keys: bool = False) -> list[str]:
         count = size = failed = 0
         troubles, by_disabled_key = [], Counter[str]()
-        async with _repository(self._location, self._identity) as repository:
+        async with self._reading() as repository:
             view, scope = await self._view(repository, choice)
             extraction.prepare(directory)
             disabled = await self._disabled_keys(Reader(repository), view, required=skip_disabled_keys)
@@ -135,7 +135,7 @@ class Opened:
         return troubles
 
     async def verify(self) -> list[str]:
-        async with _repository(self._location, self._identity) as repository:
+        async with self._reading() as repository:
             census = Census(repository)
             chain = await census.take({})
             files, size = await census.total(needed=True)
@@ -153,11 +153,31 @@ class Opened:
 
     async def export(self, to: Path, volume_bytes: int) -> None:
         labels = []
-        async with _repository(self._location, self._identity) as repository:
+        async with self._reading() as repository:
             async for inventory in export_volumes(repository, to, volume_bytes, made=when(SystemClock().unix_ms())):
                 labels.append(inventory.label)
                 self._sink.note(inventory.label)
         self._sink.value({"directory": str(to), "volumes": labels}, f"wrote {counted(len(labels), 'volume')} to {to}")
+
+    @asynccontextmanager
+    async def _reading(self) -> AsyncIterator[Repository]:
+        """Says if a prune may have run meanwhile. A reader writes nothing, so no prune can know of it."""
+        async with _repository(self._location, self._identity) as repository:
+            generation = repository.config.generation
+
+            async def note_prune() -> None:
+                with suppress(DwError):
+                    if (await repository.reload()).generation != generation:
+                        self._sink.note(
+                            "the repository was pruned or changed meanwhile; if files were missing, begin again"
+                        )
+
+            try:
+                yield repository
+            except Corrupt:
+                await note_prune()
+                raise
+            await note_prune()
 
     async def _disabled_keys(self, reader: Reader, view: View, *, required: bool) -> set[str]:
         try:

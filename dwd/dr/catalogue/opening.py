@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from pathlib import Path
 
-from dwd.base.errors import Conflict, InvalidArgument, NotFound
-from dwd.dr.catalogue.entries import Repo, repos
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, StorageFailed
+from dwd.dr.catalogue.entries import Repo, policies, repos
 from dwd.dr.parts import DrParts
-from dwd.dr.repository.repository import Repository, open_repository
+from dwd.dr.repository.repository import Repository, open_repository, read_config
 from dwd.dr.repository.targets.directory import DirectoryTarget
 from dwd.dr.repository.targets.port import Target
 from dwd.dr.repository.targets.s3 import S3Target
@@ -48,3 +49,19 @@ async def target_at(parts: DrParts, location: str) -> Target:
     if found["remote"]:
         return S3Target(await parts.remotes.bucket(found["remote"], found["bucket"]), found["prefix"] or "")
     return DirectoryTarget(Path(location))
+
+
+async def lacks_directory(parts: DrParts, kind: str, arguments: Mapping[str, str]) -> bool:
+    """Returns whether a job needs a repository in a directory that this node has not mounted. Raises DwError."""
+    if not kind.startswith("backup."):
+        return False
+    name = arguments.get("repo", "")
+    if not name and "policy" in arguments and (policy := await policies(parts).find(arguments["policy"])):
+        name = policy.value.repo
+    if not name or not (location := (await require_repo(parts, name)).value.location).startswith("/"):
+        return False
+    try:
+        await read_config(DirectoryTarget(Path(location)))
+    except (NotFound, StorageFailed):
+        return True
+    return False

@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -419,3 +420,14 @@ def test_job_stops_midway_while_its_starter_lacks_a_right_and_can_still_be_cance
         assert (await cluster.over(job, seconds=600)).state is JobState.DONE
 
     tell(story, meets=slow, jobs=2)
+
+
+@pytest.mark.parametrize("fit", [1, 2, 3, None])
+def test_job_goes_to_the_node_that_is_fit_and_still_runs_if_none_is(fit: int | None) -> None:
+    async def story(cluster: JobCluster, job: JobId) -> None:
+        for number, node in cluster.nodes.items():
+            node.runner.is_unfit = AsyncMock(return_value=number != fit)
+        row = await until(cluster, job, lambda row: row.done > 0)
+        assert row.runner == fit if fit else row.attempts == 4
+
+    tell(story, meets=asleep)

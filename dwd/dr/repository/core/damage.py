@@ -10,7 +10,8 @@ MISSING = "repository.missing"
 
 def missing(path: str) -> Corrupt:
     """Returns the error for a file that must exist and does not."""
-    return Corrupt(MISSING, f"{path} is missing from the repository", hint=_HINT, file=path)
+    hint = f"if a prune ran meanwhile, begin again; otherwise {_HINT}"
+    return Corrupt(MISSING, f"{path} is missing from the repository", hint=hint, file=path)
 
 
 def damaged(path: str, how: str = "was altered, cut short or exchanged") -> Corrupt:

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from dwctl.commands.dr.offline import Opened
 from dwd.base.errors import Busy, Unavailable
 from dwd.dr.backup import status
 from dwd.dr.backup.copier import Copier
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Repo, repos
+from dwd.dr.catalogue.opening import lacks_directory
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.repository.blobs import BlobWriter
 from dwd.dr.repository.chain import read_chain
@@ -22,6 +26,7 @@ from dwd.dr.repository.targets.directory import DirectoryTarget
 from dwd.dr.schedules import Schedule, Scheduler, schedules
 from dwd.dr.upkeep.census import Census
 from dwd.dr.upkeep.prune_plan import choose
+from dwd.runtime.private_files import write_private
 from tests.twins.waiting import until
 from tests.unit.dr.upkeep.conftest import Keep
 
@@ -249,3 +254,20 @@ async def test_lost_end_of_an_archive_is_noticed_when_the_repository_was_attache
     await keep.call("AddRepository", location=str(keep.directory), identity=keep.identity.text(), take_over=True)
     keep.files("archive")[0].unlink()
     assert "the archive after b1" in await keep.failed("backup.verify")
+
+
+async def test_node_knows_that_it_lacks_the_directory_of_a_job(keep: Keep) -> None:
+    jobs = {"backup.run": {"policy": "p"}, "backup.verify": {"repo": "r"}, "scrub": {"repo": "r"}}
+    assert not any([await lacks_directory(keep.parts, *job) for job in jobs.items()])
+    keep.directory.rename(keep.directory.with_name("aside"))
+    assert [await lacks_directory(keep.parts, *job) for job in jobs.items()] == [True, True, False]
+
+
+async def test_reader_without_a_cluster_is_told_of_a_prune(keep: Keep, tmp_path: Path) -> None:
+    write_private(identity := tmp_path / "identity", keep.identity.text().encode())
+    for _ in range(2):
+        await keep.back_up("a")
+    sink = Mock()
+    async with Opened(str(keep.directory), identity, sink)._reading():
+        await keep.done("backup.prune", repo="r")
+    assert "pruned" in sink.note.call_args.args[0]
