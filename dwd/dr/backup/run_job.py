@@ -14,10 +14,11 @@ from itertools import starmap
 
 import structlog
 
-from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument
+from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, VersionRefused
 from dwd.base.ids import JobId, job_name
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import format_bytes
+from dwd.base.replication import Consistency
+from dwd.base.units import first_few, format_bytes
 from dwd.dr.backup.blocked import is_blocked, start_prune
 from dwd.dr.backup.gathering import Cursor, Gathering
 from dwd.dr.backup.holds import Hold, history_lost, hold_name
@@ -27,6 +28,7 @@ from dwd.dr.backup.tracks import (
     RUN_KIND,
     Loss,
     Track,
+    control_digest,
     end_archive,
     is_current,
     is_outdated,
@@ -154,16 +156,32 @@ class RunKind:
         found = await _last_manifest(await open_named(self._parts, kept.value.source.repo), kept.value)
         if found is None:
             raise Corrupt("backup.not_kept", "the target has not kept the manifest", hint="use `dwctl backup verify`")
+        caveat = self._of_strong_buckets(found.scope.bucket)
         if found.unsaved:
             loss = kept.value.loss
             names = f", such as {loss.names}" if loss else ""
             message = f"backup {found.id} holds all but the bytes of {found.unsaved:,} unreadable versions{names}"
             if loss is None or loss.found_by == job.id:
                 raise Corrupt("backup.incomplete", message, hint="repair or delete them, and run it again")
-            job.conclude(f"As before, {message}.")
+            job.conclude(f"As before, {message}.{caveat}")
             return
         held, added = format_bytes(found.object_bytes), format_bytes(run.added_bytes)
-        job.conclude(f"Backup {found.id} holds {found.versions} versions of {held}; {added} were written.")
+        job.conclude(f"Backup {found.id} holds {found.versions} versions of {held}; {added} were written.{caveat}")
+
+    def _of_strong_buckets(self, bucket: str) -> str:
+        """A majority of regions acknowledges a strong write, and this region need not be among them."""
+        view = self._parts.meta.view
+        if view.federation() is None:
+            return ""
+        names = [bucket] if bucket else [row.name for page in view.bucket_pages() for row in page]
+        strong: list[str] = []
+        for name in names:
+            with suppress(VersionRefused):  # the settings of a later release must not fail a backup
+                if view.replication(name).consistency is Consistency.STRONG:
+                    strong.append(name)
+        return (
+            f" Strong writes to {first_few(strong)} that had not reached this region are not in it." if strong else ""
+        )
 
     async def cancelled(self, job: RunningJob) -> None:
         """Leaves its hold to `HoldSweeper`, and its files to the next run or prune."""
@@ -259,6 +277,7 @@ class RunKind:
                 last=run,
                 archive=archive,
                 loss=loss,
+                control=control_digest(control),
             )
             await self._tracks.put(name, track, fence=job.fence)
         _log.info("a backup was taken", policy=name, backup=manifest.id, versions=manifest.versions)

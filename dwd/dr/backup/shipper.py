@@ -23,6 +23,7 @@ from dwd.dr.backup.pace import Pace
 from dwd.dr.backup.tracks import (
     Track,
     amend,
+    control_digest,
     end_archive,
     hold_of,
     is_current,
@@ -110,8 +111,10 @@ class Shipper:
                 return False  # the hold may serve a newer archive, which would lack what is trimmed here
             await self._outlook.look()
             control = self._outlook.control
+            digest = kept.value.control
             if shipped != (last_backup, control):
-                await writer.ship_control(self._name, self._track.archive, cut, to_json(control))
+                await writer.ship_control(self._name, self._track.archive, cut, saved := to_json(control))
+                digest = control_digest(saved)
             reached: dict[GroupId, Stamp] = {}
             for stream, shards in streams_of(self._track.source, self._hold.shards).items():
                 since = max(rows[shard].since for shard in shards)  # a trim may have reached only some of them
@@ -123,6 +126,10 @@ class Shipper:
         for through in set(reached.values()):
             shards = tuple(shard for shard, stamp in reached.items() if stamp == through)
             await self._hold.send(TrimHistory(hold=self._hold.name, through=through), shards)
+        if digest != kept.value.control:
+            await amend(
+                parts, self._name, end.hold, lambda old: replace(old, control=digest, control_changed_unix_ms=0)
+            )
         self._shipped, behind = (last_backup, control), min(reached.values()) < cut
         if not behind and before == self._outlook.revision:
             self._outlook.forget_deleted()

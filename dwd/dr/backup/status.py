@@ -8,10 +8,23 @@ from weakref import WeakSet
 
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
+from dwd.base.json_form import to_json
 from dwd.base.units import format_duration
+from dwd.dr.backup.outlook import Outlook
 from dwd.dr.backup.policies import schedule_name
-from dwd.dr.backup.tracks import RUN_KIND, Track, hold_of, is_current, is_recovered_since_base, runs_of, tracks
+from dwd.dr.backup.tracks import (
+    RUN_KIND,
+    Track,
+    amend,
+    control_digest,
+    hold_of,
+    is_current,
+    is_recovered_since_base,
+    runs_of,
+    tracks,
+)
 from dwd.dr.catalogue.entries import POLICY_KIND, Policy, policies
+from dwd.dr.core.saved import Scope
 from dwd.dr.parts import DrParts
 from dwd.dr.schedules import Schedule, schedules
 from dwd.meta.core.control.job_rows import JobRow, JobState
@@ -79,6 +92,8 @@ async def _measured(parts: DrParts, status: Status) -> Status:
     if hold and hold.is_whole(rows):
         waiting = (stamp_ms(row.oldest) for row in rows.values() if row.newest > track.last.cut)
         lacking = max(until, min(waiting, default=now))
+    if track.control_changed_unix_ms > until:
+        lacking = min(lacking, track.control_changed_unix_ms)
     if track.loss:
         lacking = min(lacking, stamp_ms(track.loss.since))
     held = sum(row.bytes_held for row in rows.values())
@@ -110,7 +125,7 @@ def _alarms(status: Status, now_unix_ms: int) -> Iterator[str]:
 
 
 class Watch:
-    """The worker that feeds the gauges, on the leader of control."""
+    """The worker that feeds the gauges and dates unsaved changes of control, on the leader of control."""
 
     name = "backup.watch"
     idle_seconds = 10.0
@@ -118,6 +133,7 @@ class Watch:
     def __init__(self, parts: DrParts) -> None:
         self.found: list[Status] = []
         self._parts = parts
+        self._outlooks: dict[Scope, Outlook] = {}
         _watches.add(self)
 
     async def work(self) -> Progress:
@@ -127,7 +143,22 @@ class Watch:
                 found = [await status_of(parts, kept.name, kept.value) async for kept in policies(parts).each()]
         finally:
             self.found = found
+        scopes = {one.policy.scope for one in found}
+        self._outlooks = {scope: self._outlooks.get(scope) or Outlook(parts, scope) for scope in scopes}
+        for status in found:
+            if status.track.control:
+                await self._compare_control(status)
         return Progress.IDLE
+
+    async def _compare_control(self, status: Status) -> None:
+        """Control keeps no history, so a change is dated by the look that finds it."""
+        track, outlook = status.track, self._outlooks[status.policy.scope]
+        await outlook.look()
+        outlook.forget_deleted()
+        differs = control_digest(to_json(outlook.control)) != track.control
+        if differs != (track.control_changed_unix_ms > status.recoverable_unix_ms):
+            dated = replace(track, control_changed_unix_ms=self._parts.clock.unix_ms() if differs else 0)
+            await amend(self._parts, status.name, track.archive, lambda old: dated if old == track else old)
 
 
 def _watched() -> list[tuple[Status, dict[str, str]]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 
@@ -80,6 +81,15 @@ class Track:
     """The archiver ships up to this stamp even if nothing has changed."""
     loss: Loss | None = None
     """While there is one, every run is a base, which tries those bytes again."""
+    control: bytes = b""
+    """The `control_digest` of the newest control in the repository. Release 1.1 does not say."""
+    control_changed_unix_ms: int = 0
+    """When control was first seen to differ from that."""
+
+
+def control_digest(saved: bytes) -> bytes:
+    """Takes the JSON of a `SavedControl`."""
+    return hashlib.sha256(saved).digest()
 
 
 def tracks(parts: DrParts) -> Records[Track]:

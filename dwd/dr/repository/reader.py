@@ -29,6 +29,7 @@ from dwd.dr.repository.view import View
 from dwd.meta.core.control.rows import Standing
 
 _HINT = "`dwctl backup list` shows what can be restored"
+_END_HINT = f"an idle archive grows only every five minutes, and `--at latest` takes its newest state; {_HINT}"
 
 
 class Reader:
@@ -105,7 +106,7 @@ class Reader:
                     await changes.put(row for row in rows if manifest.cut < row[0] <= stamp)
                 if trail.covered < stamp:
                     whose = f" of shard {start.shard}" if start.shard else ""
-                    raise trail.hole or _not_covered(f"the archive{whose} ends at {_time(trail.covered)}")
+                    raise trail.hole or _not_covered(f"the archive{whose} ends at {_time(trail.covered)}", _END_HINT)
             control = await control_paths(self.repository, manifest, stamp, named)
         return View(
             self.repository, manifest, stamp=stamp, tree=tree, changes=changes, packs=packs, control_paths=control
@@ -186,8 +187,8 @@ def _newest_of_each(manifests: Sequence[Manifest]) -> list[Manifest]:
     return sorted({one.policy: one for one in manifests}.values(), key=lambda one: -one.cut)
 
 
-def _not_covered(why: str) -> NotFound:
-    return NotFound("repository.not_covered", f"that time cannot be restored: {why}", hint=_HINT)
+def _not_covered(why: str, hint: str = _HINT) -> NotFound:
+    return NotFound("repository.not_covered", f"that time cannot be restored: {why}", hint=hint)
 
 
 def _time(stamp: Stamp) -> str:

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,12 +16,15 @@ from dwd.admin.rpc.dr import backups
 from dwd.base.errors import DwError, NoSpace, NotFound, Unavailable
 from dwd.base.ids import GroupId, JobId, Stamp, stamp_of
 from dwd.base.json_form import from_json
+from dwd.base.replication import Consistency, Replication
 from dwd.base.versions import Versioning
 from dwd.dr.backup import archiver, copier, gathering, holds, pace, shipper
 from dwd.dr.backup.archiver import Archiver
+from dwd.dr.backup.run_job import RunKind
 from dwd.dr.backup.status import RPO, Watch
 from dwd.dr.backup.sweeper import HoldSweeper
-from dwd.dr.catalogue.entries import Outcome, Repo, Verdict, gaps, repos, verdicts
+from dwd.dr.backup.tracks import tracks
+from dwd.dr.catalogue.entries import Outcome, Repo, Verdict, gaps, policies, repos, verdicts
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.repository.identities import new_identity
 from dwd.dr.repository.reader import Reader
@@ -375,3 +379,34 @@ async def test_cut_waits_for_a_shard_whose_clock_is_behind() -> None:
     assert acknowledged <= await holds.Hold(parts, "h", (GroupId(1), GroupId(2))).cut() <= min(last.values())
     with pytest.raises(Unavailable, match="apart"):
         await holds.Hold(parts, "h", (GroupId(1), GroupId(100_000))).cut()
+
+
+@pytest.mark.parametrize("continuous", [False, True])
+async def test_rpo_counts_a_change_of_control(scene: Scene, *, continuous: bool) -> None:
+    async def rpo() -> float:
+        await later()
+        await Watch(scene.parts).work()
+        await later()
+        return float((await scene.status()).rpo_seconds)
+
+    await scene.set(continuous=continuous, schedule="daily")
+    await scene.run()
+    assert await rpo() == 0
+    await scene.objects.create_bucket(USER, "empty", deadline=soon())
+    assert await rpo() > 0
+    if continuous:
+        policy, track = await policies(scene.parts).find("p"), await tracks(scene.parts).find("p")
+        assert policy is not None
+        assert track is not None
+        await shipper.Shipper(scene.parts, "p", policy.value, track.value).ship(Stamp(0))
+    else:
+        await scene.run()
+    assert await rpo() == 0
+
+
+def test_run_names_the_strong_buckets_whose_last_writes_it_may_lack() -> None:
+    parts = Mock()
+    parts.meta.view.bucket_pages.return_value = [[SimpleNamespace(name=name) for name in ("local", "strong")]]
+    parts.meta.view.replication = lambda name: Replication(consistency=Consistency(name))
+    assert "writes to strong that" in RunKind(parts)._of_strong_buckets("")
+    assert not RunKind(parts)._of_strong_buckets("local")

@@ -162,8 +162,9 @@ async def test_the_printed_end_of_a_window_can_be_restored(writer):
     reader = Reader(writer.repository)
     for end in (20, 50):
         assert (await reader.view_at(parse_at(time_of(stamp_of(end))))).stamp == stamp_of(end)
-        with pytest.raises(NotFound, match="not_covered"):
+        with pytest.raises(NotFound, match="not_covered") as refusal:
             await reader.view_at(parse_at(time_of(stamp_of(end + 1))))
+        assert "--at latest" in refusal.value.hint
 
 
 def test_the_content_root_stays_when_only_names_of_blobs_and_wrapping_change():
