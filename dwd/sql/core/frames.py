@@ -78,6 +78,7 @@ class Protection(StrEnum):
     NO_NETWORK = "no-network"
     LANDLOCK = "landlock"
     NO_NEW_PRIVILEGES = "no-new-privileges"
+    NO_FORKS = "no-forks"
     LOW_PRIORITY = "low-priority"
     FIRST_TO_KILL = "first-to-kill"
 

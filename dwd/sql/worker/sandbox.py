@@ -21,7 +21,7 @@ from dwd.runtime.libc import call
 from dwd.runtime.processes import die_with_parent
 from dwd.sql.core.frames import Protection
 from dwd.sql.core.statements import Limits
-from dwd.sql.worker import landlock
+from dwd.sql.worker import landlock, seccomp
 
 NICE = 10
 OPEN_FILES_MAX = 256
@@ -63,6 +63,7 @@ def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) 
         Protection.OWN_USER: _become_own_user,
         Protection.NO_NEW_PRIVILEGES: _drop_privileges,
         Protection.LANDLOCK: landlock.confine_to_working_directory,
+        Protection.NO_FORKS: seccomp.forbid_forks,
     }
     protections = {protection for protection, step in steps.items() if _holds(step)}
     die_with_parent()  # only now, because a change of user undoes it

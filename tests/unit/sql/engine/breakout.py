@@ -91,6 +91,7 @@ def passed_by_the_kernel(home: Path, report: int, *, namespaces: bool) -> dict[s
         "tcp": lambda: socket.socket().connect(address),
         "udp": lambda: socket.socket(type=socket.SOCK_DGRAM).sendto(b"x", address),
         "root": lambda: os.setuid(0),
+        "fork": lambda: os.waitpid(os.fork() or os._exit(0), 0),
         "spill": spill,
     }
     if not has & {"landlock", "empty-root"}:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import platform
 import subprocess
 import sys
 from pathlib import Path
@@ -54,3 +55,8 @@ def test_each_protection_that_is_reported_stops_code_in_the_worker(reports: list
     assert "no-new-privileges" in has
     assert "spill" in passed
     assert not passed & {"descriptor"}.union(*(STOPS.get(protection, ()) for protection in has))
+
+
+@pytest.mark.skipif(platform.machine() not in {"x86_64", "aarch64"}, reason="no filter for this processor")
+def test_worker_starts_no_process(reports: list[Any]) -> None:
+    assert [("no-forks" in one["has"], "fork" in one["passed"]) for one in reports[1:]] == [(True, False)] * 3
