@@ -39,7 +39,7 @@ class JsonEncoder:
         pieces: list[Values] = []
         for column, is_text in zip(batch.columns, self._texts, strict=True):
             pieces.append("," if pieces else "[")
-            pieces += _quoted(_escaped(column), pc.is_valid(column)) if is_text else [_finite(column)]
+            pieces += _quoted(_escaped(column), pc.is_valid(column)) if is_text else [finite(column)]
         return joined([*pieces, "]\n"], null="null")
 
     def finish(self) -> bytes:
@@ -82,7 +82,7 @@ def _escaped(texts: Values) -> Values:
     return texts
 
 
-def _finite(values: Values) -> Values:
+def finite(values: Values) -> Values:
     """DuckDB writes NaN and Infinity bare, which JSON does not allow."""
     if not pc.any(pc.match_substring_regex(values, "NaN|Infinity")).as_py():
         return values

@@ -1,7 +1,7 @@
 """Writes rows as DataRow messages: [D][4 length][2 columns], then for each column [4 length, or -1 for NULL][value].
 
-DuckDB formats the values and Arrow joins them, a whole batch at a time. Only arrays, and binary numerics and
-intervals, go through Python one by one.
+DuckDB formats the values and Arrow joins them, a whole batch at a time. Only arrays, nested JSON, and binary
+numerics and intervals go through Python one by one.
 
 Source: PostgreSQL manual, "Message Formats"; dwd.sql.postgres.core.parameters draws the binary forms.
 """
@@ -33,6 +33,8 @@ from dwd.sql.core.errors import Failure
 from dwd.sql.postgres.core.frontend import spread
 from dwd.sql.postgres.core.types import EPOCH_DAYS, EPOCH_MICROSECONDS, JSON, NUMERIC_NEGATIVE, PgType, type_of
 from dwd.sql.worker.encoders.base import Encoded, Values, columns_of, joined
+from dwd.sql.worker.encoders.lines import finite
+from dwd.sql.worker.postgres.nested_json import unquoted, with_strings
 
 _ARRAY_CODES = {1: "b", 2: "h", 4: "i", 8: "q"}
 _NULL = (-1).to_bytes(4, signed=True)
@@ -46,8 +48,10 @@ class PostgresEncoder:
     def __init__(self, binary_columns: tuple[bool, ...]) -> None:
         self._binary = binary_columns
         self._kinds: list[PgType] = []
+        self._types: list[DuckDBPyType] = []
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        self._types = relation.types
         self._kinds = [type_of(str(kind)) for kind in relation.types]
         self._binary = spread(self._binary, len(self._kinds))
         each = zip(map(_flat, columns_of(relation), relation.types), self._kinds, self._binary, strict=True)
@@ -56,8 +60,8 @@ class PostgresEncoder:
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         fields: list[Values] = []
         lengths: Values = pa.scalar(4 + 2 + 4 * batch.num_columns, pa.int32())
-        for column, kind, binary in zip(batch.columns, self._kinds, self._binary, strict=True):
-            values = _written(column, kind, binary=binary)
+        for column, source, kind, binary in zip(batch.columns, self._types, self._kinds, self._binary, strict=True):
+            values = _written(_restored(column, source), kind, binary=binary)
             sizes: Values = pc.binary_length(values)
             fields += (_big_endian(sizes.fill_null(-1)), values)
             lengths = pc.add(lengths, sizes.fill_null(0))
@@ -69,8 +73,26 @@ class PostgresEncoder:
 
 def _flat(column: Expression, kind: DuckDBPyType) -> Expression:
     """A nested value becomes JSON. What is JSON already stays as it is, because DuckDB would round its numbers."""
-    is_nested = type_of(str(kind)) is JSON and str(kind) != JSON.duckdb
-    return FunctionExpression("to_json", column) if is_nested else column
+    if not _is_nested(kind):
+        return column
+    return FunctionExpression("to_json", column.cast(with_strings(kind)) if _holds_json(kind) else column)
+
+
+def _restored(values: Values, kind: DuckDBPyType) -> Values:
+    """Completes what `_flat` began. NaN and the infinities become strings, as in PostgreSQL's JSON."""
+    if not _is_nested(kind):
+        return values
+    if _holds_json(kind):
+        values = pa.array([text and unquoted(text, kind) for text in values.to_pylist()], pa.string())
+    return finite(values)
+
+
+def _is_nested(kind: DuckDBPyType) -> bool:
+    return type_of(str(kind)) is JSON and str(kind) != JSON.duckdb
+
+
+def _holds_json(kind: DuckDBPyType) -> bool:
+    return str(with_strings(kind)) != str(kind)
 
 
 def _selected(column: Expression, kind: PgType, *, binary: bool) -> Expression:

@@ -110,3 +110,17 @@ def test_batches_that_are_cut_keep_their_rows_and_each_column_its_format(sql: Sq
     assert rows == [
         [(n % 7).to_bytes(8) if n % 7 else None, b"x" * (700 + n % 2), b"{%d}" % n, b"%d" % n] for n in range(3000)
     ]
+
+
+@pytest.mark.parametrize("form", Format)
+def test_nested_values_are_valid_and_exact_json(sql: Sql, form: Format) -> None:
+    long = "1.00000000000000000001"
+    cases = {
+        "{'a': 'nan'::DOUBLE, 'b': 'NaN', 'c': ['-inf'::FLOAT]}": '{"a":"NaN","b":"NaN","c":["-Infinity"]}',
+        f"{{'a': '[{long}]'::JSON, 'b': '[ü]', 'c': 'nan'::DOUBLE}}": f'{{"a":[{long}],"b":"[ü]","c":"NaN"}}',
+        f"MAP {{1: ['{long}'::JSON, NULL, '\"x\"'::JSON]}}": f'{{"1":[{long},null,"x"]}}',
+        f"{{'u': union_value(j := '{long}'::JSON), 'n': 7}}": f'{{"u":{{"j":{long}}},"n":7}}',
+        "NULL::STRUCT(a JSON)": None,
+    }
+    _, [row] = rows_of(sql, f"SELECT {', '.join(cases)}", form is Format.BINARY)
+    assert [value and value.decode() for value in row] == list(cases.values())
