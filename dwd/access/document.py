@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
+from functools import cache
 
 from dwd.access.actions import Action, actions_like
 from dwd.access.conditions import Condition, read_condition
@@ -148,12 +149,15 @@ def _read_statement(given: dict[str, object], number: int, bucket: str, *, varia
     sid = given.get("Sid", "")
     if not isinstance(sid, str):
         raise malformed(PolicyRule.GRAMMAR, "Invalid Sid in policy")
+    open_ended = cache(lambda: match_of((text for text in resources if text.endswith("*")), variables=variables))
     return Statement(
         label=sid or f"statement {number}",
         allows=allows,
         principals=read_principals(principals, others=others),
         actions=frozenset(Action) - actions if other_actions else actions,
         resources=match_of(resources, variables=variables),
+        resource_patterns=resources,
+        open_resources=lambda text, context: open_ended()(text, context),  # noqa: PLW0108  (compiled when first used)
         other_resources=other_resources,
         conditions=conditions,
     )

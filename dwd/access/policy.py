@@ -20,6 +20,10 @@ class Statement:
     actions: frozenset[Action]
     resources: Match
     """What they name behind `arn:aws:s3:::`: BUCKET, or BUCKET/KEY."""
+    resource_patterns: tuple[str, ...]
+    """The same, as written."""
+    open_resources: Match
+    """Those that end in a star. What they match, they match however it goes on."""
     other_resources: bool
     """All but those."""
     conditions: tuple[Condition, ...]

@@ -41,14 +41,16 @@ async def serving_sql(background: Background, context: AdminContext, s3: S3Serve
     """Yields what the doors call. Its queries end with the block."""
     essentials, meta, clock = background.essentials, context.meta, context.clock
     access = ObjectAccess(objects=context.objects, seam=essentials.seam, clock=clock, keep_rate=s3.keep_rate)
-    yielding, views = Yielding(essentials.seam, clock), Views(meta, context.objects, clock)
+    yielding, views = Yielding(essentials.seam, clock), Views(meta, context.regions.objects, clock)
     recent = RecentRanges(clock, lambda: CACHE.of(meta.view.topology(), node=context.node))
 
     async def sources(asker: Asker) -> Sources:
         visible = await views.visible(asker, partial(covers, scope_of_caller(meta.view, asker.request)))
         tables = SystemTables(context, essentials.seam, yielding, asker)
+        denied = (*tables.unreadable(), *await views.unreadable(asker, visible))
+        user = asker.caller.user or asker.request.who
         return Sources(
-            catalogue=Catalogue(tables=tables.tables, views=visible, user=asker.caller.user or asker.request.who),
+            catalogue=Catalogue(tables=tables.tables, views=visible, user=user, unreadable=denied),
             files=QueryFiles(asker, access, yielding, recent),
             tables=tables,
         )

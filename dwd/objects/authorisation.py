@@ -14,6 +14,7 @@ from dwd.access.decide import BucketRules, Decision, Reason, Request, decide
 from dwd.access.facts import NOTHING_SAID, Said, context_of, existing_tags_said
 from dwd.access.keeping import OWNERSHIP, POLICY, decode_object
 from dwd.access.ownership import Ownership
+from dwd.access.prefixes import allows_all
 from dwd.access.principals import Principal
 from dwd.base.errors import PermissionDenied
 from dwd.base.passing import passing
@@ -78,6 +79,13 @@ class Visit:
             else:
                 self._insist(action, key, decode_headers(row.headers), version=version, said=said)
         return require_object(answer, self.row.name, key, version)
+
+    def allows_all(self, action: Action, prefix: str, *, exact: bool) -> bool:
+        """See `dwd.access.prefixes.allows_all`."""
+        principal = Principal(user=self.caller.user, admin=self.caller.admin)
+        context = context_of(self.caller.facts, principal, self.row.owner, NOTHING_SAID)
+        request = Request(action=action, principal=principal, context=context, bucket=self.row.name, key=prefix)
+        return self.rules is None or allows_all(request, self.rules, exact=exact)
 
     def owner_of(self, headers: ObjectHeaders) -> str:
         """Whose an object or upload is."""

@@ -38,6 +38,8 @@ class Catalogue:
     views: tuple[View, ...] = ()
     user: str = ""
     """What `current_user` answers."""
+    unreadable: tuple[str, ...] = ()
+    """The names for which `has_table_privilege` is false. Rights are enforced where the rows are read."""
 
     @property
     def sources(self) -> tuple[Table | View, ...]:

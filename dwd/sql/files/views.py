@@ -26,7 +26,8 @@ from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.events import record
 from dwd.meta.records import CALL_SECONDS, Records
-from dwd.objects.ports import Objects
+from dwd.objects.authorisation import visit
+from dwd.objects.context import Context
 from dwd.sql.core.catalogue import View
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.formats import format_named, format_of
@@ -88,7 +89,7 @@ def new_view(name: str, pattern: str, said_format: str, comment: str, *, taken: 
 class Views:
     """One for each node. Its methods raise what `Records` raises."""
 
-    def __init__(self, meta: MetaClient, objects: Objects, clock: Clock) -> None:
+    def __init__(self, meta: MetaClient, objects: Context, clock: Clock) -> None:
         self._meta, self._objects, self._clock = meta, objects, clock
         self._records = Records(KIND, KeptView, meta=meta, clock=clock)
 
@@ -141,8 +142,17 @@ class Views:
 
     async def as_seen(self, asker: Asker, view: View) -> View:
         """Takes the columns away where they are not the asker's to see."""
-        told = self.tells_columns(view) and await self._may(asker, Need.READ, _glob(view.pattern))
+        told = self.tells_columns(view) and await self._may(asker, Need.READ, _glob(view.pattern), every=True)
         return view if told else replace(view, columns=())
+
+    async def unreadable(self, asker: Asker, views: Collection[View]) -> list[str]:
+        """Names those of the asker's visible views below whose prefix they may not read."""
+        found = []
+        for view in views:
+            if not view.columns and not await self._may(asker, Need.READ, _glob(view.pattern)):
+                found.append(view.name)
+            await asyncio.sleep(0)
+        return found
 
     def tells_columns(self, view: View) -> bool:
         """Names of columns are contents. Those of a regulated bucket are told only by a query, which is recorded."""
@@ -159,23 +169,19 @@ class Views:
     async def _may_find(self, asker: Asker, glob: Glob) -> bool:
         return await self._may(asker, Need.LOOK, glob) or (not glob.rest and await self._may(asker, Need.READ, glob))
 
-    async def _may(self, asker: Asker, need: Need, glob: Glob) -> bool:
-        """Judges the prefix of the pattern, as if it were a key. It looks at no object."""
+    async def _may(self, asker: Asker, need: Need, glob: Glob, *, every: bool = False) -> bool:
+        """Judges the prefix of the pattern as if it were a key, or `every` key below it. It looks at no object."""
         if self._meta.view.bucket(glob.bucket) is None:  # asking would go to control's leader, for every query
             return asker.role is not None and need is Need.LOOK
         listing = need is Need.LOOK
         try:
             asker.require(need, glob.bucket, glob.prefix)
-            await self._objects.bucket(
-                caller_of(asker, self._clock, listing_parameters(glob) if listing else None),
-                glob.bucket,
-                action=Action.LIST_BUCKET if listing else Action.GET_OBJECT,
-                key=None if listing else glob.prefix,
-                deadline=self._clock.monotonic() + CALL_SECONDS,
-            )
+            caller = caller_of(asker, self._clock, listing_parameters(glob) if listing else None)
+            at = await visit(self._objects, caller, glob.bucket, deadline=self._clock.monotonic() + CALL_SECONDS)
+            at.require(Action.LIST_BUCKET if listing else Action.GET_OBJECT, None if listing else glob.prefix)
         except (PermissionDenied, NotFound):
             return False
-        return True
+        return not every or at.allows_all(Action.GET_OBJECT, glob.prefix, exact=glob.rest is None)
 
     async def _tell(self, what: str, view: View, by: str) -> None:
         about = (subjects.view(view.name), subjects.bucket(_glob(view.pattern).bucket))

@@ -61,7 +61,7 @@ class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
 
     @cached_property
     def _views(self) -> Views:
-        return Views(self._context.meta, self._context.objects, self._context.clock)
+        return Views(self._context.meta, self._context.regions.objects, self._context.clock)
 
 
 def _info(kept: KeptView, columns: tuple[Column, ...]) -> pb.SqlView:

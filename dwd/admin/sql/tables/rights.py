@@ -108,6 +108,10 @@ class AskerGate:
             self._require_role(method, f"read the table {table}")
             yield
 
+    def may_inspect(self, table: str) -> bool:
+        """Returns whether the asker's role and scope allow a scan of one of `OF_TABLES`."""
+        return not self._scope and self._asker.role in METHODS[PREFIX + OF_TABLES[table]].roles
+
     def _require_role(self, method: str, what: str) -> None:
         role, roles = self._asker.role, METHODS[PREFIX + method].roles
         if role is None:

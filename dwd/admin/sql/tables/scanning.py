@@ -37,6 +37,9 @@ class SystemTables:
         self._context, self._yielding = context, yielding
         self._gate = AskerGate(context.meta.view, seam, asker)
 
+    def unreadable(self) -> list[str]:
+        return [table for table in OF_TABLES if not self._gate.may_inspect(table)]
+
     async def scan(self, request: bytes) -> AsyncGenerator[bytes, None]:
         scan = decode_scan(request, self.tables)
         if scan.table in OF_TABLES:

@@ -10,7 +10,7 @@ from dwd.sql.core.answers import Column
 from dwd.sql.core.catalogue import Catalogue, Table, View
 from dwd.sql.postgres.core.settings import DATABASE, SCHEMA, SETTINGS
 from dwd.sql.postgres.core.types import BY_OID, modifier_of, type_of
-from dwd.sql.worker.postgres.relations import INFORMATION
+from dwd.sql.worker.postgres.relations import COLUMNS, INFORMATION
 
 OWNER = "dwd"
 """It owns everything, and is nobody's account."""
@@ -39,6 +39,7 @@ class Contents:
 
     def __init__(self, catalogue: Catalogue, settings: Mapping[str, str]) -> None:
         self._user, self._changed = catalogue.user, settings
+        self._unreadable = catalogue.unreadable
         self._sources: dict[int, Table | View] = {}
         sources: list[Table | View] = [*catalogue.tables, *catalogue.views]
         for source in sources:
@@ -82,12 +83,20 @@ class Contents:
                 **{oid: name for name, oid in _CATALOGUE_OIDS.items()},
                 **{oid: source.name for oid, source in self._sources.items()},
             },
+            "readable": self._readable,
             "patterns": lambda: {row["oid"]: row["definition"] for row in self._relations(View)},
             "comments": lambda: {
                 f"{row['objoid']}.{row['objsubid']}": row["description"] for row in self._descriptions()
             },
         }
         return {str(key): value for key, value in pairs[name]().items()}
+
+    def _readable(self) -> dict[str, str]:
+        """Says by name and by oid whether the caller may read a relation."""
+        found: dict[str, str] = dict.fromkeys(COLUMNS, "true")
+        for oid, name in self.lookup("relations").items():
+            found[oid] = found[name] = "false" if name in self._unreadable else "true"
+        return found
 
     def _relations(self, kind: type[Table | View] | None = None) -> Rows:
         for oid, source in self._sources.items():

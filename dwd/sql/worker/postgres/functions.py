@@ -19,6 +19,11 @@ _NOTHING: LiteralString = "(a, b := NULL, c := NULL) AS NULL::VARCHAR"
 _UNKNOWN_SIZE: LiteralString = "(a, b := NULL) AS NULL::BIGINT"
 _READS_ONLY: LiteralString = "(a, b, c := NULL) AS regexp_matches(coalesce(c, b::VARCHAR), 'select|usage|connect', 'i')"
 _BARE: LiteralString = r"""replace(regexp_replace(a::VARCHAR, '^"?(public|pg_catalog)"?\.', ''), '"', '')"""
+_MAY_READ: LiteralString = (
+    f"coalesce(getvariable('readable')[lower({_BARE})]::BOOLEAN, "
+    "CASE WHEN try_cast(a AS BIGINT) IS NULL THEN error(a || ' does not exist') END) AND b ILIKE '%select%'"
+)
+_IS_CALLER: LiteralString = "getvariable('facts')['user'] IN (who::VARCHAR, getvariable('roles')[who::VARCHAR])"
 
 
 def _oid_in(variable: LiteralString) -> LiteralString:
@@ -64,7 +69,8 @@ _MACROS: Mapping[str, LiteralString] = {
     "format_type": "(a, b) AS getvariable('types')[a::VARCHAR] || "
     "CASE WHEN b > 0 THEN '(' || ((b - 4) >> 16) || ',' || ((b - 4) & 65535) || ')' ELSE '' END",
     "pg_table_is_visible pg_type_is_visible pg_function_is_visible": "(a) AS a IS NOT NULL",
-    "has_table_privilege has_schema_privilege has_database_privilege": _READS_ONLY,
+    "has_table_privilege": f"(a, b) AS {_MAY_READ}, (who, a, b) AS CASE WHEN {_IS_CALLER} THEN {_MAY_READ} END",
+    "has_schema_privilege has_database_privilege": _READS_ONLY,
     "pg_relation_is_publishable": "(a) AS false",
     # They describe things that do not exist here: defaults, indexes, constraints, rules, triggers and functions.
     "pg_get_constraintdef pg_get_expr pg_get_function_arguments pg_get_function_result "

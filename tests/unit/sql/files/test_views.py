@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+from typing import Any
+
 import pytest
 
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
@@ -40,7 +43,7 @@ def test_view_is_refused_when_something_is_wrong(name: str, pattern: str, said: 
 
 async def test_views_are_bounded_and_replaced_only_on_request(lake: Lake, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "VIEWS_MAX", 1)
-    views = Views(lake.node.meta, lake.node.service, CLOCK)
+    views = Views(lake.node.meta, lake.node.context, CLOCK)
     await views.create(view("a", "bkt/1"), replacing=False, by="op")
     with pytest.raises(AlreadyExists):
         await views.create(view("a", "bkt/2"), replacing=False, by="op")
@@ -54,7 +57,7 @@ async def test_views_are_bounded_and_replaced_only_on_request(lake: Lake, monkey
 
 
 async def test_view_tells_no_more_than_its_files_would(lake: Lake, monkeypatch: pytest.MonkeyPatch) -> None:
-    views = Views(lake.node.meta, lake.node.service, CLOCK)
+    views = Views(lake.node.meta, lake.node.context, CLOCK)
     patterns = {
         "closed": "bkt/closed/*",
         "exact": "bkt/open/k",
@@ -75,14 +78,37 @@ async def test_view_tells_no_more_than_its_files_would(lake: Lake, monkeypatch: 
     assert await seen(user("ann")) == ""
     await lake.allow_ann(get="open/*", prefix="l/*")
     assert await seen(user("ann")) == "EXACT listed"
+    assert await views.unreadable(user("ann"), await views.visible(user("ann"), lambda _: True)) == ["listed"]
     monkeypatch.setattr(module, "is_regulated", lambda _view, _bucket: True)
     assert await seen(OWNER) == "closed exact listed open"
 
 
 async def test_view_is_hidden_from_the_owner_of_a_later_bucket_of_its_name(lake: Lake) -> None:
-    views, service, ann = Views(lake.node.meta, lake.node.service, CLOCK), lake.node.service, user("ann")
+    views, service, ann = Views(lake.node.meta, lake.node.context, CLOCK), lake.node.service, user("ann")
     await views.create(view("pay", "bkt/pay/*"), replacing=False, by="op")
     for owner, seen in ((OWNER, 1), (ann, 0)):
         await service.delete_bucket(OWNER.caller, "bkt", deadline=soon())
         await service.create_bucket(owner.caller, "bkt", deadline=soon())
         assert len(await views.visible(owner, lambda _: True)) == seen
+
+
+async def test_columns_are_hidden_when_some_object_may_be_denied(lake: Lake) -> None:
+    views, arn = Views(lake.node.meta, lake.node.context, CLOCK), "arn:aws:s3:::bkt/"
+    usual = {"Effect": "Deny", "Principal": {"AWS": "arn:aws:iam:::user/ann"}, "Action": "s3:GetObject"}
+    everything, tag = {"Resource": arn + "*"}, {"s3:ExistingObjectTag/secret": "yes"}
+    allow = everything | {"Effect": "Allow"}
+
+    async def shown(*statements: dict[str, Any]) -> bool:
+        policy = json.dumps({"Version": "2012-10-17", "Statement": [usual | one for one in statements]})
+        await lake.node.service.access.set_policy(OWNER.caller, "bkt", policy.encode(), deadline=soon())
+        return bool((await views.as_seen(user("ann"), view("pay", "bkt/pay/*"))).columns)
+
+    assert await shown(allow, {"Resource": arn + "other/*"})
+    assert await shown(allow, {"NotResource": arn + "pay/*"})
+    assert await shown(allow, everything | {"Condition": {"StringEquals": {"aws:username": "bob"}}})
+    assert not await shown(allow, {"Resource": arn + "pay/board.csv"})
+    assert not await shown(allow, {"Resource": arn + "*.csv"})
+    assert not await shown(allow, everything | {"Condition": {"StringEquals": tag}})
+    assert not await shown({**allow, "Condition": {"StringNotEquals": tag}})
+    assert not await shown(allow | {"Resource": arn + "pay/"})
+    assert not await shown({"Effect": "Allow", "NotResource": arn + "pay/board.csv"})

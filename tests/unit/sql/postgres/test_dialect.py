@@ -23,6 +23,7 @@ CLIENTS = re.findall(
 FILES = {"shop/sales.csv": b"time,amount\n2026-01-01 00:01:00+00,5\n2026-01-01 00:07:00+00,7\n"}
 CATALOGUE = Catalogue(
     user="ann",
+    unreadable=("things",),
     tables=(
         Table(
             name="things",
@@ -135,3 +136,14 @@ def test_an_array_that_is_a_parameter_takes_a_subscript(sql: Sql) -> None:
 def test_an_alias_may_have_the_name_of_a_schema(sql: Sql, alias: str) -> None:
     text = f"SELECT (SELECT {alias}.n FROM (SELECT 2 n)), pg_catalog.current_database() FROM (SELECT 1 n) {alias}"
     assert ask(sql, text).rows == [[1, "dwd"]]
+
+
+def test_table_privilege_is_that_of_the_caller(sql: Sql) -> None:
+    text = """
+        SELECT 1 FROM pg_class WHERE has_table_privilege(oid, 'SELECT') AND has_table_privilege('pg_roles', 'select')
+        AND has_table_privilege(current_user, 'public.sales', 'SELECT') AND NOT has_table_privilege('things', 'SELECT')
+        AND NOT has_table_privilege('sales', 'INSERT') AND has_table_privilege(7, 'SELECT') IS NULL
+    """
+    assert ask(sql, text).summary.rows == 1
+    with pytest.raises(DwError, match="nothing does not exist"):
+        ask(sql, "SELECT has_table_privilege('nothing', 'SELECT')")
