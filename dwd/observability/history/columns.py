@@ -6,7 +6,8 @@
 | counter | `count` | what it gained in the slot, so a restart takes nothing away |
 | histogram | `count`, `sum`, a part for each bucket that was used | what each gained in the slot |
 
-NaN marks a slot in which nothing was recorded.
+NaN marks a slot in which nothing was recorded. A coarse gauge that was gone at the end of some slots also has the part
+`ended`, which is 1 in those.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from dwd.observability.history.query import Labels
 
 GAP = math.nan
 MEAN, MIN, MAX, COUNT, SUM = "mean", "min", "max", "count", "sum"
+ENDED = "ended"
 _BUCKET = ".."
 
 Column: TypeAlias = "array[float]"
@@ -74,6 +76,13 @@ def gaps(slots: int) -> Column:
 def known(values: Sequence[float]) -> Sequence[float]:
     """Returns the values that are not gaps."""
     return [value for value in values if not math.isnan(value)] if math.isnan(sum(values)) else values
+
+
+def last_value(parts: Parts, slot: int) -> float:
+    """Returns a gauge's value in a slot, or a gap if the series was gone at the end of it."""
+    if slot >= len(parts[MEAN]) or (ENDED in parts and known(parts[ENDED][slot : slot + 1])):
+        return GAP
+    return parts[MEAN][slot]
 
 
 @lru_cache(maxsize=64)

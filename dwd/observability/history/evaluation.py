@@ -29,6 +29,7 @@ from dwd.observability.history.columns import (
     gaps,
     is_bucket,
     known,
+    last_value,
 )
 from dwd.observability.history.query import NODE, Combine, Labels, Query, Read, Series
 
@@ -62,6 +63,8 @@ class Evaluation:
     node: str
     windows: Sequence[tuple[float, float]]
     held: Held = field(default_factory=Held)
+    newest: float = math.inf
+    """When the node's newest sample ends."""
     _read: dict[Labels, Parts] = field(default_factory=dict)
     _effort: int = 0
 
@@ -70,9 +73,13 @@ class Evaluation:
         ranges = list(self._ranges(chunk, min(until, chunk.end)))
         if not ranges:
             return
+        ends = list(self._ends(chunk, min(until, chunk.end), ranges)) if self._sums_nodes() else None
         for labels, parts in list(chunk.series.items()):
             if labels in self._read or self._matches(labels):
-                self._take_series(labels, parts, ranges, chunk.step)
+                if ends is None:
+                    self._take_series(labels, parts, ranges, chunk.step)
+                elif MEAN in parts:
+                    self._take_ends(labels, parts, ends)
             if self._is_tired(len(ranges) * len(parts)):
                 yield
 
@@ -104,6 +111,24 @@ class Evaluation:
                 first, last = max(0, begin - chunk.start) / chunk.step, (min(end, until) - chunk.start) / chunk.step
                 low, high = math.floor(first), math.ceil(last)
                 yield point, low, high, first - low, high - last
+
+    def _sums_nodes(self) -> bool:
+        """Such a sum takes all series at one moment. Their last values would count twice what moved between nodes."""
+        return self.query.read is Read.VALUE and self.query.combine is Combine.SUM and NODE not in self.query.by
+
+    def _ends(self, chunk: Chunk, until: float, ranges: list[_Range]) -> Iterator[tuple[int, int]]:
+        """Yields the points whose windows end in this chunk, each with its last slot."""
+        for point, *_ in ranges:
+            begin, end = self.windows[point]
+            moment = min(end, self.newest) if begin < self.newest else end
+            if chunk.start < moment <= until:
+                yield point, math.ceil((moment - chunk.start) / chunk.step) - 1
+
+    def _take_ends(self, labels: Labels, parts: Parts, ends: list[tuple[int, int]]) -> None:
+        into = self._column(labels, MEAN)
+        for point, slot in ends:
+            if not math.isnan(value := last_value(parts, slot)):
+                into[point] = value
 
     def _take_series(self, labels: Labels, parts: Parts, ranges: list[_Range], step: int) -> None:
         read = self.query.read

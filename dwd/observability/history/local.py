@@ -134,8 +134,18 @@ class LocalHistory:
     async def _evaluate(
         self, node: str, queries: Sequence[Query], span: Span, asker_unix_ms: int, deadline: float
     ) -> list[Partial]:
-        ends, held = self._ends(span, asker_unix_ms), Held()
-        evaluations = [Evaluation(query=q, node=node, windows=_windows(q, span, ends), held=held) for q in queries]
+        ends = self._ends(span, asker_unix_ms)
+
+        def begun() -> list[Evaluation]:
+            made = partial(Evaluation, node=node, held=Held())
+            return [
+                made(
+                    query=q, windows=_windows(q, span, ends), newest=ends[-1] if _is_live(q, span) else self._recent.end
+                )
+                for q in queries
+            ]
+
+        evaluations = begun()
         old = {
             number: one
             for number, one in enumerate(evaluations)
@@ -143,8 +153,7 @@ class LocalHistory:
         }
         saved_until = await self._read(list(old.values()), span, deadline) if old else None
         if old and saved_until is None:
-            held = Held()
-            evaluations = [Evaluation(query=e.query, node=node, windows=e.windows, held=held) for e in evaluations]
+            evaluations = begun()
         since = [(saved_until or 0) if number in old else 0 for number in range(len(queries))]
         return await self._turns(self._finish(evaluations, since, span))
 

@@ -15,7 +15,21 @@ from itertools import pairwise
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
-from dwd.observability.history.columns import COUNT, MAX, MEAN, MIN, SUM, Chunk, Column, Parts, gaps, known
+from dwd.observability.history.columns import (
+    COUNT,
+    ENDED,
+    GAP,
+    MAX,
+    MEAN,
+    MIN,
+    SUM,
+    Chunk,
+    Column,
+    Parts,
+    gaps,
+    known,
+    last_value,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,6 +68,8 @@ def downsample(chunks: Iterable[Chunk], resolution: Resolution, start: int) -> C
             into = made.series.setdefault(labels, {})
             for part, column, reduce, fold in _reductions(parts):
                 _reduce(into.setdefault(part, gaps(made.slots)), column, slices, reduce, fold)
+            if MEAN in parts:
+                _mark_ends(into.setdefault(ENDED, gaps(made.slots)), parts, slices)
     for parts in made.series.values():
         _finish(parts)
     return made
@@ -88,12 +104,22 @@ def _reduce(into: Column, column: Column, slices: list[tuple[int, slice]], reduc
             into[slot] = reduce(values) if math.isnan(into[slot]) else fold(into[slot], reduce(values))
 
 
+def _mark_ends(into: Column, parts: Parts, slices: list[tuple[int, slice]]) -> None:
+    for slot, inside in slices:
+        if not math.isnan(last_value(parts, inside.stop - 1)):
+            into[slot] = GAP
+        elif known(parts[MEAN][inside]):
+            into[slot] = 1
+
+
 def _finish(parts: Parts) -> None:
     """Turns the sums of a gauge into means. Noisy fractions keep seven digits, which halves their size on disk."""
     if SUM in parts:
         parts[SUM] = _rounded(parts[SUM])
     if MEAN not in parts:
         return
+    if not known(parts[ENDED]):
+        del parts[ENDED]
     counts = parts.pop(COUNT)
     if parts[MIN].tobytes() == parts[MAX].tobytes():
         parts[MEAN] = parts.pop(MIN)
