@@ -16,7 +16,7 @@ from dwctl.papers import read_papers
 from dwctl.renewal import certificate_request, new_key, renew
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.text import revoked, when
 from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed, VersionRefused
 from dwd.base.units import DAY_MS, time_left
 
@@ -147,7 +147,9 @@ def revoke(name: NameArgument, yes: YesFlag = False, context: ContextOption = No
     confirm(f"Refuse operator {name} everything from now on?", yes=yes, name=name)
     with admin(context) as client:
         found = client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
-    output(as_json).value(as_document(found), f"operator {name} is revoked; what it is doing ends within seconds")
+    output(as_json).value(
+        as_document(found), revoked(f"operator {name} is revoked; what it is doing ends within seconds")
+    )
 
 
 def _role(found: operators_pb2.OperatorInfo) -> str:

@@ -10,7 +10,7 @@ import typer
 from dwctl.output import confirm
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
-from dwctl.text import when
+from dwctl.text import revoked, when
 from dwd.base.units import time_left
 
 if TYPE_CHECKING:
@@ -107,7 +107,7 @@ def revoke(token: IdArgument, yes: YesFlag = False, context: ContextOption = Non
     confirm(f"Refuse token {token} from now on?", yes=yes, name=token)
     with admin(context) as client:
         found = client.change(client.tokens.RevokeToken, client.tokens_pb.RevokeTokenRequest(id=token))
-    output(as_json).value(as_document(found), f"token {token} is revoked")
+    output(as_json).value(as_document(found), revoked(f"token {token} is revoked"))
 
 
 def _scope(client: AdminClient, text: str) -> tokens_pb2.Scope:
