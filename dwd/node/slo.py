@@ -28,13 +28,13 @@ async def counting(background: Background, alerts: AlertDesk) -> AsyncIterator[S
     meta, host, clock = background.metadata.client, background.metadata.host, essentials.clock
     spool = Spool(essentials.files, essentials.paths.slo, f"{clock.unix_ms():012x}-{meta.random_id():016x}")
     await spool.load()
-    blocks, lag = background.healing.walker.counting, background.regions.parts.lag
+    walker, lag = background.healing.walker, background.regions.parts.lag
     collector = Collector(
         node=essentials.identity.node_id,
         meta=meta,
         clock=clock,
         spool=spool,
-        sample=Samplers(meta=meta, host=host, clock=clock, blocks=blocks, lag=lag),
+        sample=Samplers(meta=meta, host=host, clock=clock, blocks=walker.counting, lag=lag, uncounted=walker.uncounted),
         maintenance=lambda: exclusions(meta.view).values(),
     )
     collector.sealed = partial(workers.wake, Sender.name)

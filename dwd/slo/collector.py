@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable
+from itertools import groupby
 from typing import Protocol
 
 from dwd.base.clock import Clock
@@ -98,7 +99,12 @@ class Collector:
         # The length is monotonic time: a wall clock that jumps must not make up seconds.
         length = min(max(1, math.ceil(ticked_at - self._ticked_at)), SAMPLE_SECONDS_MAX)
         self._ticked_at = ticked_at
-        excluded = any(one.start <= now < one.end for one in self._maintenance())
+        windows = tuple(self._maintenance())
+
+        def is_excluded(second: int) -> bool:
+            return any(one.start <= second < one.end for one in windows)
+
+        excluded = is_excluded(now)
         counts = self.meter.take()
         for count in counts:
             self._batch.add_count(count, node=node, now=now, excluded=excluded)
@@ -106,6 +112,8 @@ class Collector:
         for objective in self.meter.objectives if sampling else ():
             if objective.unit is Unit.SECONDS and (sample := self._sample(objective)) is not None:
                 self._batch.add_time(objective.series, sample, range(now - length + 1, now + 1), excluded=excluded)
+                for inside, seconds in groupby(range(now - sample.late_seconds + 1, now - length + 1), is_excluded):
+                    self._batch.add_time(objective.series, sample, seconds, excluded=inside)
                 news |= bool(sample.codes)
         return news
 

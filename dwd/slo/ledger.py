@@ -10,15 +10,16 @@ from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import ListEvents, Severity
-from dwd.meta.core.control.tallies.commands import ListTallies, SumTallies
+from dwd.meta.core.control.tallies.commands import QUARTER, ListTallies, SumTallies, TallySpan
 from dwd.meta.core.query import Query
 from dwd.meta.records import CALL_SECONDS, Records
 from dwd.slo.catalogue import Catalogue
+from dwd.slo.collector import QUIET_SECONDS
 from dwd.slo.core.budgets import Standing, spans_of, standing
 from dwd.slo.core.burns import Burn
 from dwd.slo.core.burns import spans_of as spans_around
 from dwd.slo.core.explanation import CONSUMERS_MAX, EVENT_SECONDS, Episode, Explanation, explained, with_event
-from dwd.slo.core.objectives import Objective, Unit
+from dwd.slo.core.objectives import Indicator, Objective, Unit
 from dwd.slo.core.periods import ROLLING, Exclusion, Period, rolling
 from dwd.slo.core.slo_settings import TIME_ZONE
 
@@ -70,7 +71,18 @@ class Ledger:
     async def standings(self, objectives: Sequence[Objective], period: Period) -> tuple[Standing, ...]:
         now = self._now_in(period)
         found = await self.read(SumTallies(series=tuple(one.series for one in objectives), spans=spans_of(period, now)))
-        return tuple(standing(one, sums, period, now) for one, sums in zip(objectives, found.series, strict=True))
+        pairs = zip(objectives, found.series, strict=True)
+        return tuple([await self._with_gaps(standing(one, sums, period, now), period) for one, sums in pairs])
+
+    async def _with_gaps(self, one: Standing, period: Period) -> Standing:
+        """Leaves out the last hour, of which the nodes may not have sent the good time yet."""
+        end = min(period.end, int(self.now - QUIET_SECONDS) // QUARTER * QUARTER)
+        if one.objective.indicator is not Indicator.EXPOSURE or one.objective.bucket or end <= period.start:
+            return one
+        span = TallySpan(width=QUARTER, start=period.start, end=end)
+        (found,) = (await self.read(SumTallies(series=(one.objective.series,), spans=(span,)))).series
+        missing = end - max(period.start, found.since or end) - found.sums[0].total - found.sums[0].excluded_total
+        return replace(one, unmeasured_seconds=max(0, missing))
 
     async def explain(self, one: Standing, period: Period) -> Explanation:
         query = ListTallies(series=one.objective.series, start=period.start, end=period.end, causes=CONSUMERS_MAX)

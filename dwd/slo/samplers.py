@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from dwd.base.clock import Clock
-from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, GroupId, stamp_ms
 from dwd.geo.lag_watch import LagWatch
 from dwd.healing.tally import Counting
 from dwd.meta.client import MetaClient
@@ -17,16 +17,31 @@ from dwd.slo.core.objectives import Indicator, Objective
 LEADERLESS_SECONDS = 10.0
 """No election takes so long while a majority of control's voters is there."""
 LAG_AGE_SECONDS_MAX = 60.0
+LATE_SECONDS_MAX = 900
+_TICK_SECONDS = 1.0
+"""The samples of one tick are taken within this time."""
 
 
 class Samplers:
-    """Implements `Sampler`. `blocks` returns how the blocks of the shards led here stand."""
+    """Implements `Sampler`. `blocks` returns how the blocks of the shards led here stand.
+
+    `uncounted` names the shards that it lacks so far. What their first count finds is charged from the election on.
+    """
 
     def __init__(
-        self, *, meta: MetaClient, host: Consensus, clock: Clock, blocks: Callable[[], Counting], lag: LagWatch
+        self,
+        *,
+        meta: MetaClient,
+        host: Consensus,
+        clock: Clock,
+        blocks: Callable[[], Counting],
+        lag: LagWatch,
+        uncounted: Callable[[], Iterable[GroupId]],
     ) -> None:
         self._meta, self._host, self._clock, self._blocks, self._lag = meta, host, clock, blocks, lag
-        self._led_at = clock.monotonic()
+        self._led_at = self._counted_at = clock.monotonic()
+        self._uncounted, self._count_seconds = uncounted, 0
+        self._uncounted_since: dict[GroupId, float] = {}
 
     def __call__(self, objective: Objective, /) -> Sample | None:
         return (
@@ -43,7 +58,7 @@ class Samplers:
         voters = (
             one.node for group in groups if host.leads(group) for one in host.status(group).configuration.voters()
         )
-        blocks = self._blocks()
+        blocks, late = self._blocks(), self._late_seconds(now)
         degraded = blocks.degraded > 0 and (not bucket or bucket in blocks.degraded_buckets)
         found = {
             "meta.no_quorum": now - self._led_at >= LEADERLESS_SECONDS,
@@ -52,6 +67,7 @@ class Samplers:
         }
         return Sample(
             codes=tuple(code for code, holds in found.items() if holds),
+            late_seconds=late if degraded else 0,
             nodes=tuple(down.values())[:CAUSES_SENT],
             buckets=()
             if not degraded
@@ -59,6 +75,14 @@ class Samplers:
             if bucket
             else tuple(sorted(blocks.degraded_buckets)[:CAUSES_SENT]),
         )
+
+    def _late_seconds(self, now: float) -> int:
+        """Returns how long the first count of a shard took, if one has ended since the last tick."""
+        before = self._uncounted_since
+        self._uncounted_since = {group: before.get(group, now) for group in self._uncounted()}
+        if began := [before[group] for group in before.keys() - self._uncounted_since if self._host.leads(group)]:
+            self._counted_at, self._count_seconds = now, min(int(now - min(began)), LATE_SECONDS_MAX)
+        return self._count_seconds if now - self._counted_at < _TICK_SECONDS else 0
 
     def _lagging(self, objective: Objective) -> Sample | None:
         federation, age = self._meta.view.federation(), self._lag.age_seconds

@@ -21,6 +21,8 @@ class Sample:
     codes: tuple[str, ...] = ()
     nodes: tuple[str, ...] = ()
     buckets: tuple[str, ...] = ()
+    late_seconds: int = 0
+    """It also holds for so long a time before now, in which it could not be known."""
 
 
 @dataclass(slots=True)

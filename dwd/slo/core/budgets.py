@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
-from dwd.base.units import DAY_SECONDS, first_few
+from dwd.base.units import DAY_SECONDS, first_few, format_duration
 from dwd.meta.core.control.tallies.commands import MINUTE, QUARTER, SeriesSums, TallySpan, TallySum
 from dwd.meta.core.control.tallies.table import MINUTES_KEPT_SECONDS
 from dwd.slo.core.objectives import Objective, Unit
@@ -54,6 +54,8 @@ class Standing:
     budget_seconds: float | None = None
     """The whole budget. That of drills is not time."""
     burn: dict[str, float] = field(default_factory=dict)
+    unmeasured_seconds: int = 0
+    """Time of which no node has reported. Only exposure has it, which every running node counts."""
 
     @property
     def attained(self) -> float | None:
@@ -94,6 +96,13 @@ def below_target(standings: Iterable[Standing]) -> str:
     ]
     why = "A budget is for the whole period, and only a part of that has been counted."
     return f"Below the target so far, but within the budget: {first_few(names)}. {why}" if names else ""
+
+
+def unmeasured(standings: Iterable[Standing]) -> str:
+    """Says how much time the figures lack. It is empty where that is no more than a restart takes."""
+    seconds = max((one.unmeasured_seconds for one in standings), default=0)
+    why = "All nodes were off, or their counts were lost. An outage in that time is in no figure."
+    return f"No node reported on {format_duration(seconds)} of this period. {why}" if seconds > 2 * MINUTE else ""
 
 
 def spans_of(period: Period, now: int) -> tuple[TallySpan, ...]:

@@ -8,7 +8,7 @@ from itertools import dropwhile
 
 from dwd.base.units import counted, first_few, format_duration, percent_down
 from dwd.papers.sheet import Bar, Section, Sheet
-from dwd.slo.core.budgets import Standing, below_target
+from dwd.slo.core.budgets import Standing, below_target, unmeasured
 from dwd.slo.core.explanation import Consumer, Explanation
 from dwd.slo.core.objectives import Unit
 from dwd.slo.core.periods import Exclusion, Period
@@ -69,6 +69,7 @@ def summary(report: Report) -> str:
             else "none overspent its budget."
         )
         + f" {below_target(standings)}".rstrip()
+        + f" {unmeasured(standings)}".rstrip()
     )
 
 

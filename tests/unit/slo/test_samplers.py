@@ -14,6 +14,7 @@ from dwd.meta.core.control.commands import SetNodeLiveness
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.shard.shared.rows import Backlog
 from dwd.slo.core.batch import Sample
+from dwd.slo.core.budgets import unmeasured
 from dwd.slo.core.objectives import Indicator, Objective
 from dwd.slo.samplers import Samplers
 from tests.twins.meta_nodes import add_node, soon
@@ -23,9 +24,14 @@ EXPOSURE = Objective(name="e", indicator=Indicator.EXPOSURE, target=0.99)
 LAG = Objective(name="l", indicator=Indicator.REPLICATION_LAG, target=0.99, bound_seconds=60)
 
 
-def samplers(site: Site, shards: list[Counting], lag: Any = None) -> Samplers:
+def samplers(site: Site, shards: list[Counting], lag: Any = None, uncounted: Any = ()) -> Samplers:
     return Samplers(
-        meta=site.meta, host=site.node.groups.host, clock=site.clock, blocks=lambda: summed(shards), lag=lag
+        meta=site.meta,
+        host=site.node.groups.host,
+        clock=site.clock,
+        blocks=lambda: summed(shards),
+        lag=lag,
+        uncounted=lambda: uncounted,
     )
 
 
@@ -64,3 +70,29 @@ async def test_lag_is_judged_as_of_when_it_was_known(site: Site, monkeypatch: py
     assert sample(LAG) == Sample()
     lag.age_seconds = 61.0
     assert sample(LAG) is None
+
+
+@pytest.mark.parametrize("degraded", [0, 1])
+async def test_first_count_of_a_shard_is_charged_from_the_election(site: Site, degraded: int) -> None:
+    shards, uncounted = list[Counting](), [site.meta.view.topology().shard_map.ranges[0].group]
+    sample = samplers(site, shards, uncounted=uncounted)
+    assert sample(EXPOSURE) == Sample()
+    site.clock.advance(100)
+    uncounted.clear()
+    shards.append(Counting(degraded=degraded))
+    site.exposure = sample(EXPOSURE)
+    await site.tick(0)
+    assert (await site.counts("exposure"))[1] == 100 * degraded
+    site.clock.advance(2)
+    assert sample(EXPOSURE).late_seconds == 0
+
+
+async def test_time_in_which_no_node_counted_is_named(site: Site) -> None:
+    await site.tick()
+    site.clock.advance(3_600)
+    assert unmeasured(await site.ledger.current()) == "", "good time may wait for an hour"
+    site.clock.advance(7_200)
+    await site.boot()
+    await site.tick()
+    assert (await site.standing("exposure")).unmeasured_seconds == 7_198
+    assert "No node reported" in unmeasured(await site.ledger.current())

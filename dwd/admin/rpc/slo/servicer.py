@@ -25,7 +25,7 @@ from dwd.pb.admin.v1 import slos_pb2 as pb
 from dwd.pb.admin.v1 import slos_pb2_grpc
 from dwd.rpc.guard import peer_of
 from dwd.slo.admission import Admission
-from dwd.slo.core.budgets import below_target
+from dwd.slo.core.budgets import below_target, unmeasured
 from dwd.slo.core.objectives import Objective
 from dwd.slo.core.openslo import read_objectives
 from dwd.slo.ledger import Ledger
@@ -74,11 +74,12 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
                 notes.append(f"Rebalancing and risky jobs wait for {blocker}.")
         if remark := below_target(standings):
             notes.append(remark)
+        gaps = [gap] if (gap := unmeasured(standings)) else []
         return pb.SloStatus(
             period=period_message(period),
             objectives=[standing_message(one, running=running) for one in standings],
             maintenance=excluded_messages(maintenance),
-            notes=notes if running else (),
+            notes=notes + gaps if running else gaps,
         )
 
     async def ExplainObjective(self, request: pb.ExplainObjectiveRequest, context: Context) -> pb.ObjectiveExplanation:
