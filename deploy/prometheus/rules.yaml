@@ -176,7 +176,7 @@ groups:
       severity: critical
     annotations:
       summary: Groups on {{ $labels.node }} have no leader
-      description: Some groups with a replica on this node have lost their quorum, or the node is cut off from them. Every request for a key of those shards is refused.
+      description: Some groups with a replica on this node have lost their quorum, or the node is cut off from them. The leader of control also reports the shards that have no living replica. Every request for a key of those shards is refused.
       command: dwctl raft status
       runbook: docs/how-to/recover-a-lost-quorum.md
   - alert: QuorumAtRisk

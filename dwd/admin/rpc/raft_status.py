@@ -46,6 +46,12 @@ async def raft_status(context: AdminContext, groups: Collection[GroupId], *, loc
     return reply
 
 
+async def not_held(context: AdminContext, groups: frozenset[GroupId], nodes: Iterable[NodeId]) -> frozenset[GroupId]:
+    """Returns the groups of which none of these nodes reports a replica. It wakes no group."""
+    answers = await asyncio.gather(*(_ask(context, node, groups) for node in nodes)) if groups else []
+    return groups - {GroupId(one.group) for answer in answers if answer is not None for one in answer.replicas}
+
+
 def here(context: AdminContext, groups: Collection[GroupId]) -> pb.RaftStatusReply:
     """This node's replicas."""
     found = [group for group in context.host.groups() if not groups or group in groups]

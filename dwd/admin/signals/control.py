@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Collection, Iterable
+from dataclasses import dataclass
 
 from dwd.admin.operators import alarm_of_operator
 from dwd.admin.signals import gauges
 from dwd.admin.signals.gauges import Values
-from dwd.base.ids import JobId, job_name, stamp_ms
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
+from dwd.meta.client import MetaClient
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, OperatorRow
+from dwd.meta.records import Records
 from dwd.security.renewal import WARN, Alarm
 from dwd.upgrade.core.standing import Standing, Waits
+
+STALLS_VERSION = 19
+SAVED_AFTER_MS = 60_000
+"""Shorter stalls are not worth a write."""
 
 
 def of_members(topology: Topology, now_ms: int) -> Values:
@@ -42,24 +51,37 @@ def of_upgrade(standing: Standing, now_ms: int) -> Values:
     yield gauges.UPGRADE_UNFINALIZED, max(0, now_ms - (standing.since_unix_ms or now_ms)) / 1000, {}
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedStalls:
+    since: dict[str, int]
+    """Unix milliseconds, by job and by the progress at which it stands."""
+
+
 class Stalls:
     """Times how long each job has stood still. A row does not say that, for every renewed lease changes its time.
 
     `patient` names the kinds of jobs that wait by design. Those count only while they are paused.
     """
 
-    def __init__(self, patient: Collection[str]) -> None:
-        self._patient = patient
-        self._advanced: dict[JobId, tuple[object, int]] = {}
+    def __init__(self, patient: Collection[str], meta: MetaClient, clock: Clock) -> None:
+        self._patient, self._meta = patient, meta
+        self._records = Records("job.stalls", SavedStalls, meta=meta, clock=clock)
+        self._since: dict[str, int] = {}
 
     def of_jobs(self, live: Iterable[JobRow], now_ms: int) -> Values:
-        before, self._advanced = self._advanced, {}
+        before, self._since = self._since | self._saved(), {}
         for row in live:
-            paused = row.state is JobState.PAUSED
-            place = (paused, row.step, row.done, hash(row.cursor))
-            known, since_ms = before.get(row.job, (None, 0))
-            if known != place:
-                since_ms = stamp_ms(row.updated)
-            self._advanced[row.job] = (place, since_ms)
-            seconds = 0 if row.kind in self._patient and not paused else max(0, now_ms - since_ms) / 1000
-            yield gauges.JOB_STALLED, seconds, {"job_id": job_name(row.job), "kind": row.kind}
+            paused, since_ms = row.state is JobState.PAUSED, now_ms
+            if paused or row.kind not in self._patient:
+                place = f"{row.job} {paused} {row.step} {row.done} {zlib.crc32(row.cursor)}"
+                since_ms = self._since[place] = before.get(place, stamp_ms(row.updated))
+            yield gauges.JOB_STALLED, max(0, now_ms - since_ms) / 1000, {"job_id": job_name(row.job), "kind": row.kind}
+
+    async def save(self, now_ms: int) -> None:
+        """Leaves the long stalls in control for the next leader. Raises what proposing raises."""
+        long = {place: since for place, since in self._since.items() if now_ms - since >= SAVED_AFTER_MS}
+        if long != self._saved() and self._meta.version(CONTROL_GROUP) >= STALLS_VERSION:
+            await self._records.put("all", SavedStalls(since=long))
+
+    def _saved(self) -> dict[str, int]:
+        return next((kept.value.since for kept in self._records.known(self._meta.view)), {})

@@ -71,7 +71,10 @@ CONTROL_LEADERLESS = gauge(
     "dwd.raft.control.leaderless", "1 while this node knows no leader of control", needed_by=Audience.ON_CALL
 )
 LEADERLESS = gauge(
-    "dwd.raft.leaderless", "Groups with a replica here that knows no leader", "{group}", needed_by=Audience.ON_CALL
+    "dwd.raft.leaderless",
+    "Groups with a replica here that knows no leader; control's leader adds shards with no living replica",
+    "{group}",
+    needed_by=Audience.ON_CALL,
 )
 AT_RISK = gauge(
     "dwd.raft.at_risk",

@@ -21,8 +21,11 @@ DEVICE_STATES = ("failed", "read_only", "hung", "full")
 GROUPS_IN_A_PIECE = 100
 
 
-def of_groups(host: HostView, down: Collection[NodeId], uncounted: int) -> Work[Values]:
-    """`uncounted` is the number of shards led here whose blocks have not been counted."""
+def of_groups(host: HostView, down: Collection[NodeId], uncounted: int, dead: int = 0) -> Work[Values]:
+    """`uncounted` is the number of shards led here whose blocks have not been counted.
+
+    `dead` is the number of shards without a living replica, which control's leader reports in their place.
+    """
     leaderless: list[GroupId] = []
     at_risk = broken = 0
     for number, group in enumerate(host.groups(), 1):
@@ -37,7 +40,7 @@ def of_groups(host: HostView, down: Collection[NodeId], uncounted: int) -> Work[
             at_risk += len(voters) > sum(node not in down for node in voters) <= majority(len(voters))
     counts = {
         gauges.CONTROL_LEADERLESS: not host.leader_node(CONTROL_GROUP),
-        gauges.LEADERLESS: len(leaderless),
+        gauges.LEADERLESS: len(leaderless) + dead,
         gauges.AT_RISK: at_risk,
         gauges.BROKEN: broken,
         gauges.UNCOUNTED: uncounted + sum(group_kind(group) == "shard" for group in leaderless),

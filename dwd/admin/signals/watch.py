@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 
 from dwd.admin.context import AdminContext
+from dwd.admin.rpc.raft_status import not_held
 from dwd.admin.signals import control, gauges, node
 from dwd.admin.signals.gauges import Values
 from dwd.admin.upgrades import upgrade_standing
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.errors import DwError
+from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
 from dwd.observability.metrics import Gauge, Label, Reading
 from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
 
+SAVE_SECONDS = 1.0
 STALE_SECONDS = 60.0
 """What is older is not reported: a worker that was paused must not go on saying that all is well."""
 
@@ -30,7 +34,9 @@ class StateWatch:
 
     def __init__(self, context: AdminContext, *, patient_jobs: Collection[str]) -> None:
         self._context = context
-        self._stalls = control.Stalls(patient_jobs)
+        self._stalls = control.Stalls(patient_jobs, context.meta, context.clock)
+        self._dead_shards = 0
+        self._asked_about: object = None
         self._once_paused: set[str] = set()
         self._seen: Mapping[Gauge, list[tuple[float, Mapping[str, Label]]]] = {}
         self._seen_at = 0.0
@@ -48,11 +54,27 @@ class StateWatch:
         devices = await context.blocks.devices(recount=False)
         topology, walker = context.meta.view.topology_or_none(), context.healing.walker
         down = {row.node for row in topology.nodes if row.liveness is Liveness.DOWN} if topology else set()
-        groups = await in_turns(node.of_groups(context.host, down, len(walker.uncounted())))
+        groups = await in_turns(node.of_groups(context.host, down, len(walker.uncounted()), self._dead_shards))
         for instrument, value, labels in (*groups, *node.of_devices(devices), *self._others(topology)):
             seen[instrument].append((float(value), labels))
         self._seen, self._seen_at = dict(seen), context.clock.monotonic()
+        if topology is not None and context.host.leads(CONTROL_GROUP):  # last, so that no gauge waits for others
+            await self._find_dead_shards(topology, down)
+            with suppress(DwError, TimeoutError):  # the next round tries again
+                async with asyncio.timeout(SAVE_SECONDS):
+                    await self._stalls.save(context.clock.unix_ms())
+        else:
+            self._dead_shards, self._asked_about = 0, None
         return Progress.IDLE
+
+    async def _find_dead_shards(self, topology: Topology, down: set[NodeId]) -> None:
+        """Asks the living nodes once for each set of dead ones, and again for as long as a shard is missing."""
+        shards = frozenset(one.group for one in topology.shard_map.ranges if down)
+        elsewhere = shards.difference(self._context.host.groups())
+        if self._dead_shards or self._asked_about != (elsewhere, down):
+            living = [row.node for row in topology.nodes if row.node not in down]
+            self._dead_shards = len(await not_held(self._context, elsewhere, living))
+            self._asked_about = (elsewhere, down)
 
     def _others(self, topology: Topology | None) -> Values:
         context, now_ms = self._context, self._context.clock.unix_ms()

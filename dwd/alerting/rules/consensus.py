@@ -31,7 +31,8 @@ RULES = (
         for_seconds=30,
         clear_seconds=30,
         summary="Groups on {node} have no leader",
-        meaning="Some groups with a replica on this node have lost their quorum, or the node is cut off from them.",
+        meaning="Some groups with a replica on this node have lost their quorum, or the node is cut off from them. "
+        "The leader of control also reports the shards that have no living replica.",
         impact="Every request for a key of those shards is refused.",
         diagnosis="Find the groups, and which of their voters do not answer.",
         command="dwctl raft status",

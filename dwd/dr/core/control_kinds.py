@@ -123,6 +123,7 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
     **dict.fromkeys(("review.head", "review.page", "class.certificate"), _EVIDENCE),
     **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root"), _TRAIL),
     "audit.shortage": _DERIVED,
+    "job.stalls": _DERIVED,
     **dict.fromkeys(("alerts/head", "alerts/history", "alerts/message", "alerts/open/posted"), _HISTORY),
     **dict.fromkeys(("alerts/open/alerts", "alerts/open/incidents", "alerts/open/deliveries"), _DERIVED),
     **dict.fromkeys(("backup.run", "backup.gap", "backup.verdict", "backup.restored"), _HISTORY),

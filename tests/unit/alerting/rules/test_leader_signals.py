@@ -1,0 +1,56 @@
+"""What the leader of control reports of things that it has not seen itself."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock, MagicMock
+
+import pytest
+
+from dwd.admin.rpc import raft_status
+from dwd.admin.signals import gauges, node
+from dwd.admin.signals.watch import StateWatch
+from dwd.base.ids import NodeId, stamp_of
+from dwd.meta.core.control.commands import SetNodeLiveness
+from dwd.meta.core.control.job_rows import JobState
+from dwd.meta.core.control.rows import Liveness
+from dwd.pb.admin.v1 import consensus_pb2 as pb
+from tests.twins.meta_nodes import CLOCK, add_node, soon
+from tests.twins.object_node import object_node
+
+
+@pytest.fixture
+async def context(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Any]:
+    """A leader with a real control, and no replica of any shard."""
+    monkeypatch.setattr(node, "of_certificate", lambda *_: ())
+    async with object_node(tmp_path) as real:
+        yield MagicMock(meta=real.meta, clock=CLOCK, blocks=AsyncMock())
+
+
+async def reported(watch: StateWatch, gauge: Any) -> float:
+    await watch.work()
+    await watch.work()
+    return watch._seen[gauge][0][0]
+
+
+async def test_new_leader_knows_how_long_a_job_has_stood_still(context: Any) -> None:
+    job = SimpleNamespace(job=1, kind="k", state=JobState.RUNNING, step=0, done=0, cursor=b"c")
+    context.jobs.live.return_value = [job]
+    for renewed_hours_ago, job.done, stalled_hours in ((2, 0, 2), (0, 0, 2), (0, 1, 0)):
+        job.updated = stamp_of(CLOCK.unix_ms() - renewed_hours_ago * 3_600_000)
+        assert await reported(StateWatch(context, patient_jobs=()), gauges.JOB_STALLED) // 3_600 == stalled_hours
+
+
+async def test_shard_without_a_living_replica_is_leaderless(context: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    watch, answer = StateWatch(context, patient_jobs=()), pb.RaftStatusReply()
+    monkeypatch.setattr(raft_status, "_ask", AsyncMock(return_value=answer))
+    shards = [one.group for one in context.meta.view.topology().shard_map.ranges]
+    assert await reported(watch, gauges.LEADERLESS) == 0
+    await context.meta.control(add_node(2), deadline=soon())
+    await context.meta.control(SetNodeLiveness(node=NodeId(2), liveness=Liveness.DOWN), deadline=soon())
+    assert await reported(watch, gauges.LEADERLESS) == len(shards) > 0
+    answer.replicas.extend(pb.RaftReplica(group=group) for group in shards)
+    assert await reported(watch, gauges.LEADERLESS) == 0
