@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, StorageFailed, Unavailable
 from dwd.base.ids import GroupId
-from dwd.base.versions import CURRENT, LATEST, Versioning
+from dwd.base.versions import CURRENT, DISPLACED, LATEST, Versioning
 from dwd.dr.core.saved import SavedVersion, Scope, VersionName
 from dwd.dr.parts import DrParts
 from dwd.dr.restore.attempts import Attempt, outstanding
@@ -89,6 +89,12 @@ class InstantRestores:
                 saved = await self._next(attempt, replace(name, version=version - 1), deadline)
                 if saved and saved.name == name:
                     return borrowed_row(row.name, key, version, replace(saved.content, sealing=b""))  # no bare data key
+                async with _in_time(self._parts, deadline):
+                    view = await self._sources.state(attempt.job, attempt.arguments)
+                if view is not None and view.stamp < version < DISPLACED:
+                    # Another attempt may choose a later backup, and only that knows the version's lock.
+                    message = "the version is missing, and is newer than the backup of an unfinished restore"
+                    raise Unavailable("restore.not_here_yet", message, hint="finish the restore, or give it up")
         return None
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from dwd.base.errors import AlreadyExists, Conflict, Corrupt, DwError, NotFound, VersionRefused
+from dwd.base.errors import AlreadyExists, Conflict, Corrupt, DwError, NotFound, StorageFailed, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.policy import AUTO, Policy
@@ -81,7 +81,8 @@ class RestoreKind:
             view = await self._view(wish)
             return await self._plan(wish, view)
         except DwError as error:
-            is_unreadable = view is None or isinstance(error, Corrupt)
+            is_of_cluster = error.code.startswith(("meta.", "raft.", "rpc."))
+            is_unreadable = not is_of_cluster and (view is None or isinstance(error, Corrupt | StorageFailed))
             if wish.versions is not Which.NONE or not is_unreadable or not await self._is_unfinished(wish):
                 raise
             if wish.accounts or wish.connect:

@@ -281,20 +281,22 @@ async def test_restore_is_given_up_when_its_backup_cannot_be_read(
         await fresh.plan(versions="none")
 
 
-async def test_restore_is_not_given_up_for_a_fault_of_the_cluster(site: Site, fresh: Site, monkeypatch) -> None:
+@pytest.mark.parametrize("step", ["wished_view", "plan_restore"])
+async def test_restore_is_not_given_up_for_a_fault_of_the_cluster(site: Site, fresh: Site, step, monkeypatch) -> None:
     await site.put("k", b"1")
     await site.back_up()
     await fail_restore(fresh)
-    monkeypatch.setattr("dwd.dr.restore.job.plan_restore", AsyncMock(side_effect=Unavailable("meta.no_leader", "none")))
+    monkeypatch.setattr(f"dwd.dr.restore.job.{step}", AsyncMock(side_effect=Unavailable("meta.no_leader", "none")))
     with pytest.raises(Unavailable):
         await fresh.plan(versions="none")
 
 
-async def test_version_stays_deleted_when_only_a_later_backup_has_it(site: Site, fresh: Site) -> None:
+async def test_deletion_is_refused_when_only_a_later_backup_has_the_version(site: Site, fresh: Site) -> None:
     await site.put("k", b"1")
     await site.back_up()
     await fail_restore(fresh)
     later = await site.put("k", b"2")
     await site.back_up()
-    await delete(fresh, later.version)
-    assert ((await fresh.proof(await fresh.start())).spared, await fresh.get("k")) == (1, b"1")
+    with pytest.raises(Unavailable, match="newer than the backup"):
+        await delete(fresh, later.version)
+    assert ((await fresh.proof(await fresh.start())).spared, await fresh.get("k")) == (0, b"2")
