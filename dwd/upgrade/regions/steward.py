@@ -43,7 +43,7 @@ A = TypeVar("A")
 
 CONSENTS, OWN = "upgrade.consent", "own"
 ASK_SECONDS = 15.0
-SERIES_SECONDS = 5.0
+SERIES_SECONDS = 3.0
 PLAN_SECONDS = PREFLIGHT_SECONDS + ASK_SECONDS
 
 
@@ -121,12 +121,16 @@ class Steward:
         return versions
 
     async def _series_of(self, region: Region) -> str:
-        """Returns nothing for a region that does not answer."""
-        try:
-            answer = await self._links.ask(region, AskClaimant(), deadline=self._clock.monotonic() + SERIES_SECONDS)
-        except DwError as error:
-            return "1.0" if error.code == UNKNOWN_METHOD else ""
-        return answer.series or "1.1"
+        """Returns nothing for a region that does not answer. A second attempt avoids a node that hangs."""
+        for _ in range(2):
+            try:
+                answer = await self._links.ask(region, AskClaimant(), deadline=self._clock.monotonic() + SERIES_SECONDS)
+            except DwError as error:
+                if error.code == UNKNOWN_METHOD:
+                    return "1.0"
+            else:
+                return answer.series or "1.1"
+        return ""
 
     async def _plan(self, asker: Region, request: PlanRegion) -> RegionPlan:
         arguments = _by_name(request.arguments)
