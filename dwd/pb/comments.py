@@ -186,7 +186,7 @@ COMMENTS = {
     'dwd.admin.v1.Avoidance.breaker': '"closed", "open", "half-open"',
     'dwd.admin.v1.Avoidance.node_name': 'who avoids it',
     'dwd.admin.v1.Avoidance.sluggish': 'answers several times as slowly as the others: read last',
-    'dwd.admin.v1.BackupPolicyInfo.rpo_seconds': 'The age of the oldest change of an object that the repository lacks, or 0. It is absent before the first backup.',
+    'dwd.admin.v1.BackupPolicyInfo.rpo_seconds': 'The age of the oldest change that the repository lacks, or 0. It is absent before the first backup.',
     'dwd.admin.v1.BackupSettings.bucket': 'Empty stands for the whole cluster.',
     'dwd.admin.v1.BackupSettings.continuous': 'Archives every change, so that any moment can be restored.',
     'dwd.admin.v1.BackupSettings.hold_bytes': 'What each shard may keep for changes that are not saved yet.',

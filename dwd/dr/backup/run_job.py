@@ -278,6 +278,7 @@ class RunKind:
                 archive=archive,
                 loss=loss,
                 control=control_digest(control),
+                control_changed_unix_ms=kept.value.control_changed_unix_ms if kept else 0,
             )
             await self._tracks.put(name, track, fence=job.fence)
         _log.info("a backup was taken", policy=name, backup=manifest.id, versions=manifest.versions)

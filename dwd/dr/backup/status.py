@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from weakref import WeakSet
 
-from dwd.base.errors import DwError
+from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.units import format_duration
@@ -15,7 +16,6 @@ from dwd.dr.backup.policies import schedule_name
 from dwd.dr.backup.tracks import (
     RUN_KIND,
     Track,
-    amend,
     control_digest,
     hold_of,
     is_current,
@@ -133,7 +133,7 @@ class Watch:
     def __init__(self, parts: DrParts) -> None:
         self.found: list[Status] = []
         self._parts = parts
-        self._outlooks: dict[Scope, Outlook] = {}
+        self._digests: dict[Scope, tuple[Outlook, bytes]] = {}
         _watches.add(self)
 
     async def work(self) -> Progress:
@@ -143,22 +143,28 @@ class Watch:
                 found = [await status_of(parts, kept.name, kept.value) async for kept in policies(parts).each()]
         finally:
             self.found = found
-        scopes = {one.policy.scope for one in found}
-        self._outlooks = {scope: self._outlooks.get(scope) or Outlook(parts, scope) for scope in scopes}
-        for status in found:
-            if status.track.control:
-                await self._compare_control(status)
+        compared = [one for one in found if one.track.control]
+        self._digests = {scope: await self._digest_of(scope) for scope in {one.policy.scope for one in compared}}
+        for status in compared:
+            await self._compare_control(status, self._digests[status.policy.scope][1])
         return Progress.IDLE
 
-    async def _compare_control(self, status: Status) -> None:
-        """Control keeps no history, so a change is dated by the look that finds it."""
-        track, outlook = status.track, self._outlooks[status.policy.scope]
+    async def _digest_of(self, scope: Scope) -> tuple[Outlook, bytes]:
+        outlook, digest = self._digests.pop(scope, None) or (Outlook(self._parts, scope), b"")
+        before = outlook.control
         await outlook.look()
         outlook.forget_deleted()
-        differs = control_digest(to_json(outlook.control)) != track.control
-        if differs != (track.control_changed_unix_ms > status.recoverable_unix_ms):
+        return outlook, digest if digest and outlook.control == before else control_digest(to_json(outlook.control))
+
+    async def _compare_control(self, status: Status, digest: bytes) -> None:
+        """Control keeps no history, so a change is dated by the look that finds it."""
+        track, differs = status.track, digest != status.track.control
+        if differs == (track.control_changed_unix_ms > status.recoverable_unix_ms):
+            return
+        if (kept := await tracks(self._parts).find(status.name)) and kept.value == track:
             dated = replace(track, control_changed_unix_ms=self._parts.clock.unix_ms() if differs else 0)
-            await amend(self._parts, status.name, track.archive, lambda old: dated if old == track else old)
+            with suppress(Conflict):  # the next look compares the new track
+                await tracks(self._parts).put(status.name, dated, expected=kept.revision)
 
 
 def _watched() -> list[tuple[Status, dict[str, str]]]:

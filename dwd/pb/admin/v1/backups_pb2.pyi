@@ -180,7 +180,7 @@ class BackupPolicyInfo(_message.Message):
     next_unix_ms: _builtins.int
     running_job: _builtins.str
     rpo_seconds: _builtins.float
-    """The age of the oldest change of an object that the repository lacks, or 0. It is absent before the first backup."""
+    """The age of the oldest change that the repository lacks, or 0. It is absent before the first backup."""
     recoverable_until_unix_ms: _builtins.int
     held_bytes: _builtins.int
     @_builtins.property
