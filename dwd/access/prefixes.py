@@ -14,8 +14,9 @@ _OF_OBJECT = "s3:existingobjecttag/"
 
 
 def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
-    """Takes the key as a prefix unless it is `exact`. The answer holds whatever tags and owners the objects have."""
-    if rules.ownership is not Ownership.ENFORCED and not request.principal.admin:
+    """Takes the key as a prefix unless it is `exact`. The answer holds whatever tags the objects have."""
+    owns = request.principal.admin or (bool(rules.owner) and request.principal.user == rules.owner)
+    if rules.ownership is not Ownership.ENFORCED and not owns:  # the owner can turn ACLs off at any time
         return False
     certain = []
     for one in rules.policy.statements if rules.policy else ():

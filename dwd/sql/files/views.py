@@ -146,10 +146,14 @@ class Views:
         return view if told else replace(view, columns=())
 
     async def unreadable(self, asker: Asker, views: Collection[View]) -> list[str]:
-        """Names those of the asker's visible views below whose prefix they may not read."""
+        """Names those of the asker's visible views of which they may read neither the prefix nor the pattern."""
         found = []
         for view in views:
-            if not view.columns and not await self._may(asker, Need.READ, _glob(view.pattern)):
+            glob = _glob(view.pattern)
+            whole = replace(glob, prefix=view.pattern.partition(f"{glob.bucket}/")[2])  # a policy may grant *.csv
+            if not (
+                view.columns or await self._may(asker, Need.READ, glob) or await self._may(asker, Need.READ, whole)
+            ):
                 found.append(view.name)
             await asyncio.sleep(0)
         return found

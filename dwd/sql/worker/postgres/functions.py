@@ -18,7 +18,9 @@ _VARIABLE = re.compile(r"getvariable\('(\w+)'\)")
 _NOTHING: LiteralString = "(a, b := NULL, c := NULL) AS NULL::VARCHAR"
 _UNKNOWN_SIZE: LiteralString = "(a, b := NULL) AS NULL::BIGINT"
 _READS_ONLY: LiteralString = "(a, b, c := NULL) AS regexp_matches(coalesce(c, b::VARCHAR), 'select|usage|connect', 'i')"
-_BARE: LiteralString = r"""replace(regexp_replace(a::VARCHAR, '^"?(public|pg_catalog)"?\.', ''), '"', '')"""
+_BARE: LiteralString = (
+    r"""replace(regexp_replace(a::VARCHAR, '^([^.]+\.)?"?(public|pg_catalog)"?\.', '', 'i'), '"', '')"""
+)
 _MAY_READ: LiteralString = (
     f"coalesce(getvariable('readable')[lower({_BARE})]::BOOLEAN, "
     "CASE WHEN try_cast(a AS BIGINT) IS NULL THEN error(a || ' does not exist') END) AND b ILIKE '%select%'"

@@ -112,3 +112,6 @@ async def test_columns_are_hidden_when_some_object_may_be_denied(lake: Lake) -> 
     assert not await shown({**allow, "Condition": {"StringNotEquals": tag}})
     assert not await shown(allow | {"Resource": arn + "pay/"})
     assert not await shown({"Effect": "Allow", "NotResource": arn + "pay/board.csv"})
+    assert not await shown(allow | {"Resource": arn + "pay/*.csv"})
+    hidden = [await views.as_seen(user("ann"), view(kind, f"bkt/pay/*.{kind}")) for kind in ("csv", "json")]
+    assert await views.unreadable(user("ann"), hidden) == ["json"]

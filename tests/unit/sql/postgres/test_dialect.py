@@ -141,7 +141,8 @@ def test_an_alias_may_have_the_name_of_a_schema(sql: Sql, alias: str) -> None:
 def test_table_privilege_is_that_of_the_caller(sql: Sql) -> None:
     text = """
         SELECT 1 FROM pg_class WHERE has_table_privilege(oid, 'SELECT') AND has_table_privilege('pg_roles', 'select')
-        AND has_table_privilege(current_user, 'public.sales', 'SELECT') AND NOT has_table_privilege('things', 'SELECT')
+        AND has_table_privilege(current_user, 'dwd.PUBLIC.Sales', 'SELECT')
+        AND NOT has_table_privilege('things', 'SELECT')
         AND NOT has_table_privilege('sales', 'INSERT') AND has_table_privilege(7, 'SELECT') IS NULL
     """
     assert ask(sql, text).summary.rows == 1
