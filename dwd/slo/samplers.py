@@ -40,7 +40,7 @@ class Samplers:
     ) -> None:
         self._meta, self._host, self._clock, self._blocks, self._lag = meta, host, clock, blocks, lag
         self._led_at = self._counted_at = clock.monotonic()
-        self._uncounted, self._count_seconds = uncounted, 0
+        self._uncounted, self._count_seconds, self._degraded = uncounted, 0, 0
         self._uncounted_since: dict[GroupId, float] = {}
 
     def __call__(self, objective: Objective, /) -> Sample | None:
@@ -58,7 +58,8 @@ class Samplers:
         voters = (
             one.node for group in groups if host.leads(group) for one in host.status(group).configuration.voters()
         )
-        blocks, late = self._blocks(), self._late_seconds(now)
+        blocks = self._blocks()
+        late = self._late_seconds(now, blocks.degraded)
         degraded = blocks.degraded > 0 and (not bucket or bucket in blocks.degraded_buckets)
         found = {
             "meta.no_quorum": now - self._led_at >= LEADERLESS_SECONDS,
@@ -76,11 +77,13 @@ class Samplers:
             else tuple(sorted(blocks.degraded_buckets)[:CAUSES_SENT]),
         )
 
-    def _late_seconds(self, now: float) -> int:
-        """Returns how long the first count of a shard took, if one has ended since the last tick."""
+    def _late_seconds(self, now: float, degraded: int) -> int:
+        """Returns how long the first count of a shard took, if it has added degraded blocks since the last tick."""
         before = self._uncounted_since
         self._uncounted_since = {group: before.get(group, now) for group in self._uncounted()}
-        if began := [before[group] for group in before.keys() - self._uncounted_since if self._host.leads(group)]:
+        began = [before[group] for group in before.keys() - self._uncounted_since if self._host.leads(group)]
+        has_grown, self._degraded = degraded > self._degraded, degraded
+        if began and has_grown:
             self._counted_at, self._count_seconds = now, min(int(now - min(began)), LATE_SECONDS_MAX)
         return self._count_seconds if now - self._counted_at < _TICK_SECONDS else 0
 

@@ -43,7 +43,7 @@ def of_groups(host: HostView, down: Collection[NodeId], uncounted: int, dead: in
         gauges.LEADERLESS: len(leaderless) + dead,
         gauges.AT_RISK: at_risk,
         gauges.BROKEN: broken,
-        gauges.UNCOUNTED: uncounted + sum(group_kind(group) == "shard" for group in leaderless),
+        gauges.UNCOUNTED: uncounted + dead + sum(group_kind(group) == "shard" for group in leaderless),
         gauges.NODE_FULL: host.full() is not None,
     }
     return ((instrument, count, {}) for instrument, count in counts.items())

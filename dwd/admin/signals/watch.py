@@ -73,8 +73,8 @@ class StateWatch:
         elsewhere = shards.difference(self._context.host.groups())
         if self._dead_shards or self._asked_about != (elsewhere, down):
             living = [row.node for row in topology.nodes if row.node not in down]
-            self._dead_shards = len(await not_held(self._context, elsewhere, living))
-            self._asked_about = (elsewhere, down)
+            if (dead := await not_held(self._context, elsewhere, living)) is not None:
+                self._dead_shards, self._asked_about = dead, (elsewhere, down)
 
     def _others(self, topology: Topology | None) -> Values:
         context, now_ms = self._context, self._context.clock.unix_ms()

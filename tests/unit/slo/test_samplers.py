@@ -87,6 +87,15 @@ async def test_first_count_of_a_shard_is_charged_from_the_election(site: Site, d
     assert sample(EXPOSURE).late_seconds == 0
 
 
+async def test_first_count_charges_nothing_for_the_blocks_of_another_shard(site: Site) -> None:
+    uncounted = [site.meta.view.topology().shard_map.ranges[0].group]
+    sample = samplers(site, [Counting(degraded=1)], uncounted=uncounted)
+    sample(EXPOSURE)
+    site.clock.advance(100)
+    uncounted.clear()
+    assert sample(EXPOSURE).late_seconds == 0
+
+
 async def test_time_in_which_no_node_counted_is_named(site: Site) -> None:
     await site.tick()
     site.clock.advance(3_600)

@@ -51,6 +51,10 @@ async def test_shard_without_a_living_replica_is_leaderless(context: Any, monkey
     assert await reported(watch, gauges.LEADERLESS) == 0
     await context.meta.control(add_node(2), deadline=soon())
     await context.meta.control(SetNodeLiveness(node=NodeId(2), liveness=Liveness.DOWN), deadline=soon())
+    with monkeypatch.context() as silent:
+        silent.setattr(raft_status, "_ask", AsyncMock(return_value=None))
+        assert await reported(watch, gauges.LEADERLESS) == 0
     assert await reported(watch, gauges.LEADERLESS) == len(shards) > 0
+    assert await reported(watch, gauges.UNCOUNTED) == len(shards)
     answer.replicas.extend(pb.RaftReplica(group=group) for group in shards)
     assert await reported(watch, gauges.LEADERLESS) == 0
