@@ -84,8 +84,12 @@ class Download:
                 file.truncate(0)
                 if last:
                     raise _damaged()
-            file.flush()
-            os.fsync(file.fileno())
+
+    def finish(self) -> None:
+        """Covers unchanged files too, which an interrupted run may have left unsynced."""
+        if not self.dry_run:
+            with self.tally.of_one("."):
+                self.tree.sync()
 
     def _make_directory(self, path: str) -> None:
         """An empty object whose key ends in a slash stands for a directory."""
@@ -158,6 +162,8 @@ class Download:
                 _permit(file, mode)
                 modified_ns = _listed(item).modified_unix_ms * 1_000_000
                 os.utime(file.fileno(), ns=(modified_ns, modified_ns))
+                if keep or mode is not None:  # a power loss must not leave an empty file in the place of a good one
+                    os.fsync(file.fileno())
                 os.replace(hidden, name, src_dir_fd=parent, dst_dir_fd=parent)
             except BaseException:
                 if not (keep and file.seek(0, os.SEEK_END)):

@@ -48,6 +48,10 @@ class Direction(Protocol):
 
     def copy_large(self, item: Item, meter: Meter) -> None: ...
 
+    def finish(self) -> None:
+        """Makes the copies durable."""
+        ...
+
 
 def run(
     direction: Direction, nodes: Nodes, tally: Tally, *, parallel: int, counted: Callable[[int], None] | None
@@ -63,6 +67,7 @@ def run(
             running = _wait_below(running, parallel)
             running.add(pool.submit(task))
         _wait_below(running, 1)
+        direction.finish()
     except KeyboardInterrupt:
         patient = False  # a call to a node that hangs ends only when the caller closes its connection
         raise

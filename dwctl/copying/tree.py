@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from dwd.base.errors import InvalidArgument
+from dwd.runtime import portable
 
 _PARTIAL = re.compile(r"\.dwctl-[0-9a-f]{16}\.part")
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY
@@ -38,6 +39,7 @@ class Tree:
 
     def __init__(self, root: Path) -> None:
         self._root = root
+        self._path_by_device: dict[int, str] = {}
 
     def walk(self, below: str = "") -> Iterator[Entry]:
         """Yields all but directories and partial files, in the order in which a bucket lists their paths."""
@@ -65,9 +67,16 @@ class Tree:
                         os.mkdir(name, dir_fd=current)
                 parent, current = current, os.open(name, _DIRECTORY | os.O_NOFOLLOW, dir_fd=current)
                 os.close(parent)
+            self._path_by_device.setdefault(os.fstat(current).st_dev, path)
             yield current
         finally:
             os.close(current)
+
+    def sync(self) -> None:
+        """Makes files and their names durable, with one call for each file system that was visited."""
+        for path in list(self._path_by_device.values()):
+            with self.directory(path) as descriptor:
+                portable.sync_file_system(descriptor)
 
     def read(self, path: str) -> BinaryIO:
         """Opens a regular file."""

@@ -58,6 +58,9 @@ class Upload:
             else:
                 self.tally.count_skipped()
 
+    def finish(self) -> None:
+        """Does nothing: an object is durable once it is acknowledged."""
+
     def copy_small(self, items: Sequence[Item]) -> None:
         read: dict[Item, bytes] = {}
         for item in items:

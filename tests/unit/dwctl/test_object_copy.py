@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import io
 import os
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
@@ -68,6 +69,7 @@ async def served(tmp_path: Path, node: Node, dwctl: Dwctl, monkeypatch: pytest.M
     monkeypatch.setattr("dwctl.copying.nodes.PAUSES", (0.0,))
     monkeypatch.setattr("dwctl.copying.run.BULK_OBJECTS_MAX", 3)
     monkeypatch.setattr("dwd.admin.rpc.objects.LIST_PAGE_MAX", 2)
+    monkeypatch.setattr("dwd.runtime.portable.sync_file_system", lambda _: None)  # it waits for other tests' files
     async with object_node(tmp_path / "node") as made:
         await made.service.create_bucket(Caller(user="u", access_key="k", admin=True), "bkt", deadline=soon())
         context = SimpleNamespace(objects=made.service, meta=made.meta, clock=CLOCK, deadline=lambda *_: soon())
@@ -274,3 +276,20 @@ async def test_target_is_a_directory_when_it_ends_in_a_slash(served: Served, tmp
 def test_prefix_is_refused_when_it_is_not_utf8(node: Node, dwctl: Dwctl) -> None:
     ran = dwctl("object", "delete", "bkt", "--prefix", os.fsdecode(b"\xff"), "--yes")
     assert ran.code == 2
+
+
+async def test_download_fails_when_its_files_cannot_be_synced(
+    served: Served, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files, back, synced = {"a": b"1", "d/b": b"2"}, tmp_path / "back", list[dict[str, bytes]]()
+
+    def sync(_descriptor: int) -> None:
+        synced.append(files_in(back))
+        if len(synced) == 1:
+            raise OSError(errno.EIO, "the disk failed")
+
+    monkeypatch.setattr("dwd.runtime.portable.sync_file_system", sync)
+    await served.cp("-r", write(tmp_path / "in", files), "dwd://bkt")
+    assert (await served.cp("-r", "dwd://bkt", back)).code != 0
+    assert (await served.cp("-r", "dwd://bkt", back)).code == 0
+    assert synced == [files, files]
