@@ -21,6 +21,7 @@ from dwd.base.numbers import parse_number
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.jobs.ports import JobMeta
 from dwd.meta.core import pins
+from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.job_rows import arguments_of
 from dwd.meta.core.control.naming import node_name, node_named
@@ -173,7 +174,7 @@ def _fit_target(topology: Topology, shard: ShardFacts, source: NodeId, target: N
     if target in shard.voters:
         raise InvalidArgument("shard.target_votes", f"{name} is a voter of shard {group} already", hint=_see(group))
     if not _takes(topology, target):
-        raise SafetyRefused("shard.bad_target", f"{name} is down or drained", hint="see `dwctl node list`")
+        raise SafetyRefused("shard.bad_target", f"{name} is down, drained or failed over", hint="see `dwctl node list`")
     return target
 
 
@@ -188,7 +189,9 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
     roles = {node: role for node, role in present.roles.items() if node != source} | {target: present.roles[source]}
     wish = pins.Pin(group=group, roles=roles)
     up = frozenset(row.node for row in topology.nodes if row.liveness is Liveness.UP)
-    warnings = pins.judge(shard.members, wish, reachable=up, force=force)
+    warnings = pins.judge(
+        shard.members, wish, reachable=up.difference(absences(topology, AbsenceKind.FAILOVER)), force=force
+    )
     old, new = node_name(topology, source), node_name(topology, target)
     stays_pinned = pinned is not None or not would_stay(topology, shard, source, target)
     if stays_pinned and pinned is None:
@@ -242,7 +245,9 @@ async def _repin(job: RunningJob, move: Details, pin: str) -> None:
 
 def _takes(topology: Topology, node: NodeId) -> bool:
     row = topology.node(node)
-    return row is not None and row.liveness is Liveness.UP and row.standing is NodeStanding.ACTIVE
+    if row is None or node in absences(topology, AbsenceKind.FAILOVER):
+        return False
+    return row.liveness is Liveness.UP and row.standing is NodeStanding.ACTIVE
 
 
 def _nodes(shard: ShardFacts) -> tuple[NodeId, ...]:

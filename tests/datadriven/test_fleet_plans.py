@@ -3,7 +3,7 @@
 cluster nodes=N [zones=Z] [devices=D] [room=BYTES]   nodes n1..nN, zones in turn, D devices of weight 10 each
 load PROFILE=BYTES...      what is stored, before it is coded
 groups N [voters=1,2,3]    control and N shards, led in turn; voters as the cluster chooses, or those
-down N | draining N | unplaced N | zone N Z | room N BYTES | pin G N...
+down N | failover N | draining N | unplaced N | zone N Z | room N BYTES | pin G N...
 held BLOCKS BYTES          what lies on the devices of the node in question, unless it is an even share of the load
 drain N | remove N | replace N M         the plan
 """
@@ -18,6 +18,7 @@ import pytest
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LayoutEpoch, NodeId, ReplicaId, Stamp
 from dwd.fleet.core.departure import Departure, plan_departure
 from dwd.fleet.core.facts import Facts, GroupFacts, Space
+from dwd.meta.core.absences import AbsenceKind, key_of
 from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding, SettingRow
 from dwd.meta.core.membership import desired
 from dwd.meta.core.pins import Pin, encode_pin, setting_of
@@ -106,6 +107,9 @@ class Scenario:
         self.rows[number] = replace(self.rows[number], liveness=Liveness.DOWN)
         self.views = [replace(v, health=DeviceHealth.DOWN) if v.node == number else v for v in self.views]
         self.groups = [replace(g, working=g.working - {NodeId(number)}) for g in self.groups]
+
+    def do_failover(self, node: str) -> None:
+        self.settings[key_of(AbsenceKind.FAILOVER, NodeId(int(node[1:])))] = "{}"
 
     def do_draining(self, node: str) -> None:
         number = int(node[1:])

@@ -131,6 +131,9 @@ class _Before:
         ]
         down = {view.node for view in away}
         self.others_down = tuple(sorted(down - {node}))
+        holders = {view.node for view in facts.devices if view.device in placed}
+        # These are expected back, so unlike lost nodes they excuse no lower protection afterwards.
+        self.failed_over = tuple(sorted((facts.failed_over() & holders) - down))
         self._dead = dead
         self.lost_nodes, self._lost_devices = len(down), len(away)
 
@@ -193,6 +196,8 @@ def _warnings(
         )
     for other in before.others_down:
         yield f"devices of {facts.name_of(other)} are down: what lies there does not count as survived"
+    for other in before.failed_over:
+        yield f"{facts.name_of(other)} is failed over: what lies there does not count as survived"
     for found in survivals:
         if found.during is not None and found.at_worst is not None:
             yield from risk.stuck(found.profile.name, found.during, found.at_worst)
@@ -256,7 +261,7 @@ def _lines(
         yield f"and {len(voting) - LISTED_MAX} more groups likewise"
     for found in survivals:
         if found.before is not None:
-            now = max(0, found.before.nodes - before.lost_nodes)
+            now = max(0, found.before.nodes - before.lost_nodes - len(before.failed_over))
             meanwhile = min(now, found.after.nodes)
             yield (
                 f"{found.profile.name}: losses of nodes survived: {now} now,"

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId
 from dwd.base.policy import Policy
+from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.naming import node_name
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
@@ -69,6 +70,10 @@ class Facts:
 
     def devices_of(self, node: NodeId) -> tuple[DeviceView, ...]:
         return tuple(view for view in self.devices if view.node == node)
+
+    def failed_over(self) -> frozenset[NodeId]:
+        """Returns the nodes that are up, but may be switched off at any moment."""
+        return self.up(absences(self.topology, AbsenceKind.FAILOVER))
 
     def up(self, nodes: Collection[NodeId]) -> frozenset[NodeId]:
         """Those of them that are."""

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from dwd.base.ids import GroupId, NodeId
+from dwd.base.units import first_few
 from dwd.fleet.core.facts import Facts, GroupFacts
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import NodeStanding
@@ -73,10 +74,18 @@ def _survived(voters: Collection[NodeId], working: Collection[NodeId]) -> int:
 def refusals(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
     """What is less than the cluster promises (LOSSES_DEFAULT) and less than now; one sentence for groups alike."""
     told: dict[str, list[str]] = {}
+    off = facts.failed_over()
+    working = {group.group: group.working & group.voters for group in facts.groups}
     for change in changes:
         if change.survived_after >= min(change.survived_before, LOSSES_DEFAULT):
-            continue
-        if change.survived_after < 0:
+            going = off & change.voting_after
+            left = change.survived_after - len(going)
+            now = len(working[change.group] - off) - (change.voters_before // 2 + 1)
+            if not going or left >= min(now, LOSSES_DEFAULT):
+                continue
+            outcome = "have no quorum" if left < 0 else f"survive the loss of {voters(left)} instead of {now}"
+            text = f"would {outcome} without what is failed over ({first_few(sorted(map(facts.name_of, going)))})"
+        elif change.survived_after < 0:
             text = "would be left without a quorum of working voters"
         else:
             text = (

@@ -72,7 +72,8 @@ def next_move(
 def best_target(topology: Topology, shards: Sequence[ShardFacts], shard: ShardFacts, source: NodeId) -> NodeId | None:
     """Returns the emptiest node that could take over a replica, if possible one on which the cluster leaves it."""
     takers = sorted(_Nodes(topology, shards).takers, key=lambda one: (one.replicas, one.node))
-    free = [one.node for one in takers if shard.members.on_node(one.node) is None]
+    off = absences(topology, AbsenceKind.FAILOVER)
+    free = [one.node for one in takers if one.node not in off and shard.members.on_node(one.node) is None]
     return next((node for node in free if would_stay(topology, shard, source, node)), free[0] if free else None)
 
 

@@ -13,6 +13,7 @@ from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, JobId, NodeId, hex_id
 from dwd.jobs.kinds import JobPlan
 from dwd.meta.core import pins
+from dwd.meta.core.absences import AbsenceKind, Notice, announcement
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.job_commands import AskJob
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
@@ -166,3 +167,11 @@ async def test_pinned_shard_stays_pinned_on_its_new_members() -> None:
     moving.pin(1, 2, 3)
     assert (await moving.cluster.over(await moving.start())).state is JobState.DONE
     assert moving.groups.pin == moving.pin(2, 3, 4)
+
+
+@virtually
+async def test_failed_over_node_is_no_target() -> None:
+    moving = Moving()
+    moving.control(announcement(AbsenceKind.FAILOVER, NodeId(4), Notice()))
+    assert await moving.refusal() == "shard.bad_target"
+    assert await moving.refusal({"shard": "1", "from": "n1"}) == "shard.no_target"
