@@ -334,3 +334,21 @@ def test_writing_and_asking_cost_the_same_when_the_history_is_longer(control: Gr
     control.machine.apply([control.entry(filler, after=n, sequence=1000 + n) for n in range(500)])
     control.sequence = 2000
     assert control.steps(work) < 1.5 * short
+
+
+@pytest.mark.parametrize(("version", "kept"), [(18, [*range(24, 34)]), (19, [1, 2, 18, 31, 32, 33])])
+def test_flood_of_bucket_events_spares_the_others_from_version_19(
+    control: Group, monkeypatch: pytest.MonkeyPatch, version: int, kept: list[int]
+) -> None:
+    monkeypatch.setattr(table, "ROWS_MAX", 20)
+    monkeypatch.setattr(table, "BUCKET_WINDOW_EVENTS", 3, raising=False)
+    for step in range(table.VERSION, version):
+        control.send(SetVersion(version=step + 1))
+    for number in range(3, 34):
+        note(control, "test.note" if number == 18 else "bucket.created", about=("a",))
+    assert numbers(control) == kept
+    assert numbers(control, since_unix_ms=history(control)[-1].unix_ms + 1) == []
+    for _ in range(12):
+        note(control, about=("a",))
+        assert sum(1 + len(one.about) for one in history(control)) <= 20
+    assert numbers(control) == [*range(36, 46)]

@@ -62,11 +62,11 @@ def _page(reader: Reader, query: ListEvents) -> EventsAnswer:
 
 
 def _last_before(reader: Reader, unix_ms: int, oldest: int, newest: int) -> int:
-    """Bisects for the last event before that time: numbers have no gaps, and times never go back."""
+    """Bisects for the last event before that time: times never go back, but numbers may have gaps."""
     low, high = oldest - 1, newest if unix_ms else 0
     while low < high:
         middle = (low + high + 1) // 2
-        row = reader.row("SELECT unix_ms FROM events WHERE event = ?", (middle,))
+        row = reader.row("SELECT unix_ms FROM events WHERE event >= ? ORDER BY event LIMIT 1", (middle,))
         low, high = (middle, high) if row is not None and row[0] < unix_ms else (low, middle - 1)
     return low
 

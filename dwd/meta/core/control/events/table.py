@@ -6,6 +6,7 @@
 Invariants:
 * the order is that of control's log, and times never go back: no node's clock has a say in either;
 * a cause comes before its effect;
+* `rows_before` of the oldest event counts all rows that were removed, also those of later events;
 * old events go only when a new one is written, so an idle cluster writes nothing.
 
 Hazard: one wrong stamp in the log would make every event look old. So ages are taken from `elapsed_ms`, in which a gap
@@ -28,6 +29,9 @@ KEPT_MS = 30 * DAY_MS
 GAP_MS_MAX = DAY_MS
 ROWS_MAX = 300_000
 """Both tables together hold at most so many rows."""
+BUCKET_WINDOW_VERSION = 19
+BUCKET_WINDOW_EVENTS = 50_000
+"""Clients cause `bucket.*` events at will. Each goes after so many later events, so that they cannot fill the table."""
 SUBJECTS_MAX = 1_024
 SUBJECT_CHARACTERS_MAX = 320
 KIND_CHARACTERS_MAX = 64
@@ -123,6 +127,10 @@ def append(tx: Tx, event: RecordEvent, unix_ms: int) -> int:
         ),
     )
     tx.run_many("INSERT INTO event_subjects VALUES (?, ?)", [(subject, number) for subject in about])
+    leaving = number - BUCKET_WINDOW_EVENTS
+    row = tx.row("SELECT about FROM events WHERE event = ? AND kind GLOB 'bucket.*'", (leaving,))
+    if row is not None and has_version(tx, BUCKET_WINDOW_VERSION):
+        _remove(tx, leaving, row[0])
     _trim(tx, elapsed_ms - KEPT_MS - GAP_MS_MAX, rows_before + 1 + len(about) - ROWS_MAX)
     return number
 
@@ -159,10 +167,19 @@ def _trim(tx: Tx, elapsed_ms_min: int, rows_before_min: int) -> None:
         oldest = tx.row("SELECT event, about, elapsed_ms, rows_before FROM events ORDER BY event LIMIT 1")
         if oldest is None or (oldest[2] >= elapsed_ms_min and oldest[3] >= rows_before_min):
             return
-        subjects = [(subject, oldest[0]) for subject in subjects_of(oldest[1])]
-        tx.run_many("DELETE FROM event_subjects WHERE subject = ? AND event = ?", subjects)
-        tx.run("DELETE FROM events WHERE event = ?", (oldest[0],))
-        removed += 1 + len(subjects)
+        removed += _remove(tx, oldest[0], oldest[1])
+
+
+def _remove(tx: Tx, number: int, about: str) -> int:
+    """Removes an event, and returns how many rows it took."""
+    ((gone,),) = tx.rows("SELECT rows_before FROM events ORDER BY event LIMIT 1")
+    subjects = [(subject, number) for subject in subjects_of(about)]
+    tx.run_many("DELETE FROM event_subjects WHERE subject = ? AND event = ?", subjects)
+    tx.run("DELETE FROM events WHERE event = ?", (number,))
+    rows = 1 + len(subjects)
+    if has_version(tx, BUCKET_WINDOW_VERSION):
+        tx.run("UPDATE events SET rows_before = ? WHERE event = (SELECT min(event) FROM events)", (gone + rows,))
+    return rows
 
 
 def _digest(key: str) -> bytes:
