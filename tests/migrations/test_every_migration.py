@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
@@ -12,6 +13,7 @@ import pytest
 
 from dwd.base.errors import Conflict, NoSpace
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, group_kind
+from dwd.base.migrations import Scope
 from dwd.base.releases import SERIES, Release
 from dwd.meta.core.apply import Checkpoint
 from dwd.meta.core.migrations.catalogue import MIGRATIONS
@@ -195,3 +197,11 @@ def _forward_back_forward(group: Subject, case: Case) -> None:
     group.killed(group.directory.with_name(f"{group.directory.name}-{case}"), earlier).close()
     group.take_to(case.version)
     assert group.content() == new
+
+
+def test_forward_of_shards_cannot_fail_on_their_rows() -> None:
+    """A merge runs it on a parent that is closed for good, where nobody can correct a row. Leave rows to a walk."""
+    for migration in (one for one in MIGRATIONS if Scope.SHARD in one.scopes):
+        assert all(re.match(r"\s*CREATE (TABLE \w+ \(|TRIGGER )", one) for one in migration.forward)
+        created = re.findall(r"CREATE TABLE (\w+)", " ".join(migration.forward))
+        assert set(re.findall(r"(?:FROM|JOIN) (\w+)", migration.holds)) <= {*created, "sqlite_schema"}
