@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TypeVar
 
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.pacts import Pact, PactState, changing
 from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, Replication, RpoGuard, parse_consistency
@@ -105,14 +105,31 @@ async def settle(context: Context, row: BucketRow, key: str, *, deadline: float)
 
 async def begin_listing(
     context: Context, caller: Caller, row: BucketRow, prefix: str, after: str, *, deadline: float
-) -> None:
-    """Returns once this region may list at the request's level. Raises as `require_served` and `StrongReads` do."""
+) -> dict[str, Unavailable]:
+    """Returns once this region may list at the request's level, with the keys to pass to `require_listable`.
+
+    Raises as `require_served` and `StrongReads` do.
+    """
     if context.meta.view.federation() is not None:
         await context.regions.await_first_check(context.clock, deadline=deadline)
     require_served(context, caller, row, listing=True)
     pact = context.meta.view.pact(row.name)
     if pact is not None and _strong_level(caller) is Consistency.STRONG:
-        await plugged(context.regions.strong_reads).settle_range(pact, prefix, after, deadline=deadline)
+        return await plugged(context.regions.strong_reads).settle_range(pact, prefix, after, deadline=deadline)
+    return {}
+
+
+def require_listable(away: dict[str, Unavailable], *, prefixes: tuple[str, ...] = (), last: str | None = None) -> None:
+    """Raises the error of the first key that would change a page. `last` is where a truncated page ends."""
+    for key in sorted(away):
+        if (last is None or key <= last) and not key.startswith(prefixes):
+            raise away[key]
+
+
+def skipped_prefix(prefix: str, delimiter: str, after: str) -> tuple[str, ...]:
+    """Returns the common prefix, if any, that a page skips because it begins after a key in it."""
+    at = after.find(delimiter, len(prefix)) if delimiter and after.startswith(prefix) else -1
+    return () if at < 0 else (after[: at + len(delimiter)],)
 
 
 def require_served(context: Context, caller: Caller, row: BucketRow, *, listing: bool = False) -> None:

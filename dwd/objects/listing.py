@@ -10,7 +10,7 @@ from dwd.meta.core.shard.rows import UploadRow
 from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.authorisation import bucket_for, visit
-from dwd.objects.consistency import begin_listing
+from dwd.objects.consistency import begin_listing, require_listable, skipped_prefix
 from dwd.objects.context import ROWS_A_PIECE, Context, converted, listed, object_info
 from dwd.objects.core.checksums import parse_wanted
 from dwd.objects.core.headers import decode_more, initiator_of
@@ -24,7 +24,7 @@ LIGHT_ROWS_A_PIECE = 256
 async def list_objects(context: Context, caller: Caller, request: ListRequest, *, deadline: float) -> ListPage:
     """One page, at most LIST_PAGE_MAX items."""
     row = await bucket_for(context, caller, Action.LIST_BUCKET, request.bucket, deadline=deadline)
-    await begin_listing(context, caller, row, request.prefix, request.after, deadline=deadline)
+    away = await begin_listing(context, caller, row, request.prefix, request.after, deadline=deadline)
     query = ListObjects(
         bucket=request.bucket,
         prefix=request.prefix,
@@ -33,6 +33,9 @@ async def list_objects(context: Context, caller: Caller, request: ListRequest, *
         limit=min(request.limit, LIST_PAGE_MAX),
     )
     answer = await context.meta.list_objects(query, deadline=deadline)
+    if away:
+        covered = answer.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after)
+        require_listable(away, prefixes=covered, last=answer.next_after if answer.truncated else None)
     piece = ROWS_A_PIECE if any(len(row.headers) > LIGHT_BYTES_MAX for row in answer.objects) else LIGHT_ROWS_A_PIECE
     return ListPage(
         objects=await converted((object_info(row, listed(row)) for row in answer.objects), piece),

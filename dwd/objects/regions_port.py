@@ -123,8 +123,8 @@ class StrongReads(Protocol):
         """Returns once this region shows every write of the key that any region had answered or shown before."""
         ...
 
-    async def settle_range(self, pact: Pact, prefix: str, after: str, *, deadline: float) -> None:
-        """Does so for all keys with the prefix behind `after`."""
+    async def settle_range(self, pact: Pact, prefix: str, after: str, *, deadline: float) -> dict[str, Unavailable]:
+        """Does so for all keys with the prefix behind `after`. Returns those whose bytes are away, with the error."""
         ...
 
 

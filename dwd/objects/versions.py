@@ -18,7 +18,15 @@ from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.version_commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
 from dwd.objects.authorisation import bucket_for, visit
-from dwd.objects.consistency import begin_listing, begin_write, end_write, look, settle
+from dwd.objects.consistency import (
+    begin_listing,
+    begin_write,
+    end_write,
+    look,
+    require_listable,
+    settle,
+    skipped_prefix,
+)
 from dwd.objects.context import Context, converted, fresh_bucket, listed, object_info, propose, require_object
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.version_names import parse_version, version_name
@@ -46,7 +54,7 @@ def wanted_version(row: BucketRow, name: str) -> int:
 async def list_versions(context: Context, caller: Caller, request: VersionRequest, *, deadline: float) -> VersionPage:
     """One page, at most LIST_PAGE_MAX items."""
     row = await bucket_for(context, caller, Action.LIST_BUCKET_VERSIONS, request.bucket, deadline=deadline)
-    await begin_listing(context, caller, row, request.prefix, request.after_key, deadline=deadline)
+    away = await begin_listing(context, caller, row, request.prefix, request.after_key, deadline=deadline)
     query = ListVersions(
         bucket=request.bucket,
         prefix=request.prefix,
@@ -56,6 +64,9 @@ async def list_versions(context: Context, caller: Caller, request: VersionReques
         limit=min(request.limit, LIST_PAGE_MAX),
     )
     answer = await context.meta.list_versions(query, deadline=deadline)
+    if away:
+        covered = answer.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after_key)
+        require_listable(away, prefixes=covered, last=answer.next_key if answer.truncated else None)
     infos = (
         VersionInfo(object=object_info(row, listed(row)), marker=row.marker, latest=row.latest)
         for row in answer.versions

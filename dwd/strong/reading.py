@@ -25,6 +25,8 @@ from dwd.strong.proposer import Proposer
 from dwd.strong.voter import by_shard, first_page
 
 KEYS_AT_ONCE = 8
+AWAY_KEYS_MAX = 64
+"""A listing gives up after so many keys whose bytes cannot be fetched."""
 
 _log = structlog.get_logger("dwd.strong")
 
@@ -42,9 +44,19 @@ class Reading:
         if chosen is not None and await self._unshown(pact, [KeyNews(key=key, ballot=chosen.ballot)], deadline):
             await self._carriage.show(pact, chosen, deadline=deadline)
 
-    async def settle_range(self, pact: Pact, prefix: str, after: str, *, deadline: float) -> None:
+    async def settle_range(self, pact: Pact, prefix: str, after: str, *, deadline: float) -> dict[str, Unavailable]:
+        away: dict[str, Unavailable] = {}
+
+        async def settle(key: str) -> None:
+            try:
+                await self.settle(pact, key, deadline=deadline)
+            except Unavailable as error:
+                if error.code != "geo.bytes_away" or len(away) >= AWAY_KEYS_MAX:
+                    raise
+                away[key] = error
+
         if await self._has_not_begun(pact):
-            return
+            return away
         query = replace(self._query(pact, after), prefix=prefix)
         while True:
             pages = await self._assembly.majority(pact, AskNews(query=query), deadline=deadline)
@@ -53,9 +65,9 @@ class Reading:
             news = first_page(one for page in pages for one in page.news)
             keys = [one.key for one in await self._unshown(pact, news, deadline)]
             at_once = min(len(keys), KEYS_AT_ONCE)
-            await abreast(keys, lambda key: self.settle(pact, key, deadline=deadline), at_once=at_once)
+            await abreast(keys, settle, at_once=at_once)
             if len(news) < NEWS_MAX:
-                return
+                return away
             query = replace(query, after=news[-1].key)
 
     async def catch_up(self, pact: Pact, voter: Region, after: str, *, deadline: float) -> tuple[str, bool]:

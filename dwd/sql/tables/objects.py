@@ -16,7 +16,7 @@ from dwd.meta.records import CALL_SECONDS
 from dwd.meta.scanning import PAGE_BYTES, next_page
 from dwd.objects.authorisation import Visit, visit
 from dwd.objects.buckets import buckets
-from dwd.objects.consistency import begin_listing
+from dwd.objects.consistency import begin_listing, require_listable
 from dwd.objects.context import ROWS_A_PIECE, Context, bucket_row, upgrade_under_way
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.encryption import EncryptionMode
@@ -95,7 +95,8 @@ class ObjectScan:
                 Right.LIST_VERSIONS if self._versions else Right.LIST_OBJECTS, bucket, prefix
             ) as it:
                 at = await self._visit(bucket, prefix)
-                await begin_listing(self._context, gate.caller, at.row, prefix, "", deadline=self._deadline())
+                away = await begin_listing(self._context, gate.caller, at.row, prefix, "", deadline=self._deadline())
+                require_listable(away)
         except (PermissionDenied, Conflict) as error:
             advice = f"add bucket <> '{bucket}', or narrow the keys with starts_with(key, ...)"
             raise _advised(error, f"the objects of {bucket}/{prefix} cannot be listed", advice) from error

@@ -36,7 +36,7 @@ PLANTED: dict[str, tuple[str, Any]] = {
     "unchosen-is-read": ("dwd.strong.core.decrees.is_chosen", lambda _: True),
     "draft-judged-twice": ("dwd.strong.core.decrees.amended", _forgetful),
     "order-by-clock": ("dwd.strong.core.decrees.next_dot", lambda *_: 0),
-    "local-listing": ("dwd.strong.reading.Reading.settle_range", AsyncMock()),
+    "local-listing": ("dwd.strong.reading.Reading.settle_range", AsyncMock(return_value={})),
     "old-disks-vote": ("dwd.strong.memory.Memory.require", AsyncMock()),
     "old-disks-learn-nothing": ("dwd.meta.core.shard.strong.votes.adopt", lambda *_: None),
     "bytes-not-fetched": ("dwd.strong.carriage.Carriage.show", AsyncMock()),

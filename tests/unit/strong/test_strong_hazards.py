@@ -194,3 +194,19 @@ async def test_edits_and_restores_find_what_another_region_wrote(three: World) -
     assert not await us.objects.restore(USER, BUCKET, "a", days=1, deadline=soon())
     with pytest.raises(InvalidArgument, match="tags"):
         await us.objects.describe(USER, BUCKET, "b", lambda same: same, deadline=soon())
+
+
+async def test_key_whose_bytes_are_away_fails_only_the_page_that_names_it(world: World) -> None:
+    await make_strong(world)
+    async with doors(world) as (eu, us, _):
+        for key in ("a", "d/k", "z"):
+            assert (await us.call("PUT", f"/bkt/{key}", b"old")).status == 200
+        without(world, "us")
+        await declare(world.sites[0], "us", RegionState.FENCED)
+        assert (await eu.call("PUT", "/bkt/d/k", b"new")).status == 200
+        without(world, "eu")
+        for path, marker in (("/bkt?", "marker"), ("/bkt?versions=&", "key-marker")):
+            for query in ("max-keys=1", "delimiter=%2F", f"delimiter=%2F&{marker}=d%2F"):
+                assert (await us.call("GET", path + query)).status == 200
+            for query in ("max-keys=2", "prefix=d"):
+                refused(await us.call("GET", path + query), 503, "have not come to this region")
