@@ -79,6 +79,8 @@ def add(
         output(as_json).note(
             "syslog confirms nothing: after a crash of the receiver, fill gaps with `dwctl audit export`"
         )
+    elif kind == "splunk":
+        output(as_json).note("Splunk answers before it indexes: after it crashes, fill gaps with `dwctl audit export`")
 
 
 @app.command("list", epilog="Example: dwctl security siem list")

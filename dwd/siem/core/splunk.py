@@ -13,7 +13,13 @@ from dwd.siem.core.events import ecs_event, json_line, json_object
 from dwd.siem.core.sinks import Receipt, Sink
 
 _OF_EVENT = (6, 12, 13, 15)
-_MEANINGS = {1: "the token is disabled", 4: "the token is wrong", 7: "the index is wrong", 9: "it is busy"}
+_MEANINGS = {
+    1: "the token is disabled",
+    4: "the token is wrong",
+    7: "the index is wrong",
+    9: "it is busy",
+    10: "the token demands indexer acknowledgement; use one without",
+}
 
 
 def path(_: Sink) -> str:

@@ -19,6 +19,7 @@ def test_add_reads_a_token_or_a_whole_certificate_from_a_file(dwctl: Dwctl, node
     for kind in ("splunk", "cef"):
         ran = dwctl(*SIEM, "add", "soc", kind, "tls://h", "--secret-file", str(file), "--security-only")
         assert "security records from number 7 on\nnext: dwctl security siem test soc" in ran.out
+        assert "fill gaps" in " ".join((ran.out + ran.err).split())
     assert [request.secret for _, request in node.asked] == ["FIRST", "FIRST\nSECOND"]
 
 
