@@ -252,3 +252,26 @@ async def test_overruled_winner_keeps_the_tags_that_it_got_meanwhile(world: Worl
     await settled(world)
     for site in world.sites:
         assert (tags_in(site, "objects"), tags_in(site, "displaced")) == ([{}], [{"late": "1"}])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("deletion_wins", [False, True])
+async def test_keep_all_does_not_bring_back_a_deleted_loser(tmp_path: Path, deletion_wins: bool) -> None:
+    async with federation(tmp_path, "eu", "us", "ap") as world:
+        eu, us, ap = world.sites
+        world.wires.cut("us", "eu", "ap")
+        await ap.put("k", b"deleted")
+        await world.eventually(lambda: eu.get("k"))
+        world.wires.cut("ap", "eu")
+        if not deletion_wins:
+            await ap.delete("k")
+        await us.put("k", b"won")
+        world.wires.heal()
+        world.wires.cut("ap", "eu", "us")
+        await until(lambda: eu.rows("SELECT 1 FROM displaced"))
+        if deletion_wins:
+            await ap.delete("k")
+        world.wires.heal()
+        await world.converge()
+        await call(eu, "SetConflictStrategy", strategy="keep-all")
+        assert str(await call(eu, "ListConflicts")).count("a client has deleted it") == 1

@@ -27,35 +27,35 @@ from dwd.pb.meta.v1 import shard_pb2 as dwd_dot_meta_dot_v1_dot_shard__pb2
 from dwd.pb.meta.v1 import shared_pb2 as dwd_dot_meta_dot_v1_dot_shared__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"dwd/meta/v1/conflict_records.proto\x12\x0b\x64wd.meta.v1\x1a\x19\x64wd/meta/v1/control.proto\x1a\x17\x64wd/meta/v1/shard.proto\x1a\x18\x64wd/meta/v1/shared.proto\"\x8e\x02\n\x0e\x43onflictRecord\x12$\n\x05loser\x18\x01 \x01(\x0b\x32\x15.dwd.meta.v1.Register\x12)\n\tloser_row\x18\x02 \x01(\x0b\x32\x16.dwd.meta.v1.ObjectRow\x12&\n\x07\x63urrent\x18\x03 \x01(\x0b\x32\x15.dwd.meta.v1.Register\x12+\n\x0b\x63urrent_row\x18\x04 \x01(\x0b\x32\x16.dwd.meta.v1.ObjectRow\x12\x10\n\x08recorded\x18\x05 \x01(\x03\x12\x10\n\x08is_early\x18\x06 \x01(\x08\x12\x14\n\x0cis_overtaken\x18\x07 \x01(\x08\x12\x1c\n\x14is_current_overtaken\x18\x08 \x01(\x08\"\xa9\x01\n\x10\x43onflictDecision\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0b\n\x03\x64ot\x18\x02 \x01(\x03\x12\x1f\n\x04keep\x18\x03 \x01(\x0e\x32\x11.dwd.meta.v1.Keep\x12\x0b\n\x03who\x18\x04 \x01(\t\x12\x0f\n\x07\x64\x65\x63ided\x18\x05 \x01(\x03\x12\x0e\n\x06suffix\x18\x06 \x01(\t\x12\x14\n\x0closer_region\x18\x07 \x01(\x03\x12\x16\n\x0e\x63urrent_region\x18\x08 \x01(\x03\"d\n\x0cMergedObject\x12\x0c\n\x04size\x18\x01 \x01(\x03\x12\x0c\n\x04\x65tag\x18\x02 \x01(\t\x12\x0f\n\x07headers\x18\x03 \x01(\x0c\x12\'\n\x05\x62lock\x18\x04 \x01(\x0b\x32\x18.dwd.meta.v1.StoredBlock\"\xf9\x02\n\rCloseConflict\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x14\n\x0c\x62ucket_epoch\x18\x03 \x01(\x03\x12+\n\nversioning\x18\x04 \x01(\x0e\x32\x17.dwd.meta.v1.Versioning\x12\x0b\n\x03\x64ot\x18\x05 \x01(\x03\x12\x0c\n\x04seen\x18\x06 \x01(\x03\x12\x1f\n\x04keep\x18\x07 \x01(\x0e\x32\x11.dwd.meta.v1.Keep\x12\x0b\n\x03who\x18\x08 \x01(\t\x12\x11\n\tautomatic\x18\t \x01(\x08\x12\x0e\n\x06suffix\x18\n \x01(\t\x12)\n\x06merged\x18\x0b \x01(\x0b\x32\x19.dwd.meta.v1.MergedObject\x12\x13\n\x06inline\x18\x0c \x01(\x0cH\x00\x88\x01\x01\x12\x0f\n\x07sealing\x18\r \x01(\x0c\x12\x1f\n\x04lock\x18\x0e \x01(\x0b\x32\x11.dwd.meta.v1.Lock\x12\x1f\n\x04room\x18\x0f \x01(\x0b\x32\x11.dwd.meta.v1.RoomB\t\n\x07_inline\"M\n\x0f\x43onflictsAnswer\x12,\n\x07records\x18\x01 \x03(\x0b\x32\x1b.dwd.meta.v1.ConflictRecord\x12\x0c\n\x04more\x18\x02 \x01(\x08\"d\n\rConflictsPage\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\x11\n\tafter_key\x18\x03 \x01(\t\x12\x11\n\tafter_dot\x18\x04 \x01(\x03\x12\r\n\x05limit\x18\x05 \x01(\x03\"?\n\rConflictCount\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07records\x18\x02 \x01(\x03\x12\r\n\x05\x62ytes\x18\x03 \x01(\x03\"C\n\x14\x43onflictCountsAnswer\x12+\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x1a.dwd.meta.v1.ConflictCount\"\x10\n\x0e\x43ountConflicts\"C\n\x0f\x44\x65\x63isionsAnswer\x12\x30\n\tdecisions\x18\x01 \x03(\x0b\x32\x1d.dwd.meta.v1.ConflictDecision\"\x1e\n\x0cGetDecisions\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t*H\n\x04Keep\x12\x10\n\x0cKEEP_CURRENT\x10\x00\x12\x0e\n\nKEEP_LOSER\x10\x01\x12\r\n\tKEEP_BOTH\x10\x02\x12\x0f\n\x0bKEEP_MERGED\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"dwd/meta/v1/conflict_records.proto\x12\x0b\x64wd.meta.v1\x1a\x19\x64wd/meta/v1/control.proto\x1a\x17\x64wd/meta/v1/shard.proto\x1a\x18\x64wd/meta/v1/shared.proto\"\xa8\x02\n\x0e\x43onflictRecord\x12$\n\x05loser\x18\x01 \x01(\x0b\x32\x15.dwd.meta.v1.Register\x12)\n\tloser_row\x18\x02 \x01(\x0b\x32\x16.dwd.meta.v1.ObjectRow\x12&\n\x07\x63urrent\x18\x03 \x01(\x0b\x32\x15.dwd.meta.v1.Register\x12+\n\x0b\x63urrent_row\x18\x04 \x01(\x0b\x32\x16.dwd.meta.v1.ObjectRow\x12\x10\n\x08recorded\x18\x05 \x01(\x03\x12\x10\n\x08is_early\x18\x06 \x01(\x08\x12\x14\n\x0cis_overtaken\x18\x07 \x01(\x08\x12\x1c\n\x14is_current_overtaken\x18\x08 \x01(\x08\x12\x18\n\x10is_loser_deleted\x18\t \x01(\x08\"\xa9\x01\n\x10\x43onflictDecision\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0b\n\x03\x64ot\x18\x02 \x01(\x03\x12\x1f\n\x04keep\x18\x03 \x01(\x0e\x32\x11.dwd.meta.v1.Keep\x12\x0b\n\x03who\x18\x04 \x01(\t\x12\x0f\n\x07\x64\x65\x63ided\x18\x05 \x01(\x03\x12\x0e\n\x06suffix\x18\x06 \x01(\t\x12\x14\n\x0closer_region\x18\x07 \x01(\x03\x12\x16\n\x0e\x63urrent_region\x18\x08 \x01(\x03\"d\n\x0cMergedObject\x12\x0c\n\x04size\x18\x01 \x01(\x03\x12\x0c\n\x04\x65tag\x18\x02 \x01(\t\x12\x0f\n\x07headers\x18\x03 \x01(\x0c\x12\'\n\x05\x62lock\x18\x04 \x01(\x0b\x32\x18.dwd.meta.v1.StoredBlock\"\xf9\x02\n\rCloseConflict\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x14\n\x0c\x62ucket_epoch\x18\x03 \x01(\x03\x12+\n\nversioning\x18\x04 \x01(\x0e\x32\x17.dwd.meta.v1.Versioning\x12\x0b\n\x03\x64ot\x18\x05 \x01(\x03\x12\x0c\n\x04seen\x18\x06 \x01(\x03\x12\x1f\n\x04keep\x18\x07 \x01(\x0e\x32\x11.dwd.meta.v1.Keep\x12\x0b\n\x03who\x18\x08 \x01(\t\x12\x11\n\tautomatic\x18\t \x01(\x08\x12\x0e\n\x06suffix\x18\n \x01(\t\x12)\n\x06merged\x18\x0b \x01(\x0b\x32\x19.dwd.meta.v1.MergedObject\x12\x13\n\x06inline\x18\x0c \x01(\x0cH\x00\x88\x01\x01\x12\x0f\n\x07sealing\x18\r \x01(\x0c\x12\x1f\n\x04lock\x18\x0e \x01(\x0b\x32\x11.dwd.meta.v1.Lock\x12\x1f\n\x04room\x18\x0f \x01(\x0b\x32\x11.dwd.meta.v1.RoomB\t\n\x07_inline\"M\n\x0f\x43onflictsAnswer\x12,\n\x07records\x18\x01 \x03(\x0b\x32\x1b.dwd.meta.v1.ConflictRecord\x12\x0c\n\x04more\x18\x02 \x01(\x08\"d\n\rConflictsPage\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\x11\n\tafter_key\x18\x03 \x01(\t\x12\x11\n\tafter_dot\x18\x04 \x01(\x03\x12\r\n\x05limit\x18\x05 \x01(\x03\"?\n\rConflictCount\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07records\x18\x02 \x01(\x03\x12\r\n\x05\x62ytes\x18\x03 \x01(\x03\"C\n\x14\x43onflictCountsAnswer\x12+\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x1a.dwd.meta.v1.ConflictCount\"\x10\n\x0e\x43ountConflicts\"C\n\x0f\x44\x65\x63isionsAnswer\x12\x30\n\tdecisions\x18\x01 \x03(\x0b\x32\x1d.dwd.meta.v1.ConflictDecision\"\x1e\n\x0cGetDecisions\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t*H\n\x04Keep\x12\x10\n\x0cKEEP_CURRENT\x10\x00\x12\x0e\n\nKEEP_LOSER\x10\x01\x12\r\n\tKEEP_BOTH\x10\x02\x12\x0f\n\x0bKEEP_MERGED\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.meta.v1.conflict_records_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_KEEP']._serialized_start=1490
-  _globals['_KEEP']._serialized_end=1562
+  _globals['_KEEP']._serialized_start=1516
+  _globals['_KEEP']._serialized_end=1588
   _globals['_CONFLICTRECORD']._serialized_start=130
-  _globals['_CONFLICTRECORD']._serialized_end=400
-  _globals['_CONFLICTDECISION']._serialized_start=403
-  _globals['_CONFLICTDECISION']._serialized_end=572
-  _globals['_MERGEDOBJECT']._serialized_start=574
-  _globals['_MERGEDOBJECT']._serialized_end=674
-  _globals['_CLOSECONFLICT']._serialized_start=677
-  _globals['_CLOSECONFLICT']._serialized_end=1054
-  _globals['_CONFLICTSANSWER']._serialized_start=1056
-  _globals['_CONFLICTSANSWER']._serialized_end=1133
-  _globals['_CONFLICTSPAGE']._serialized_start=1135
-  _globals['_CONFLICTSPAGE']._serialized_end=1235
-  _globals['_CONFLICTCOUNT']._serialized_start=1237
-  _globals['_CONFLICTCOUNT']._serialized_end=1300
-  _globals['_CONFLICTCOUNTSANSWER']._serialized_start=1302
-  _globals['_CONFLICTCOUNTSANSWER']._serialized_end=1369
-  _globals['_COUNTCONFLICTS']._serialized_start=1371
-  _globals['_COUNTCONFLICTS']._serialized_end=1387
-  _globals['_DECISIONSANSWER']._serialized_start=1389
-  _globals['_DECISIONSANSWER']._serialized_end=1456
-  _globals['_GETDECISIONS']._serialized_start=1458
-  _globals['_GETDECISIONS']._serialized_end=1488
+  _globals['_CONFLICTRECORD']._serialized_end=426
+  _globals['_CONFLICTDECISION']._serialized_start=429
+  _globals['_CONFLICTDECISION']._serialized_end=598
+  _globals['_MERGEDOBJECT']._serialized_start=600
+  _globals['_MERGEDOBJECT']._serialized_end=700
+  _globals['_CLOSECONFLICT']._serialized_start=703
+  _globals['_CLOSECONFLICT']._serialized_end=1080
+  _globals['_CONFLICTSANSWER']._serialized_start=1082
+  _globals['_CONFLICTSANSWER']._serialized_end=1159
+  _globals['_CONFLICTSPAGE']._serialized_start=1161
+  _globals['_CONFLICTSPAGE']._serialized_end=1261
+  _globals['_CONFLICTCOUNT']._serialized_start=1263
+  _globals['_CONFLICTCOUNT']._serialized_end=1326
+  _globals['_CONFLICTCOUNTSANSWER']._serialized_start=1328
+  _globals['_CONFLICTCOUNTSANSWER']._serialized_end=1395
+  _globals['_COUNTCONFLICTS']._serialized_start=1397
+  _globals['_COUNTCONFLICTS']._serialized_end=1413
+  _globals['_DECISIONSANSWER']._serialized_start=1415
+  _globals['_DECISIONSANSWER']._serialized_end=1482
+  _globals['_GETDECISIONS']._serialized_start=1484
+  _globals['_GETDECISIONS']._serialized_end=1514
 # @@protoc_insertion_point(module_scope)

@@ -53,10 +53,12 @@ class ConflictRecord(_message.Message):
     IS_EARLY_FIELD_NUMBER: _builtins.int
     IS_OVERTAKEN_FIELD_NUMBER: _builtins.int
     IS_CURRENT_OVERTAKEN_FIELD_NUMBER: _builtins.int
+    IS_LOSER_DELETED_FIELD_NUMBER: _builtins.int
     recorded: _builtins.int
     is_early: _builtins.bool
     is_overtaken: _builtins.bool
     is_current_overtaken: _builtins.bool
+    is_loser_deleted: _builtins.bool
     @_builtins.property
     def loser(self) -> _shared_pb2.Register: ...
     @_builtins.property
@@ -76,10 +78,11 @@ class ConflictRecord(_message.Message):
         is_early: _builtins.bool = ...,
         is_overtaken: _builtins.bool = ...,
         is_current_overtaken: _builtins.bool = ...,
+        is_loser_deleted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["current", b"current", "current_row", b"current_row", "loser", b"loser", "loser_row", b"loser_row"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["current", b"current", "current_row", b"current_row", "is_current_overtaken", b"is_current_overtaken", "is_early", b"is_early", "is_overtaken", b"is_overtaken", "loser", b"loser", "loser_row", b"loser_row", "recorded", b"recorded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["current", b"current", "current_row", b"current_row", "is_current_overtaken", b"is_current_overtaken", "is_early", b"is_early", "is_loser_deleted", b"is_loser_deleted", "is_overtaken", b"is_overtaken", "loser", b"loser", "loser_row", b"loser_row", "recorded", b"recorded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -15,6 +15,7 @@ from dwd.meta.core.shard.rows import ObjectRow, Room
 RECORDS_PAGE_MAX = 100
 DECISIONS_MAX = 500
 """A shard remembers so many decisions of each bucket."""
+LOSER_DELETED_VERSION = 19
 KEEP_EDITS_VERSION = 19
 """From this version on, edits of tags and access survive a concurrent ruling."""
 
@@ -44,6 +45,8 @@ class ConflictRecord:
     """A client wrote or deleted the key after it had seen a side of the conflict."""
     is_current_overtaken: bool
     """The current side is a loser that a ruling restored, and a client had written over it."""
+    is_loser_deleted: bool = False
+    """A client deleted the key in a region that had held the loser. It is set from LOSER_DELETED_VERSION on."""
 
     @property
     def key(self) -> str:

@@ -58,6 +58,13 @@ def is_superseded(reader: Reader, bucket: str, key: str, register: Register) -> 
     return any(_successors(reader, bucket, key, register))
 
 
+def is_deleted(reader: Reader, bucket: str, key: str, loser: Register, winner: Register | None) -> bool:
+    """Returns whether a client's deletion had seen the loser, be that deletion the winner or a trace."""
+    if winner is not None and winner.deleted and rulings.has_seen(winner, rulings.origin_of(loser)):
+        return True
+    return any(map(_is_trace, _successors(reader, bucket, key, loser)))
+
+
 def retract(shard: Shard, bucket: str, key: str, versioning: Versioning, at: At) -> None:
     """Takes away a ruling that has restored what a client deleted. Its bytes become a record again."""
     slot = Slot(key=key, name=NULL_VERSION)

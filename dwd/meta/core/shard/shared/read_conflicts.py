@@ -85,6 +85,8 @@ def find(reader: Reader, bucket: str, slot: Slot) -> asked.ConflictRecord | None
         is_early=is_early and not (loser.is_unvoted and has_version(reader, DROP_COPIES_VERSION)),
         is_overtaken=winner is None or is_overtaken(loser, winner) or superseded(loser),
         is_current_overtaken=current is not None and restores(current) and superseded(current),
+        is_loser_deleted=has_version(reader, asked.LOSER_DELETED_VERSION)
+        and losers.is_deleted(reader, bucket, slot.key, loser, winner),
     )
 
 
