@@ -189,9 +189,9 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
     roles = {node: role for node, role in present.roles.items() if node != source} | {target: present.roles[source]}
     wish = pins.Pin(group=group, roles=roles)
     up = frozenset(row.node for row in topology.nodes if row.liveness is Liveness.UP)
-    warnings = pins.judge(
-        shard.members, wish, reachable=up.difference(absences(topology, AbsenceKind.FAILOVER)), force=force
-    )
+    leaving = absences(topology, AbsenceKind.FAILOVER)
+    reachable = up if force and source in leaving else up.difference(leaving)
+    warnings = pins.judge(shard.members, wish, reachable=reachable, force=force)
     old, new = node_name(topology, source), node_name(topology, target)
     stays_pinned = pinned is not None or not would_stay(topology, shard, source, target)
     if stays_pinned and pinned is None:
