@@ -62,7 +62,7 @@ def plan_for(  # noqa: PLR0911 - a table
             return Plan(words="needs an operator")
         case Strategy.KEEP_ALL:
             if record.is_loser_deleted:
-                return Plan(words="needs an operator: a client has deleted it")
+                return Plan(words="needs an operator: it was deleted or has expired")
             return _unless(_CUSTOMER_KEY if needs_customer_key(record.loser_row) else "", Keep.BOTH, "gets its own key")
         case Strategy.PRIORITY:
             if rival is None or not (record.is_current_overtaken or _outranks(record.loser, rival, charter)):

@@ -274,4 +274,4 @@ async def test_keep_all_does_not_bring_back_a_deleted_loser(tmp_path: Path, dele
         world.wires.heal()
         await world.converge()
         await call(eu, "SetConflictStrategy", strategy="keep-all")
-        assert str(await call(eu, "ListConflicts")).count("a client has deleted it") == 1
+        assert str(await call(eu, "ListConflicts")).count("it was deleted or has expired") == 1
