@@ -150,7 +150,8 @@ class Watch:
         return Progress.IDLE
 
     async def _digest_of(self, scope: Scope) -> tuple[Outlook, bytes]:
-        outlook, digest = self._digests.pop(scope, None) or (Outlook(self._parts, scope), b"")
+        known = self._digests.pop(scope, None)
+        outlook, digest = known or (Outlook(self._parts, scope), b"")
         before = outlook.control
         await outlook.look()
         outlook.forget_deleted()
