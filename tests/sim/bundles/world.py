@@ -57,6 +57,9 @@ def run(seed: int, *, seconds: float, tell: Callable[[str], None] | None = None)
         site = Site(all_regions()[0], CUTS, root, Wan(SeededRng(seed), report))
         try:
             await _World(site, seed).live(seconds)
+        except DwError:
+            if not report.checker:  # after a finding, such as a failed merge, any request may fail
+                raise
         finally:
             site.crash()
 

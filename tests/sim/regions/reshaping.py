@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from dwd.base.errors import Busy, OutcomeUnknown, Unavailable
+from dwd.base.errors import Busy, InvariantViolation, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
 from dwd.meta.core.control.resharding_commands import BeginResharding, EndResharding, PublishResharding
 from dwd.meta.core.shard import extents
@@ -69,7 +69,11 @@ class _Reshaper:
             if trimming := _trimming(site):
                 site.apply(pick(self._rng, trimming), TrimShard(limit=1 + self._rng.below(12)))
             elif not self._rng.below(4):
-                self._reshape(site)
+                try:
+                    self._reshape(site)
+                except InvariantViolation as error:
+                    site.report.fail("no-crash", str(error))
+                    return
             else:
                 site.spawn(_end_claims(site))
 

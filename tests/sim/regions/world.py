@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, patch
 
+from dwd.base.errors import DwError
 from dwd.base.ids import ClusterId, RegionId
 from dwd.base.regions import Charter, Region
 from dwd.base.replication import REPLICATION, Replication, RpoGuard, Strategy, encode_replication
@@ -84,6 +85,9 @@ async def _live(wan: Wan, root: Path, seconds: float, seed: int) -> None:
         for phase in phases:
             if not wan.report.checker:
                 await phase()
+    except DwError:
+        if not wan.report.checker:  # after a finding, such as a failed merge, any request may fail
+            raise
     finally:
         for site in world.sites:
             site.crash()
