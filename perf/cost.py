@@ -18,7 +18,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -41,6 +41,8 @@ IN_FLIGHT_BYTES_MAX = 64 * MIB
 PUT_BYTES_MAX = 192 * MIB
 """A round stores no more."""
 IDLE_SECONDS, WARM_SECONDS, FLAME_SECONDS, STORE_SECONDS_MAX = 2.0, 0.3, 3.0, 120.0
+IDLE_ROUNDS = 15
+"""A new cluster is busy for some seconds. Taking that off as idle use would favour the one that started last."""
 WIDTH_IN_FILES = 170
 COUNTED = ("tasks", "timers", "hand-overs", "messages", "system calls", "fsyncs", "SQL", "page faults")
 MOVED = {"bytes sent": "KiB sent", "bytes read or written": "KiB r/w"}
@@ -95,15 +97,27 @@ class System:
         self.name = cluster.name
         self._cluster, self._folder = cluster, folder
         self._meter = Meter(dict(zip(cluster.names, cluster.pids, strict=True)), folder)
-        self._idle = Used()
+        self._rests: list[Used] = []
         self._round = 0
         cluster.make_bucket(BUCKET)
 
+    @contextlib.contextmanager
+    def resting(self) -> Iterator[Used]:
+        """Measures the idle cluster. The least use seen is taken off the rounds, of which the least counts too."""
+        with self._meter.timed() as used:
+            yield used
+        self._rests.append(used)
+
+    @property
+    def idle(self) -> Used:
+        return min(self._rests, key=lambda used: sum(used.seconds.values()), default=Used())
+
     def rest(self, seconds: float = IDLE_SECONDS) -> float:
         """See what the cluster uses when nobody asks for anything. Return that in cores."""
-        with self._meter.timed() as self._idle:
+        self._rests.clear()
+        with self.resting() as used:
             time.sleep(seconds)
-        return sum(self._idle.seconds.values()) / seconds
+        return sum(used.seconds.values()) / seconds
 
     def prepare(self, kind: Kind) -> None:
         """Have something to read, and everything warm."""
@@ -117,7 +131,7 @@ class System:
         with self._meter.timed() as used:
             operations = self._load(kind)
         threads: dict[str, float] = {}
-        for (node, thread), seconds in used.without(self._idle).seconds.items():
+        for (node, thread), seconds in used.without(self.idle).seconds.items():
             name = f"{'gateway' if node == GATEWAY else 'others'}: {thread}"
             threads[name] = threads.get(name, 0.0) + seconds / operations * 1e3
         cost.rounds.append(threads)
@@ -248,8 +262,13 @@ def main(arguments: Iterable[str] | None = None) -> None:
             )
             ending.callback(cluster.down)
             systems.append(System(cluster, folder))
+        for _ in range(IDLE_ROUNDS):
+            with contextlib.ExitStack() as resting:
+                for system in systems:
+                    resting.enter_context(system.resting())
+                time.sleep(IDLE_SECONDS)
         for system in systems:
-            system.rest()
+            console.print(f"{system.name} idle: {sum(system.idle.seconds.values()) / IDLE_SECONDS:.1%} of a core")
         measured: dict[Kind, list[Cost]] = {}
         ending.callback(lambda: console.print(summary(measured), LEGEND))
         for size in options.sizes:
