@@ -38,6 +38,7 @@ def next_series(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return source
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES)
 def test_data_of_a_release_is_read_written_and_finalised(release: str, tmp_path: Path) -> None:
     facts = unpack(release, tmp_path)
@@ -47,6 +48,7 @@ def test_data_of_a_release_is_read_written_and_finalised(release: str, tmp_path:
         require_standard_metrics(regions[0], release)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", WITH_BACKUPS)
 def test_backup_of_a_release_is_restored_into_a_new_cluster(release: str, tmp_path: Path) -> None:
     require_restorable(release, tmp_path, None)

@@ -14,6 +14,7 @@ from tests.integration.harness import dwd_later, until
 from tests.integration.install import Node
 
 
+@pytest.mark.slow
 def test_three_nodes_become_a_cluster_when_installed_by_hand(tmp_path: Path) -> None:
     first, *others = (Node(tmp_path / name, name) for name in ("a", "b", "c"))
     facts = first.init()
