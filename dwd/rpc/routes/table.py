@@ -223,9 +223,9 @@ class Routes:
                 if winner is None and all(task.done() and not task.result() for task in tests):
                     return None
             route, began = tests[winner]
-            more_hops = max(1, len(self._path(route)) - len(self._path(present)))  # each has cost a handshake
-            grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began) / more_hops)
-            if route == present or await _first_success([first, trying(present)], grace):
+            grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began))
+            is_far = len(self._path(route)) > len(self._path(present)) + 1  # so long a way does not win by chance
+            if route == present or (not is_far and await _first_success([first, trying(present)], grace)):
                 return present
             worked = {route for task, (route, _) in tests.items() if task.done() and task.result()}
             best = next(route for route in routes if route in worked)

@@ -41,7 +41,7 @@ async def leave(routes: SimRoutes, links: Iterable[Link], *, missed: Iterable[No
     await asyncio.sleep(seconds)
 
 
-@pytest.mark.parametrize(("handshake_seconds", "seconds"), [(0.02, 1.4), (0.1, 2.3)])
+@pytest.mark.parametrize(("handshake_seconds", "seconds"), [(0.02, 0.9), (0.1, 1.8)])
 def test_far_end_of_a_line_is_found_in_time(handshake_seconds, seconds, monkeypatch) -> None:
     monkeypatch.setattr("tests.sim.routes.network.HANDSHAKE_SECONDS", (handshake_seconds, handshake_seconds))
 
