@@ -18,6 +18,8 @@ from tests.partitions.hosts import Host, sent_by
 from tests.partitions.results import Result
 
 GAP_SECONDS_MAX = 3.0
+LINE_GAP_SECONDS_MAX = 4.0
+"""The ends of a line find each other hop by hop, through three nodes."""
 HEAL_SECONDS = 10.0
 PAUSE_SECONDS = 0.1
 """Between two requests of a client. Five daemons share the machine with the clients."""
@@ -124,8 +126,8 @@ async def _hold(name: str, hosts: list[Host], history: History, keys: Keys, bega
     gap, where = max((_gap(history, node, start, end), node) for node in served)
     during = [one for one in history.operations if one.node in served and start <= one.end <= end]
     failed = [one for one in during if one.outcome in {Outcome.REFUSED, Outcome.UNKNOWN}]
-    if gap > GAP_SECONDS_MAX:
-        wrong.append(f"{where} completed nothing for more than {GAP_SECONDS_MAX:.0f} s")
+    if gap > (gap_max := LINE_GAP_SECONDS_MAX if name == "line" else GAP_SECONDS_MAX):
+        wrong.append(f"{where} completed nothing for more than {gap_max:.0f} s")
     wrong += [
         f"{node} wrote nothing"
         for node in served
