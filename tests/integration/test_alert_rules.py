@@ -233,6 +233,7 @@ def test_budget_burns_while_objects_are_exposed_under_a_tight_objective(alerts: 
 def test_full_disk_wrong_clock_and_cut_way_each_raise_their_alerts(alerts: AlertWatch) -> None:
     cluster: Any = alerts.cluster
     alerts.do("bucket", "create", "copies", "--profile", "replica-2")
+    alerts.tune("DeviceFilling", 0.001)  # the machine's own disk may be nearly full
     ill = cluster.follower()
     cluster.obey(full=[cluster.id_of(ill)])
     for rule in ("DeviceFilling", "DeviceFull", "NodeFull", "HistoryNotKept"):
