@@ -22,6 +22,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
 from dwd.base.ids import RegionId, Stamp, stamp_ms, stamp_of
 from dwd.base.regions import Federation, Region, RegionState
+from dwd.crdt.clock import SKEW_MS_MAX
 from dwd.federation.ports import UNKNOWN_METHOD, Ask, Audience, Links
 from dwd.geo.courier import LOCAL_SECONDS
 from dwd.geo.lag import backlogs
@@ -60,8 +61,12 @@ class Watermark:
     delivered: Stamp = Stamp(0)  # noqa: RUF009 - a number
 
     def covers(self, changed: Stamp) -> bool:
-        """Returns whether the peer had acknowledged a change that was made at this position."""
-        in_uptime = any(one.from_unix_ms <= stamp_ms(changed) <= one.until_unix_ms for one in self.uptimes)
+        """Returns whether the peer had acknowledged a change that was made at this position.
+
+        Positions follow the dots of other regions, so they can be ahead of the clock. No copy starts within that skew.
+        """
+        unix_ms = stamp_ms(changed)
+        in_uptime = any(one.from_unix_ms <= unix_ms <= one.until_unix_ms + SKEW_MS_MAX for one in self.uptimes)
         return in_uptime and changed <= self.delivered
 
     def stopped_at(self, unix_ms: int) -> Watermark:

@@ -11,13 +11,14 @@ from unittest.mock import patch
 import pytest
 
 from dwd.base.errors import NotFound, Unavailable
-from dwd.base.ids import CONTROL_GROUP, RegionId
+from dwd.base.ids import CONTROL_GROUP, RegionId, stamp_of
 from dwd.base.regions import Charter, RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.base.units import DAY_MS
 from dwd.crdt.clock import dot_at
 from dwd.crdt.notes import edit_notes
 from dwd.geo.rollback import worker
+from dwd.geo.rollback.watermarks import Uptime, Watermark
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
 from dwd.meta.core.control.shared.accounts import LIVE
 from dwd.meta.core.control.shared.charter import encode_charter
@@ -185,6 +186,12 @@ async def test_a_write_stays_deleted_when_the_clock_was_set_back_before_the_copy
     old()
     await caught_up(us)
     assert keys(us) == set()
+
+
+@pytest.mark.parametrize(("unix_ms", "covered"), [(2_000, True), (2_500, True), (2_501, False)])
+def test_an_uptime_covers_a_last_write_that_the_clock_of_a_peer_has_pushed_past_its_end(unix_ms, covered) -> None:
+    uptimes = (Uptime(from_unix_ms=1_000, until_unix_ms=2_000), Uptime(from_unix_ms=5_000, until_unix_ms=9_000))
+    assert Watermark(uptimes=uptimes, delivered=stamp_of(9_000)).covers(stamp_of(unix_ms)) is covered
 
 
 @in_two_regions
