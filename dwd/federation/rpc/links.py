@@ -28,7 +28,7 @@ from dwd.rpc.admission import Limits
 from dwd.rpc.calls import call
 from dwd.rpc.channels import channel_credentials
 from dwd.rpc.exchange.carrier import Carrier
-from dwd.rpc.exchange.grpc_carriers import GrpcOneWay, GrpcServed, GrpcStream
+from dwd.rpc.exchange.grpc_carriers import GrpcServed, GrpcStream
 from dwd.rpc.guard import peer_of
 from dwd.rpc.options import channel_options
 from dwd.rpc.server import RpcServer
@@ -140,13 +140,14 @@ class GrpcLinks:
             why = "" if way in self._channels else await _hindrance(address, KNOCK_SECONDS)
             if not why:
                 opened: Any = self._channel(way).stream_stream(f"/{SERVICE}/{name}")(metadata=self._metadata())
+                stream = GrpcStream[bytes](opened)
                 try:
-                    await GrpcOneWay[bytes](opened).connected(KNOCK_SECONDS)
+                    await stream.connected(KNOCK_SECONDS)
                 except DwError as error:
                     why = error.code.removeprefix("rpc.")
                 else:
                     try:
-                        yield GrpcStream(opened)
+                        yield stream
                     finally:
                         opened.cancel()
                     return

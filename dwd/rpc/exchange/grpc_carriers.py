@@ -3,7 +3,6 @@
 Messages are whatever the method's serializers take: bytes where it has none.
 
 Hazard: gRPC raises CancelledError also when it was the peer who cancelled the call; only the task knows which it was.
-Hazard: closing a channel during its handshake wakes only `read` and `connected`. A first `write` needs one beside it.
 """
 
 from __future__ import annotations
@@ -27,22 +26,28 @@ if TYPE_CHECKING:  # generic in the stubs only
 _ENDS = (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError, asyncio.CancelledError)
 
 
-class GrpcStream(Generic[Message]):
-    """A call to another node whose messages go both ways."""
+class _Outgoing(Generic[Message]):
+    """The sending half of a call to another node."""
 
-    def __init__(self, call: StreamStream) -> None:
-        self._call = call
+    def __init__(self, call: StreamStream | StreamUnary) -> None:
+        self._call: Any = call
+        self._has_written = False
 
-    async def read(self) -> Message | None:
+    async def connected(self, seconds: float) -> None:
+        """Return once there is a connection. Raises Unavailable when there is none in time."""
         try:
-            message: Any = await self._call.read()
-        except _ENDS as error:
-            raise _ended(error) from error
-        return None if message is grpc.aio.EOF else message
+            await self._connecting(_translated(self._call.wait_for_connection()), seconds)
+        except BaseException:
+            self.cut()
+            raise
 
     async def write(self, message: Message) -> None:
         try:
-            await self._call.write(message)
+            if self._has_written:
+                await self._call.write(message)
+            else:
+                await self._connecting(self._call.write(message), None)
+                self._has_written = True
         except _ENDS as error:
             raise _unwritten(error) from error
 
@@ -52,15 +57,8 @@ class GrpcStream(Generic[Message]):
     def cut(self) -> None:
         _ = self._call.cancel()
 
-
-class GrpcOneWay(Generic[Message]):
-    """A call to another node that only says something: the peer answers nothing until it has ended the stream."""
-
-    def __init__(self, call: StreamUnary) -> None:
-        self._call = call
-
-    async def connected(self, seconds: float) -> None:
-        """Return once there is a connection. Raises Unavailable when there is none in time."""
+    async def _connecting(self, step: Awaitable[object], seconds: float | None) -> None:
+        """Awaits a step that needs the connection. gRPC does not wake it when the channel closes in its handshake."""
         limit = asyncio.timeout(seconds)
 
         def ended(_: object) -> None:
@@ -71,28 +69,28 @@ class GrpcOneWay(Generic[Message]):
         try:
             async with limit:
                 self._call.add_done_callback(ended)
-                await _translated(self._call.wait_for_connection())
-        except BaseException as error:
-            self.cut()
-            if isinstance(error, TimeoutError):
-                raise Unavailable("rpc.unreachable", "no connection to the node came about in time") from error
-            raise
+                _ = await step
+        except TimeoutError as error:
+            raise Unavailable("rpc.unreachable", "no connection to the node came about in time") from error
+
+
+class GrpcStream(_Outgoing[Message]):
+    """A call to another node whose messages go both ways."""
+
+    async def read(self) -> Message | None:
+        try:
+            message: Any = await self._call.read()
+        except _ENDS as error:
+            raise _ended(error) from error
+        return None if message is grpc.aio.EOF else message
+
+
+class GrpcOneWay(_Outgoing[Message]):
+    """A call to another node that only says something: the peer answers nothing until it has ended the stream."""
 
     async def read(self) -> Message | None:
         _ = await _translated(self._call)
         return None
-
-    async def write(self, message: Message) -> None:
-        try:
-            await self._call.write(message)
-        except _ENDS as error:
-            raise _unwritten(error) from error
-
-    async def finish(self) -> None:
-        await _translated(self._call.done_writing())
-
-    def cut(self) -> None:
-        _ = self._call.cancel()
 
 
 class GrpcServed(Generic[Message]):

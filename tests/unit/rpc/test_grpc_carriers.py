@@ -15,6 +15,7 @@ WAITS = {
     "connect": lambda channel: GrpcOneWay(channel.stream_unary("/a/b")()).connected(60),
     "finish": lambda channel: GrpcStream(channel.stream_stream("/a/b")()).finish(),
     "read": lambda channel: GrpcStream(channel.stream_stream("/a/b")()).read(),
+    "write": lambda channel: GrpcStream(channel.stream_stream("/a/b")()).write(b"x"),
 }
 
 
