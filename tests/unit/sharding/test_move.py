@@ -175,3 +175,12 @@ async def test_failed_over_node_is_no_target() -> None:
     moving.control(announcement(AbsenceKind.FAILOVER, NodeId(4), Notice()))
     assert await moving.refusal() == "shard.bad_target"
     assert await moving.refusal({"shard": "1", "from": "n1"}) == "shard.no_target"
+
+
+@virtually
+async def test_replica_leaves_a_failed_over_node_by_force_when_its_quorum_is_failed_over_too() -> None:
+    moving = Moving()
+    for node in (1, 2, 3):
+        moving.control(announcement(AbsenceKind.FAILOVER, NodeId(node), Notice()))
+    assert await moving.refusal() == "raft.quorum_at_risk"
+    assert (await moving.kind.plan(MOVE, force=True)).steps

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -418,5 +418,8 @@ async def test_preflight_refuses_to_leave_a_region_two_series_behind(
     assert await warnings("1.2.1") == ()
     with pytest.raises(SafetyRefused, match=r"is at 1\.1, and cannot work with 1\.3\.0"):
         await warnings("1.3.0")
-    monkeypatch.setattr(two[0].steward, "_links", Mock(ask=Mock(side_effect=Unavailable("test.cut", "no link"))))
+    cut = Unavailable("test.cut", "no link")
+    monkeypatch.setattr(two[0].steward, "_links", Mock(ask=AsyncMock(side_effect=[cut, Mock(series="1.1"), cut, cut])))
+    with pytest.raises(SafetyRefused, match=r"is at 1\.1"):  # its second node answers
+        await warnings("1.3.0")
     assert "must run 1.2 or later" in (await warnings("1.3.0"))[0]
