@@ -48,6 +48,8 @@ BY_CODE = {
     "geo.level_not_offered": S3Error("NotImplemented", 501),
     "geo.no_federation": S3Error("NotImplemented", 501),
     "geo.not_here_yet": S3Error("ServiceUnavailable", 503),
+    "restore.locks_unknown": S3Error("ServiceUnavailable", 503),
+    "backup.deleted_keys": S3Error("ServiceUnavailable", 503),
     "geo.relearning": S3Error("ServiceUnavailable", 503),
     "geo.bytes_away": S3Error("ServiceUnavailable", 503),
     "geo.strong_changing": S3Error("ServiceUnavailable", 503),

@@ -82,6 +82,8 @@ class MetaClient:
             rng=rng,
         )
         self._proposer = Proposer(self._router, rng, clock, known_to=databases.known_to)
+        self.deletion_checks: list[deletion.Hook] = []
+        self.deletion_finalizers: list[deletion.Hook] = []
 
     @property
     def view(self) -> ControlView:
@@ -212,9 +214,8 @@ class MetaClient:
         """Seal the shards, verify that nothing is left, remove. Raises NotFound, Conflict objects.bucket_not_empty.
         `begun_under`: go on with the deletion of that epoch, or Conflict.
         """
-        await self.following(
-            lambda: deletion.delete_bucket(self, name, deadline=deadline, begun_under=begun_under), deadline=deadline
-        )
+        delete = partial(deletion.delete_bucket, checks=self.deletion_checks, finalizers=self.deletion_finalizers)
+        await self.following(lambda: delete(self, name, deadline=deadline, begun_under=begun_under), deadline=deadline)
 
     async def set_bucket_at_rest(self, name: str, at_rest: AtRest, *, epoch: int = 0, deadline: float) -> None:
         """How objects of the bucket lie from now on; done once every shard knows. Raises NotFound, Conflict."""

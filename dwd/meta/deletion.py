@@ -4,15 +4,21 @@ or undo all of it.
 Every step can be repeated, so a deletion that broke off half-way is completed, or undone, by the next one. Each
 deletion has its own epoch, so steps of an older one that come late change nothing. A bucket that plainly holds objects
 is refused before anything is closed.
+
+Other packages take part through hooks, whoever deletes: a client, the worker, or another region.
+* `checks` run early too, but decide once the bucket is DELETING. So work that first registers in control, and then
+  waits while its bucket is DELETING, is either seen by them or finds the deletion over.
+* `finalizers` run once the bucket is sealed and empty. An error of either kind of hook undoes the deletion.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Protocol, TypeVar
 
-from dwd.base.errors import Conflict, NotFound, Unavailable
+from dwd.base.errors import Conflict, DwError, NotFound, Unavailable, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.meta.core.control.commands import (
     BeginDeleteBucket,
@@ -21,7 +27,7 @@ from dwd.meta.core.control.commands import (
     FinishDeleteBucket,
 )
 from dwd.meta.core.control.queries import GetBucket
-from dwd.meta.core.control.rows import BucketState
+from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import AbortUpload, SealBucket, ShardCommand, UnsealBucket
@@ -29,6 +35,8 @@ from dwd.meta.core.shard.queries import GetUsage
 from dwd.meta.core.shard.upload_queries import ListUploads
 
 A = TypeVar("A")
+Hook = Callable[[BucketRow, float], Awaitable[None]]
+"""Takes the bucket and a deadline. It may be called several times for one deletion."""
 
 SENDING_PAUSES = (0.1, 0.2, 0.4, 0.8, 1.5, 2.0)
 """Seconds between the looks at whether other regions have heard that the bucket's last objects were deleted."""
@@ -46,24 +54,48 @@ class Steps(Protocol):
     def holders(self, bucket: str) -> tuple[GroupId, ...]: ...
 
 
-async def delete_bucket(steps: Steps, name: str, *, deadline: float, begun_under: int = 0) -> None:
+async def delete_bucket(
+    steps: Steps,
+    name: str,
+    *,
+    deadline: float,
+    begun_under: int = 0,
+    checks: Sequence[Hook] = (),
+    finalizers: Sequence[Hook] = (),
+) -> None:
     """`begun_under`: only go on with the deletion of that epoch. Raises NotFound, Conflict objects.bucket_not_empty,
     Unavailable while this node knows of no shard: a bucket that is looked for nowhere would be found empty.
     """
     if not steps.holders(name):
         raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
     if not begun_under:
-        await _refuse_early(steps, name, deadline)
+        await _refuse_early(steps, name, checks, deadline)
     begun = await steps.control(BeginDeleteBucket(name=name, epoch=begun_under), deadline=deadline)
     epoch = begun.count
+    await _run_hooks(steps, name, epoch, checks, deadline)
     seal = SealBucket(bucket=name, bucket_epoch=epoch)
     sealed = [await _seal(steps, group, seal, deadline) for group in steps.holders(name)]
     if (refusal := _refusal(name, sealed)) is not None:
         await _undo(steps, name, epoch, deadline)
         raise refusal
+    await _run_hooks(steps, name, epoch, finalizers, deadline)
     for group in steps.holders(name):
         await _abort_uploads(steps, group, name, deadline)
     await steps.control(FinishDeleteBucket(name=name, epoch=epoch), deadline=deadline)
+
+
+async def _run_hooks(steps: Steps, name: str, epoch: int, hooks: Sequence[Hook], deadline: float) -> None:
+    for hook in hooks:
+        # The read also brings this node's copy of control up to date.
+        row = (await steps.read_group(CONTROL_GROUP, GetBucket(name=name), deadline=deadline)).bucket
+        if row is None or row.epoch != epoch:
+            return  # somebody else has ended this deletion, so its last step removes nothing
+        try:
+            await hook(row, deadline)
+        except DwError as error:
+            if not isinstance(error, WrongShard):
+                await _undo(steps, name, epoch, deadline)
+            raise
 
 
 async def _seal(steps: Steps, group: GroupId, seal: SealBucket, deadline: float) -> Receipt:
@@ -106,11 +138,13 @@ def _not_empty(name: str, objects: int) -> Conflict:
     )
 
 
-async def _refuse_early(steps: Steps, name: str, deadline: float) -> None:
+async def _refuse_early(steps: Steps, name: str, checks: Sequence[Hook], deadline: float) -> None:
     """While a bucket is being deleted nobody can use it: not worth it for one that is in use. The seal decides."""
     row = (await steps.read_group(CONTROL_GROUP, GetBucket(name=name), deadline=deadline)).bucket
     if row is None or row.state is not BucketState.ACTIVE:
         return
+    for check in checks:
+        await check(row, deadline)
     objects = 0
     for group in steps.holders(name):
         usage = await steps.read_group(group, GetUsage(bucket=name), deadline=deadline)

@@ -14,7 +14,7 @@ from dwd.base.policy import AUTO, Policy
 from dwd.doors.current import changed
 from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.queries import ListBuckets
-from dwd.meta.core.control.rows import AtRest
+from dwd.meta.core.control.rows import AtRest, BucketRow
 from dwd.objects.at_rest import at_rest_of, encryption_of
 from dwd.objects.authorisation import bucket_for
 from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket, require_member
@@ -130,12 +130,16 @@ async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadli
     await context.gate.await_open(deadline=deadline)
     if context.meta.view.pact(row.name):
         raise not_offered(row.name, "deleting the bucket")
+    await context.meta.delete_bucket(row.name, deadline=deadline)
+
+
+async def require_restored(context: Context, row: BucketRow, deadline: float) -> None:
+    """Refuses the deletion of a bucket whose locked versions may still be restored. It is a `deletion.Hook`."""
     restores = context.restores.port
     if row.object_lock and restores and await restores.has_unplaced(row, deadline=deadline):
         message = f"bucket {row.name} has object lock, and its restore has not finished"
         hint = "finish that restore, or give it up by starting it again with --versions none"
         raise Conflict("objects.bucket_not_empty", message, hint=hint)
-    await context.meta.delete_bucket(row.name, deadline=deadline)
 
 
 async def bucket(

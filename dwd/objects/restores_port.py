@@ -26,11 +26,11 @@ class Restores(Protocol):
         ...
 
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
-        """Returns a version that only the backup of a running or unfinished restore has. Raises as `find` does."""
+        """Returns a version that only the backup of a running or unfinished restore has. Raises Unavailable."""
         ...
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
-        """Returns whether such a backup has any version for the bucket. Raises as `find` does."""
+        """Returns whether such a backup has any version for the bucket. Raises Unavailable."""
         ...
 
 

@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, StorageFailed, Unavailable
-from dwd.base.ids import GroupId
+from dwd.base.ids import GroupId, job_name
 from dwd.base.versions import CURRENT, DISPLACED, LATEST, Versioning
 from dwd.dr.core.saved import SavedVersion, Scope, VersionName
 from dwd.dr.parts import DrParts
@@ -89,9 +89,9 @@ class InstantRestores:
                 saved = await self._next(attempt, replace(name, version=version - 1), deadline)
                 if saved and saved.name == name:
                     return borrowed_row(row.name, key, version, replace(saved.content, sealing=b""))  # no bare data key
-                async with _in_time(self._parts, deadline):
+                async with _in_time(self._parts, deadline, _locks_unknown(attempt)):
                     view = await self._sources.state(attempt.job, attempt.arguments)
-                if view is not None and view.stamp < version < DISPLACED:
+                if view.stamp < version < DISPLACED:
                     # Another attempt may choose a later backup, and only that knows the version's lock.
                     message = "the version is missing, and is newer than the backup of an unfinished restore"
                     raise Unavailable("restore.not_here_yet", message, hint="finish the restore, or give it up")
@@ -112,9 +112,8 @@ class InstantRestores:
 
     async def _next(self, attempt: Attempt, after: VersionName, deadline: float) -> SavedVersion | None:
         """Returns the first saved version behind a name, among the keys that begin with its key."""
-        async with _in_time(self._parts, deadline):
-            if (view := await self._sources.state(attempt.job, attempt.arguments)) is None:
-                return None
+        async with _in_time(self._parts, deadline, _locks_unknown(attempt)):
+            view = await self._sources.state(attempt.job, attempt.arguments)
             try:
                 return await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
             except (Corrupt, StorageFailed):
@@ -179,15 +178,27 @@ async def _awaited(source: Source, row: BucketRow, key: str, version: int, *, se
 
 
 @asynccontextmanager
-async def _in_time(parts: DrParts, deadline: float) -> AsyncIterator[None]:
+async def _in_time(parts: DrParts, deadline: float, unreadable: Unavailable | None = None) -> AsyncIterator[None]:
     """Tells a client to try again, whatever went wrong: a file that the repository lacks is no missing key."""
     try:
         async with asyncio.timeout(deadline - parts.clock.monotonic()):
             yield
     except InvariantViolation:
         raise
-    except (TimeoutError, DwError) as error:
+    except TimeoutError as error:
         raise _not_yet() from error
+    except DwError as error:
+        raise unreadable or _not_yet() from error
+
+
+def _locks_unknown(attempt: Attempt) -> Unavailable:
+    """S3 clients show only the message, so that names the way out."""
+    return Unavailable(
+        "restore.locks_unknown",
+        f"the backup of the unfinished restore {job_name(attempt.job)} cannot be read, so its locks are unknown;"
+        " an operator can attach its repository again, or give the restore up by starting it with --versions none",
+        hint="see `dwctl backup repo list`",
+    )
 
 
 def _not_yet() -> Unavailable:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from dwd.base.errors import AlreadyExists, Conflict, Corrupt, DwError, NotFound, StorageFailed, VersionRefused
+from dwd.base.errors import AlreadyExists, Busy, Conflict, Corrupt, DwError, NotFound, StorageFailed, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.policy import AUTO, Policy
@@ -40,12 +40,13 @@ from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
-from dwd.meta.core.control.rows import BucketRow, Standing
+from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.rows import BucketRow, BucketState, Standing
 from dwd.meta.core.shard.commands import UnsealBucket
 from dwd.meta.core.shard.placing.commands import CloseVigil
 from dwd.meta.records import numbered
 from dwd.objects.at_rest import object_encryption
-from dwd.objects.context import fresh_bucket, upgrade_under_way
+from dwd.objects.context import upgrade_under_way
 from dwd.objects.core.locking import LockRule, encode_rule
 from dwd.objects.encryption import EncryptionMode
 
@@ -227,6 +228,10 @@ class RestoreKind:
         parts, wish, settings = self._parts, source.wish, Settings(source)
         await history.record_of(parts, job.id)  # brings this node's copy of control up to date
         control = await self._with_keys_disabled_since(source, await source.control(), settings)
+        targets = {wish.bucket_for(saved.name) for saved in control.buckets}
+        for row in parts.meta.view.deleting_buckets():
+            if row.name in targets:
+                raise _being_deleted(row)
         await self._carry_out(job, settings.commands(control), settings)
         if settings.with_accounts and not wish.scope.bucket:
             await history.record_of(parts, job.id)
@@ -305,19 +310,24 @@ class RestoreKind:
         """
         parts, settings, name, origin = self._parts, Settings(source), items[0].bucket, items[0].saved.name.bucket
         owner = await source.owner_of(origin)
-        if not owner and parts.meta.view.bucket(name) is None:
+        if (row := await self._find(name)) is None and not owner:
             settings.notes.append(f"bucket {name} goes to the user {STRAY_OWNER}: its settings were not archived yet")
             stray = SavedBucket(name=origin, owner=STRAY_OWNER, created=source.started, policy=Policy(profile=AUTO))
             await self._carry_out(job, settings.bucket(stray), settings)
-        try:
-            row = await fresh_bucket(parts.objects, name, deadline=parts.deadline())
-        except NotFound:
+            row = await self._find(name)
+        if row is None:
             return None
         require_restorable(parts.meta.view, name)
         settings.require_owner(row, origin, owner or (STRAY_OWNER if settings.is_new(row) else row.owner))
         if lacking := list(_lacking(settings, row, items)):
             await self._carry_out(job, lacking, settings)
-            row = await fresh_bucket(parts.objects, name, deadline=parts.deadline())
+            row = await self._find(name)
+        return row
+
+    async def _find(self, bucket: str) -> BucketRow | None:
+        row = (await self._parts.meta.read(GetBucket(name=bucket), deadline=self._parts.deadline())).bucket
+        if row and row.state is BucketState.DELETING:
+            raise _being_deleted(row)
         return row
 
     async def _carry_out(self, job: RunningJob, commands: Iterable[ControlCommand], settings: Settings) -> None:
@@ -334,6 +344,11 @@ class RestoreKind:
 
     async def _keep(self, job: RunningJob, record: Restoration) -> None:
         await restorations(self._parts).put(numbered(job.id), record, fence=job.fence)
+
+
+def _being_deleted(row: BucketRow) -> Busy:
+    """The step is repeated until the deletion has ended, which may be by a refusal."""
+    return Busy("restore.bucket_deleting", f"bucket {row.name} is being deleted", hint="the restore waits for that")
 
 
 def _with_saved(proof: Proof, batch: Sequence[Item]) -> Proof:

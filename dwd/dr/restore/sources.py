@@ -22,7 +22,6 @@ from dwd.dr.restore.source import Source, wished_view
 from dwd.runtime.budget import ByteBudget
 
 BLOCK_BYTES_MAX = 32 * MIB
-_GONE = frozenset({"backup.no_such_repo", "repository.pruned", "repository.not_covered"})
 
 
 class Sources:
@@ -41,18 +40,13 @@ class Sources:
         """Returns the job's source. Opening may take longer than a request waits, and goes on without it."""
         return await self._kept(job, arguments, chosen=True)
 
-    async def state(self, job: JobId, arguments: Mapping[str, str]) -> View | None:
-        """Returns the state that a job chose, or else the one that it would choose. None: it cannot be restored."""
+    async def state(self, job: JobId, arguments: Mapping[str, str]) -> View:
+        """Returns the state that a job chose, or else the one that it would choose. Raises as `open` does."""
         row = self.parts.meta.view.job(job)
         if row is None or row.over or row.step_name != BEGIN:  # that step chooses anew if it is repeated
             with suppress(NotFound):
                 return (await self.of(job, arguments)).view
-        try:
-            return (await self._kept(job, arguments, chosen=False)).view
-        except NotFound as error:
-            if error.code not in _GONE:
-                raise
-        return None
+        return (await self._kept(job, arguments, chosen=False)).view
 
     async def open(self, record: Restoration, arguments: Mapping[str, str]) -> Source:
         """Opens the state that a restore chose. Raises what reading the repository raises."""

@@ -17,6 +17,7 @@ from dwd.dr.take_over import TakeOverKind
 from dwd.jobs.kinds import JobKind
 from dwd.node.essentials import Essentials
 from dwd.node.initialise import RESTORE_CONTEXT
+from dwd.objects.buckets import require_restored
 from dwd.observability.health import Check
 from dwd.runtime import portable
 from dwd.runtime.worker import Worker
@@ -24,9 +25,10 @@ from dwd.security.sealing import open_sealed
 
 
 def restore_kinds(parts: DrParts) -> tuple[JobKind, ...]:
-    """Returns the kinds of jobs, and lets requests read through to their repositories."""
+    """Returns the kinds of jobs, and lets reads and deletions consult their repositories."""
     sources = Sources(parts)
     parts.objects.restores.port = InstantRestores(sources)
+    parts.meta.deletion_checks.append(partial(require_restored, parts.objects))
     return (RestoreKind(sources, partial(urge_all, parts)), TakeOverKind(sources))
 
 

@@ -20,10 +20,13 @@ from dwd.dr.restore.instant import InstantRestores
 from dwd.dr.restore.job import RestoreKind
 from dwd.dr.restore.progress import Pending, pendings, status_lines
 from dwd.dr.restore.sources import Sources
+from dwd.dr.upkeep.registry import remove_repo
 from dwd.gateway.core.head import parse_head
 from dwd.gateway.core.routing import Operation
+from dwd.gateway.errors import s3_error
 from dwd.jobs.leased import LeasedJob
 from dwd.jobs.runner import JobRunner
+from dwd.meta.core.control.commands import BeginDeleteBucket, FinishDeleteBucket
 from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.shard.placing.commands import PlaceVersions
 from dwd.node.gateway_workers.inside.triage import Triage
@@ -300,3 +303,68 @@ async def test_deletion_is_refused_when_only_a_later_backup_has_the_version(site
     with pytest.raises(Unavailable, match="newer than the backup"):
         await delete(fresh, later.version)
     assert ((await fresh.proof(await fresh.start())).spared, await fresh.get("k")) == (0, b"2")
+
+
+@pytest.mark.parametrize("caller_dies", [False, True])
+async def test_bucket_stays_when_a_restore_starts_just_before_its_deletion_begins(
+    site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch, caller_dies: bool
+) -> None:
+    await site.put("k", b"1", headers=HELD)
+    await site.back_up()
+    control = fresh.meta.control
+
+    async def overtaken(command: Any, **options: Any) -> Any:
+        if isinstance(command, BeginDeleteBucket) and not command.epoch:
+            await fail_restore(fresh)
+        return await control(command, **options)
+
+    monkeypatch.setattr(fresh.meta, "control", overtaken)
+    if caller_dies:
+        begun = await overtaken(BeginDeleteBucket(name="photos"), deadline=soon())
+        deletion = fresh.meta.delete_bucket("photos", begun_under=begun.count, deadline=soon())
+    else:
+        deletion = fresh.objects.delete_bucket(OWNER, "photos", deadline=soon())
+    with pytest.raises(Conflict, match="its restore has not finished"):
+        await deletion
+    assert ((await fresh.restore()).spared, await fresh.get("k")) == (0, b"1")
+
+
+async def test_restore_makes_the_bucket_again_when_it_starts_just_before_a_deletion_ends(
+    site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await site.put("k", b"1", headers=HELD)
+    await site.back_up()
+    monkeypatch.setattr(JobRunner, "_pause_seconds", lambda *_: 0.01)
+    tried, settle = asyncio.Event(), RestoreKind._settle
+
+    async def settling(*arguments: Any) -> None:
+        try:
+            await settle(*arguments)
+        finally:
+            tried.set()
+
+    monkeypatch.setattr(RestoreKind, "_settle", settling)
+    begun = await fresh.meta.control(BeginDeleteBucket(name="photos"), deadline=soon())
+    job = await fresh.start()
+    await tried.wait()
+    await fresh.meta.control(FinishDeleteBucket(name="photos", epoch=begun.count), deadline=soon())
+    assert ((await fresh.proof(job)).spared, await fresh.get("k")) == (0, b"1")
+
+
+async def test_deletions_are_refused_when_the_repository_is_detached(site: Site, fresh: Site) -> None:
+    made = await site.put("k", b"1", headers=HELD)
+    await site.back_up()
+    await fail_restore(fresh)
+    await remove_repo(fresh.parts, "vault")
+    fresh.parts.objects.restores.port = InstantRestores(Sources(fresh.parts))
+    with pytest.raises(Unavailable, match="--versions none") as refusal:
+        await delete(fresh, made.version)
+    assert (s3_error(refusal.value).status, bool(s3_error(refusal.value).message)) == (503, False)
+    with pytest.raises(Unavailable, match="--versions none"):
+        await fresh.objects.delete_bucket(OWNER, "photos", deadline=soon())
+    await fresh.attach(site)
+    with pytest.raises(PermissionDenied):
+        await delete(fresh, made.version)
+    await remove_repo(fresh.parts, "vault")
+    assert "given up" in (await fresh.node.ended(await fresh.start(versions="none"))).result
+    await fresh.objects.delete_bucket(OWNER, "photos", deadline=soon())
