@@ -18,6 +18,7 @@ from dwd.meta.core import shard
 from dwd.meta.core.apply import Checkpoint
 from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest
 from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.rows import AtRest, shard_key
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.migrations.commands import MigrationCommand, SetVersion
@@ -31,6 +32,7 @@ from dwd.meta.core.shard.ranges import successor
 from dwd.meta.core.shard.rows import PlacedBlock, ShardCounts
 from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
 from dwd.meta.core.trail.commands import FOUNDED_KIND, TrailCommand
+from dwd.meta.fence_scope import current_fence
 from dwd.meta.freshness import Freshness
 from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.peers import Peers
@@ -97,15 +99,17 @@ class MetaClient:
 
     async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt:
         """Propose to the control group. `fence`: on behalf of a job, under that lease only."""
+        if fence is None and not isinstance(command, RecordEvent):  # a job's like events would count as one
+            fence = current_fence()
         return await self._proposer.propose(CONTROL_GROUP, command, deadline=deadline, fence=fence)
 
     async def keyed(self, command: KeyedCommand, *, deadline: float, once: Once | None = None) -> Receipt:
         """Propose to the shard that owns the command's (bucket, key). `once`: unless another command of the same
         request was carried out there before (Conflict meta.answered_before, see `dwd.meta.core.once`).
         """
-        owner = partial(self._view.group_of, command.bucket, command.key)
+        owner, fence = partial(self._view.group_of, command.bucket, command.key), current_fence()
         return await self.following(
-            lambda: self._proposer.propose(owner(), command, deadline=deadline, once=once, owner=owner),
+            lambda: self._proposer.propose(owner(), command, deadline=deadline, fence=fence, once=once, owner=owner),
             deadline=deadline,
         )
 
@@ -121,7 +125,7 @@ class MetaClient:
         self, group: GroupId, command: ShardCommand, *, deadline: float, fence: Fence | None = None
     ) -> Receipt:
         """Propose to a shard by its group. `fence`: on behalf of a job, under that lease or a newer one only."""
-        return await self._proposer.propose(group, command, deadline=deadline, fence=fence)
+        return await self._proposer.propose(group, command, deadline=deadline, fence=fence or current_fence())
 
     async def trail(self, command: TrailCommand, *, deadline: float) -> Receipt:
         """Propose to the group of the audit trail."""

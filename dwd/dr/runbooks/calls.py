@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from typing import Any
 
 from dwd.base.errors import DeadlineExceeded, DwError, NotFound, OutcomeUnknown
@@ -12,18 +13,23 @@ from dwd.dr.core.admin_port import Actor, AdminPort
 from dwd.dr.runbooks.core.interpreter import Task
 from dwd.dr.runbooks.core.model import Action
 from dwd.dr.runbooks.core.secrecy import concealed, revealed, scrubbed
+from dwd.meta.core.fencing import Fence
+from dwd.meta.fence_scope import fenced_by
 from dwd.notifying.webhook import Webhook
 
 CALL_SECONDS = 60.0
 Webhooks = Callable[[str], Webhook | None]
 
 
-async def call(admin: AdminPort, actor: Actor, task: Task, secrets: Mapping[str, str]) -> tuple[Any, dict[str, str]]:
+async def call(
+    admin: AdminPort, actor: Actor, task: Task, secrets: Mapping[str, str], fence: Fence | None = None
+) -> tuple[Any, dict[str, str]]:
     """Returns the answer with handles for its secrets, and those. Raises what the method raises, DeadlineExceeded."""
     step, found = task.step, dict[str, str]()
     try:
         async with asyncio.timeout((step.action is Action.DO and step.timeout_ms / 1000) or CALL_SECONDS):
-            answer = await admin.call(actor, step.verb, revealed(task.input, secrets))
+            with fenced_by(fence) if fence else nullcontext():
+                answer = await admin.call(actor, step.verb, revealed(task.input, secrets))
     except TimeoutError:
         raise DeadlineExceeded("runbook.timeout", f"{step.verb} did not answer in time") from None
     except DwError:

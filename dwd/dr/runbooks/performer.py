@@ -3,6 +3,7 @@
 Invariants:
 * a step is recorded under the job's lease before it acts, so whoever finds it running knows that it may have acted;
 * such a step is only repeated where that is harmless. A job is found again; of anything else a person is asked;
+* the commands of a method carry the lease, and a new runner tells the shards its own before it goes on;
 * control is asked for the starter's rights before each act.
 """
 
@@ -27,6 +28,7 @@ from dwd.dr.runbooks.core.interpreter import Task, failed, in_doubt
 from dwd.dr.runbooks.core.language import ATTEMPTS_MAX
 from dwd.dr.runbooks.core.model import JOB_KIND, OPEN, Action, Entry, State
 from dwd.dr.runbooks.core.replies import settled
+from dwd.dr.runbooks.fencing import fence_shards, is_fenced
 from dwd.dr.runbooks.journal import Journal, key_of, packed
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.job_queries import NEWEST
@@ -51,13 +53,19 @@ class Performer:
         self._secrets: dict[str, str] = {}
         self._unsealed: dict[str, bytes] = {}
         self._number = 0
+        self._shards_fenced = False
         self.entries: dict[str, Entry] = {}
 
     async def resume(self) -> None:
-        """Reads what earlier runners recorded."""
+        """Reads what earlier runners recorded, and shuts out the calls that they may still make."""
         self.entries = {one.path: one for one in await self._journal.entries(self._job.id)}
         self._number = max((one.number for one in self.entries.values()), default=0)
         self._secrets = await self._journal.secrets(self._job.id)
+        unsettled = (one for one in self.entries.values() if one.state in {State.RUNNING, State.DOUBTFUL})
+        if any((method := self._admin.verbs.methods.get(one.verb)) and not method.reads for one in unsettled):
+            self._shards_fenced = await fence_shards(self._parts, self._job)
+            if not self._shards_fenced:
+                _log.warning("a shard may still take a call of an earlier runner", job=job_name(self._job.id))
 
     async def perform(self, task: Task) -> None:
         """Returns once the step has ended, and that is recorded. Raises Conflict job.fenced."""
@@ -70,7 +78,8 @@ class Performer:
         elif task.stop:
             entry = await self._record(await self._stopped(task, entry))
         elif entry.state is State.RUNNING and not self._repeatable(task):
-            entry = await self._record(in_doubt(entry, f"its runner was interrupted; {_LATE_CALL}"))
+            caveat = "" if self._shards_fenced and is_fenced(self._parts, task.step.verb) else f"; {_LATE_CALL}"
+            entry = await self._record(in_doubt(entry, f"its runner was interrupted{caveat}"))
         elif entry.state is State.RUNNING and task.step.action is Action.NOTIFY:
             entry = await self._record(self._anew(entry, "its runner was interrupted, so it may arrive twice"))
         while entry.state in OPEN:
@@ -112,7 +121,7 @@ class Performer:
     async def _call(self, task: Task, entry: Entry) -> Entry:
         actor = await self._starter(task.step.verb)
         try:
-            result, secrets = await call(self._admin, actor, task, self._secrets)
+            result, secrets = await call(self._admin, actor, task, self._secrets, self._job.fence)
         except DwError as error:
             if error.code == FENCED:
                 raise

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 import json
 from collections.abc import AsyncIterator
 from itertools import count
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from aiohttp import web
@@ -15,17 +17,22 @@ from aiohttp.test_utils import RawTestServer
 from structlog.testing import capture_logs
 
 from dwctl.runbooks.following import run_script
-from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyRefused
+from dwd.admin.rpc.dr.local_admin import LocalAdmin
+from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyRefused, Unavailable
 from dwd.base.ids import parse_job_name
-from dwd.dr.runbooks import journal
+from dwd.dr.runbooks import journal, performer
 from dwd.jobs.kinds import LeaseLost
+from dwd.jobs.leased import LeasedJob
 from dwd.meta.core.control.api_token_commands import CreateApiToken
+from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.operator_commands import RevokeOperator
 from dwd.meta.core.control.records.commands import ListRecords
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.fencing import FENCED
+from dwd.objects.service import ObjectService
 from dwd.pb.admin.v1 import jobs_pb2, tokens_pb2
 from tests.twins.meta_nodes import soon
+from tests.twins.regions import USER
 from tests.unit.dr.runbooks.desk import Desk, mark, open_desk, order
 
 FAIL = "{id: bad, check: Jobs/ListJobs, expect: false}"
@@ -94,7 +101,7 @@ async def test_nothing_is_done_twice_when_the_runner_dies_at_any_write(desk: Des
         job = await desk.start(f"[{{do: scrub, undo: [{mark(name)}]}}, {FAIL}]")
         if not (run := await desk.halted(job)).over:
             assert run.steps[-1].state == "doubtful"
-            assert "may still make the call" in run.steps[-1].error
+            assert run.steps[-1].error.endswith("its runner was interrupted")
             verdicts.add(verdict := "done" if name in await desk.tokens() else "again")
             await desk.say("ann", ANSWER, job, text=verdict)
         assert (await desk.ended(job)).outcome == "bad: expected false; steps undone: 1"
@@ -224,3 +231,59 @@ async def test_loops_are_bounded_together(desk: Desk) -> None:
     items = f"for_each: '{list(range(30))}'"
     run = await desk.ended(await desk.start(f"[{{{items}, steps: [{{{items}, wait: 1ms}}]}}]"))
     assert "at most 8 items" in run.outcome
+
+
+DELETE = "{do: Admin/DeleteObject, with: {bucket: photos, key: k}}"
+
+
+@pytest.mark.parametrize("step", [mark("late"), DELETE], ids=["control", "shard"])
+async def test_call_is_refused_when_a_stalled_runner_makes_it_late(desk: Desk, monkeypatch: Any, step: str) -> None:
+    desk.context.objects = ObjectService(desk.parts.objects)
+    await desk.context.objects.create_bucket(USER, "photos", deadline=soon())
+    call, admin_call, late = performer.call, LocalAdmin.call, []
+    stalled, woken = asyncio.Event(), asyncio.Event()
+
+    async def stalling(*arguments: Any) -> Any:
+        stalled.set()
+        await woken.wait()
+        return await admin_call(*arguments)
+
+    async def left_behind(*arguments: Any) -> Any:
+        late.append(asyncio.ensure_future(call(*arguments)))  # noqa: TID251 - it outlives its runner
+        await stalled.wait()
+        raise LeaseLost(FENCED, "stalled")
+
+    monkeypatch.setattr(LocalAdmin, "call", stalling)
+    monkeypatch.setattr(performer, "call", left_behind)
+    assert (await desk.halted(await desk.start(f"[{step}]"))).steps[0].state == "doubtful"
+    woken.set()
+    with pytest.raises(Conflict, match=FENCED):
+        await late[0]
+    assert not await desk.tokens()
+
+
+@pytest.mark.parametrize("step", ["{do: Consensus/CompactGroup}", DELETE], ids=["no command", "shard away"])
+async def test_doubtful_step_warns_when_its_call_is_not_fenced(desk: Desk, monkeypatch: Any, step: str) -> None:
+    monkeypatch.setattr(performer, "call", AsyncMock(side_effect=LeaseLost(FENCED, "stalled")))
+    if step == DELETE:
+        monkeypatch.setattr(LeasedJob, "hold", AsyncMock(side_effect=Unavailable("meta.no_leader", "none")))
+    assert "may still make the call" in (await desk.halted(await desk.start(f"[{step}]"))).steps[0].error
+
+
+async def test_fence_drops_no_event_and_ends_with_the_call(desk: Desk, monkeypatch: Any) -> None:
+    over, outliving, receipts = asyncio.Event(), [], []
+
+    async def outlive() -> None:
+        await over.wait()
+        await desk.admit("dan", Role.ADMIN)
+
+    async def method(*_: Any) -> Any:
+        outliving.append(asyncio.ensure_future(outlive()))  # noqa: TID251 - it outlives its runner
+        receipts.append(await desk.meta.control(RecordEvent(kind="object.unshared", text="a link"), deadline=soon()))
+        return {}
+
+    monkeypatch.setattr(LocalAdmin, "call", method)
+    await desk.ended(await desk.start(f"[{mark('a')}, {mark('b')}]"))
+    over.set()
+    await asyncio.gather(*outliving)
+    assert [one.existed for one in receipts] == [False, False]
