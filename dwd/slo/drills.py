@@ -12,6 +12,7 @@ from dwd.meta.core.control.tallies.commands import MINUTE, AddTallies, Dimension
 from dwd.meta.core.control.tallies.table import VERSION
 from dwd.meta.records import CALL_SECONDS
 from dwd.slo.catalogue import Catalogue
+from dwd.slo.collector import TICK_SECONDS
 from dwd.slo.core.burns import breach
 from dwd.slo.core.objectives import Indicator, Unit
 from dwd.slo.ledger import Ledger
@@ -52,6 +53,11 @@ async def burning(meta: MetaClient, clock: Clock) -> list[str]:
 
 
 async def slowed(meta: MetaClient, clock: Clock, since_unix_ms: int) -> str:
-    """Names an objective of latency that has burnt since then, without waiting for the long window of its alert."""
-    burns = await Ledger(meta, clock).burns(since_unix_ms // 1000 // MINUTE * MINUTE)
+    """Names an objective of latency that has burnt since then, without waiting for the long window of its alert.
+
+    Requests are counted by the minute, up to a tick late. A minute with both earlier and later ones is left out.
+    """
+    minute, second = divmod(since_unix_ms // 1000, MINUTE)
+    mixed = 1 + int(second + TICK_SECONDS) // MINUTE
+    burns = await Ledger(meta, clock).burns(minute * MINUTE, skipped=mixed * MINUTE)
     return breach(one for one in burns if one.objective.indicator is Indicator.LATENCY)

@@ -61,10 +61,10 @@ class Ledger:
         """Returns how the objectives in force stand over the last 30 days."""
         return await self.standings(self.catalogue.known(), self.rolling())
 
-    async def burns(self, since: int) -> tuple[Burn, ...]:
-        """Returns the counts of the objectives of requests before and after the minute `since`, in Unix seconds."""
+    async def burns(self, since: int, skipped: int = 0) -> tuple[Burn, ...]:
+        """Returns the counts of the objectives of requests over the spans of `dwd.slo.core.burns.spans_of`."""
         objectives = [one for one in self.catalogue.known() if one.unit is Unit.REQUESTS]
-        query = SumTallies(series=tuple(one.series for one in objectives), spans=spans_around(since, self.now))
+        query = SumTallies(series=tuple(one.series for one in objectives), spans=spans_around(since, self.now, skipped))
         found = zip(objectives, (await self.read(query)).series, strict=True)
         return tuple(Burn(objective=one, before=told.sums[0], since=told.sums[1]) for one, told in found)
 

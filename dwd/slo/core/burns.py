@@ -29,9 +29,12 @@ class Burn:
     since: TallySum
 
 
-def spans_of(since: int, now: int) -> tuple[TallySpan, TallySpan]:
-    """Returns the hour before the minute `since`, and the last minutes after it. Times are Unix seconds."""
-    recent = max(since, (now - WINDOWS[FAST.short]) // MINUTE * MINUTE)
+def spans_of(since: int, now: int, skipped: int = 0) -> tuple[TallySpan, TallySpan]:
+    """Returns the hour before the minute `since`, and the last minutes after it. Times are Unix seconds.
+
+    The first `skipped` seconds from `since` on are in neither span.
+    """
+    recent = max(since + skipped, (now - WINDOWS[FAST.short]) // MINUTE * MINUTE)
     before = TallySpan(width=MINUTE, start=since - WINDOWS[FAST.long], end=since)
     return before, TallySpan(width=MINUTE, start=recent, end=max(now, recent) + MINUTE)
 

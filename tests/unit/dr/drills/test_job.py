@@ -31,6 +31,7 @@ from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.control.tallies.commands import MINUTE, AddTallies, TallyCell
 from dwd.meta.records import Records
 from dwd.slo.core.objectives import Indicator
+from dwd.slo.drills import slowed
 from dwd.slo.ledger import Ledger
 from tests.twins.dr_node import DrNode, dr_node
 from tests.twins.meta_nodes import add_node, soon
@@ -226,8 +227,20 @@ async def test_drill_stops_after_one_slow_minute_in_a_good_hour(stage: Stage) ->
     cells = [
         TallyCell(series=latency.series, start=minute - ago * MINUTE, total=1_000, bad=0) for ago in range(59, 1, -1)
     ]
-    cells.append(TallyCell(series=latency.series, start=minute, total=100, bad=100))
+    cells += [TallyCell(series=latency.series, start=minute + ahead * MINUTE, total=100, bad=100) for ahead in (1, 2)]
     await parts.meta.control(AddTallies(stream="test", sequence=1, cells=tuple(cells)), deadline=soon())
     async with asyncio.timeout(10):
         report = await stage.report(job)
     assert (report.result, f"{latency.name} is burning" in report.failures[0]) == (Result.STOPPED, True)
+
+
+async def test_minute_in_which_a_drill_began_counts_neither_against_it_nor_for_it(stage: Stage) -> None:
+    parts = stage.node.parts
+    ledger = Ledger(parts.meta, parts.clock)
+    latency = next(one for one in ledger.catalogue.known() if one.indicator is Indicator.LATENCY)
+    first, stopped = (ledger.now // MINUTE - 2) * MINUTE, []
+    for number, bad in enumerate((0, 100, 100)):
+        cell = TallyCell(series=latency.series, start=first + number * MINUTE, total=100, bad=bad)
+        await parts.meta.control(AddTallies(stream="test", sequence=number + 1, cells=(cell,)), deadline=soon())
+        stopped.append(bool(await slowed(parts.meta, parts.clock, (first + MINUTE + 30) * 1000)))
+    assert stopped == [False, False, True]
