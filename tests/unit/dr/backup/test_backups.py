@@ -410,3 +410,24 @@ def test_run_names_the_strong_buckets_whose_last_writes_it_may_lack() -> None:
     parts.meta.view.replication = lambda name: Replication(consistency=Consistency(name))
     assert "writes to strong that" in RunKind(parts)._of_strong_buckets("")
     assert not RunKind(parts)._of_strong_buckets("local")
+
+
+async def test_rpo_keeps_the_date_of_a_change_of_control_that_a_long_run_has_missed(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    repack, seen = gathering.Gathering.repack, []
+
+    async def after_the_cut(run: gathering.Gathering) -> gathering.Cursor:
+        await later()
+        await scene.objects.create_bucket(USER, "late", deadline=soon())
+        await Watch(scene.parts).work()
+        seen.append(CLOCK.unix_ms())
+        await later()
+        return await repack(run)
+
+    await scene.set(schedule="daily")
+    await scene.run()
+    monkeypatch.setattr(gathering.Gathering, "repack", after_the_cut)
+    await scene.run()
+    waited = (CLOCK.unix_ms() - seen[0]) / 1000
+    assert (await scene.status()).rpo_seconds >= waited > 0
