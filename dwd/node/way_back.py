@@ -9,6 +9,7 @@ from dwd.audit.founding import KEY_KIND, Founding
 from dwd.base.errors import SafetyRefused
 from dwd.base.ids import CONTROL_GROUP
 from dwd.custody.vault import VAULT_KIND, VaultState
+from dwd.dr.backup import deleted_buckets
 from dwd.dr.parts import DrParts
 from dwd.dr.restore import attempts
 from dwd.jobs.kinds import RunningJob
@@ -40,6 +41,8 @@ class GuardedWayBack:
         await self.way_back(version)
         if version < attempts.VERSION <= self.dr.meta.version(CONTROL_GROUP):
             await attempts.end_all(self.dr)
+        if version < deleted_buckets.VERSION <= self.dr.meta.version(CONTROL_GROUP):
+            await deleted_buckets.deleted_keys(self.dr).records.trim(0)
         await self.migrations.go_back(job, version)
 
     async def _unreadable(self) -> AsyncIterator[str]:

@@ -65,6 +65,7 @@ class ObjectKeys:
         self._buckets = OpenedKeys(keyring, purpose=BUCKET_PURPOSE)
         self._named_keys = OpenedKeys(keyring, purpose=NAMED_PURPOSE)
         self._named = named
+        self.keyring = keyring
 
     def new_bucket_key(self, bucket: str) -> bytes:
         """A fresh key, sealed for the bucket's row."""
@@ -75,7 +76,7 @@ class ObjectKeys:
         try:
             return self._buckets.open(row.name, row.sealed_key)
         except VersionRefused as error:
-            raise _behind() from error
+            raise keyring_behind() from error
 
     def named(self, name: str) -> WrappingKey:
         """Raises NotFound objects.no_such_named_key; PermissionDenied objects.named_key_disabled; as `bucket`."""
@@ -91,10 +92,10 @@ class ObjectKeys:
         try:
             return self._named_keys.open(name, row.sealed_key)
         except VersionRefused as error:
-            raise _behind() from error
+            raise keyring_behind() from error
 
 
-def _behind() -> Unavailable:
+def keyring_behind() -> Unavailable:
     return Unavailable("objects.keyring_behind", "this node has not got the newest keys yet", hint="try again soon")
 
 

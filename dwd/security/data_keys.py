@@ -11,7 +11,8 @@ Boxes are those of keyring.py. A data key is 32 random bytes drawn for one objec
 bucket and key that own it, so a copy inside the bucket wraps it anew and shares the blocks. The stream key is
 HMAC-SHA256(data key, label || salt), with 16 random bytes of salt for each part and none for an object put whole.
 
-Invariants: nothing here shows a key: not in repr, not in errors. A bucket's key dies with the bucket.
+Invariants: nothing here shows a key: not in repr, not in errors. A bucket's key dies with the bucket, or once
+continuous backups have archived the bucket's last changes.
 Source: RFC 2104, RFC 5869; the hierarchy is that of SSE-S3 with S3 bucket keys.
 """
 

@@ -10,7 +10,8 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Sequence
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, suppress
+from itertools import chain
 
 import structlog
 
@@ -27,6 +28,7 @@ from dwd.objects.at_rest import ObjectKeys
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.core.records import RecordSeal
+from dwd.objects.deleted_keys import DeletedKeys
 from dwd.placement.core.depots import Depot, parse_depot
 from dwd.runtime.files import Buffer
 from dwd.s3client.ports import RemoteBucket, RemoteObject
@@ -53,6 +55,7 @@ class RemoteDepots:
         self, *, remotes: Remotes, meta: MetaClient, keys: ObjectKeys, cluster: ClusterId, clock: Clock
     ) -> None:
         self._remotes, self._meta, self._keys, self._cluster, self._clock = remotes, meta, keys, cluster, clock
+        self._deleted_keys = DeletedKeys(meta, clock, keys.keyring)
         self._known: dict[str, Depot] = {}
         """By scheme, which never changes its meaning."""
         self.resting: dict[str, tuple[float, float]] = {}
@@ -72,7 +75,9 @@ class RemoteDepots:
 
     async def read(self, stored: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float) -> memoryview:
         """See Depots."""
-        depot, seal = self.find(stored.profile), self._seal(stored, owner, self._meta.view.bucket(owner.bucket))
+        deleted = self._deleted_keys.rows(owner.bucket)  # a backup also reads the blocks of deleted buckets
+        depot = self.find(stored.profile)
+        seal = self._seal(stored, owner, self._meta.view.bucket(owner.bucket) or next(deleted, None))
         first, last = seal.span(offset, offset + length)
         wanted = ByteRange(start=first, end=last)
         try:
@@ -83,13 +88,12 @@ class RemoteDepots:
             raise Unavailable(
                 AWAY, f"Remote {depot.remote}, which keeps these bytes, is away. Please try again."
             ) from error
-        try:
-            plain = seal.open(sealed, offset, offset + length)
-        except Corrupt as error:
-            raise _lost(depot, stored, "it was changed there") from error
-        if length == stored.length and crc32c(plain) != stored.crc32c:
-            raise _lost(depot, stored, "it was changed there")
-        return plain
+        for one in chain((seal,), (self._seal(stored, owner, row) for row in deleted)):
+            with suppress(Corrupt):
+                plain = one.open(sealed, offset, offset + length)
+                if length != stored.length or crc32c(plain) == stored.crc32c:
+                    return plain
+        raise _lost(depot, stored, "it was changed there")
 
     async def delete(self, blocks: Sequence[StoredBlock]) -> frozenset[BlockId]:
         """See Depots."""

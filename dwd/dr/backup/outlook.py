@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import chain
 
 from dwd.base.errors import Corrupt, NotFound, VersionRefused
+from dwd.dr.backup.deleted_buckets import deleted_keys
 from dwd.dr.backup.holds import history_lost
 from dwd.dr.control import save_control, save_records
 from dwd.dr.core.saved import Scope
@@ -32,6 +34,7 @@ class Outlook:
         self.control = SavedControl()
         self._parts, self._scope, self._archiving = parts, scope, archiving
         self._keys = ObjectKeys(parts.ring, self)
+        self._deleted_keys = deleted_keys(parts)
         self.revision = self._records_revision = -1
         self._latest = self.control
         self._rows: dict[str, dict[int, BucketRow]] = {}
@@ -76,10 +79,11 @@ class Outlook:
     def opened(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None] | None:
         """Takes the cluster's wrapping off the data key and the inline bytes.
 
-        Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket was never seen, so
+        Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket left no key, so
         that a run takes a new base. While archiving, that counts as damage: a gap would cost all other buckets too.
         """
-        for row in self._rows.get(image.bucket, {}).values():
+        kept = self._deleted_keys.rows(image.bucket, image.stamp) if image.stamp else ()
+        for row in chain(kept, self._rows.get(image.bucket, {}).values()):
             try:
                 owner = owner_of(row.name, image.key)
                 inline = image.inline and self._keys.bucket(row).inline.open(image.inline, context=owner)

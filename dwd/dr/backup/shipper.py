@@ -147,10 +147,13 @@ class Shipper:
             changes += await copier.saved(batch)
             if self._parts.clock.monotonic() >= due and len(changes) < len(images):
                 reached = changes[-1].stamp
+        if loss := loss_among(one.after for one in changes if one.after):
+            # This raises if a later leader has shipped them, after which the keys of deleted buckets go.
+            await self._hold.changes(shards, since, reached, 1)
         segment = Segment(
             policy=self._name, hold=self._track.archive, shard=stream, after=since, last=reached, watermark=reached
         )
         await writer.ship(segment, changes, partial(gate.announce, self._parts, self._policy.repo, visit))
-        if loss := loss_among(one.after for one in changes if one.after):
+        if loss:
             await amend(self._parts, self._name, segment.hold, lambda old: replace(old, loss=old.loss or loss))
         return reached

@@ -1,10 +1,11 @@
-"""The worker that releases the holds which serve nobody, and gives the others their policy's bound."""
+"""The worker that releases the holds and bucket keys which serve nobody, and gives other holds their policy's bound."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.dr.backup.deleted_buckets import sweep_keys
 from dwd.dr.backup.holds import Hold, hold_origin
 from dwd.dr.backup.tracks import TRACK_KIND, Track, hold_of, live_runs, shards_of, tracks
 from dwd.dr.catalogue.entries import policies
@@ -25,7 +26,10 @@ class HoldSweeper:
 
     async def work(self) -> Progress:
         parts, meta = self._parts, self._parts.meta
-        if not meta.leads(CONTROL_GROUP) or not meta.view.has_records(TRACK_KIND):
+        if not meta.leads(CONTROL_GROUP):
+            return Progress.IDLE
+        await sweep_keys(parts)
+        if not meta.view.has_records(TRACK_KIND):
             return Progress.IDLE
         orphans = [
             kept

@@ -124,6 +124,7 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
     **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root"), _TRAIL),
     "audit.shortage": _DERIVED,
     "job.stalls": _DERIVED,
+    "backup.deleted_key": _PASSING,
     **dict.fromkeys(("alerts/head", "alerts/history", "alerts/message", "alerts/open/posted"), _HISTORY),
     **dict.fromkeys(("alerts/open/alerts", "alerts/open/incidents", "alerts/open/deliveries"), _DERIVED),
     **dict.fromkeys(("backup.run", "backup.gap", "backup.verdict", "backup.restored"), _HISTORY),

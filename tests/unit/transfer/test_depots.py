@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from dwd.base.blocks import Owner
 from dwd.base.errors import Conflict, Corrupt, Unavailable
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.units import DAY_MS
@@ -29,6 +30,7 @@ from dwd.meta.core.shard.queries import BlockPage
 from dwd.meta.core.shard.restore_commands import DueRestores
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Filter, Move, Rule, Rules, When, encode_rules
 from dwd.objects.core.ranges import RangeRequest
+from dwd.objects.deleted_keys import DeletedKeys
 from dwd.objects.values import CopySource, ObjectHeaders
 from dwd.runtime.clock import SystemClock
 from dwd.s3client.ports import RemoteObject
@@ -36,7 +38,7 @@ from dwd.s3protocol.dates import parse_http_date
 from tests.twins.depot_node import ADMIN, DEPOT, DepotNode, depot_node, finish
 from tests.twins.gateway import gateway
 from tests.twins.memory_blocks import NodeTopology
-from tests.twins.meta_nodes import SHARD, soon
+from tests.twins.meta_nodes import CLOCK, SHARD, soon
 from tests.twins.solo_job import SoloJob
 from tests.unit.objects.bodies import BytesBody
 
@@ -340,3 +342,22 @@ async def test_healing_asks_no_device_for_blocks_there_and_lets_old_layouts_go(t
     (state,) = await recount.recount([page.blocks[0].stored], verify=True, deadline=soon())
     assert state.redundant
     assert await get(tiered, "k") == DATA
+
+
+async def test_block_of_a_deleted_bucket_is_read_with_its_kept_key(tiered: DepotNode) -> None:
+    await put(tiered, "k")
+    await tiered.settle()
+    meta = tiered.node.meta
+    stored = (await meta.read_group(SHARD, BlockPage(first=0, last=0xFFFF, limit=1), deadline=soon())).blocks[0].stored
+
+    async def read() -> bytes:
+        owner = Owner(bucket="bkt", key="k")
+        return bytes(await tiered.depots.read(stored, owner=owner, offset=0, length=stored.length, deadline=soon()))
+
+    before, row = await read(), meta.view.bucket("bkt")
+    await DeletedKeys(meta, CLOCK, tiered.node.ring).keep(row, row.created)
+    await tiered.service.delete(ADMIN, "bkt", "k", deadline=soon())
+    await tiered.service.delete_bucket(ADMIN, "bkt", deadline=soon())
+    assert await read() == before
+    await tiered.service.create_bucket(ADMIN, "bkt", deadline=soon())
+    assert await read() == before
