@@ -153,6 +153,10 @@ class MetaClient:
         """The group's active version, or an earlier one where this node has no copy."""
         return self._databases.version(group)
 
+    async def refresh_view(self, *, deadline: float) -> None:
+        """Waits until `view` has every acknowledged change. A `read` does not: a node that lags asks another."""
+        await self._freshness.refresh(deadline)
+
     async def read(self, query: Query[A], *, deadline: float) -> A:
         """Linearizable answer: a keyed query from the owner of its (bucket, key), a control query from control."""
         if isinstance(query, _KEYED_QUERIES):

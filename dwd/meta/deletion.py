@@ -40,6 +40,8 @@ Hook = Callable[[BucketRow, float], Awaitable[None]]
 
 SENDING_PAUSES = (0.1, 0.2, 0.4, 0.8, 1.5, 2.0)
 """Seconds between the looks at whether other regions have heard that the bucket's last objects were deleted."""
+UNDO_SECONDS = 10.0
+"""A hook may use up the caller's time. Undoing the deletion may take so much longer."""
 
 
 class Steps(Protocol):
@@ -50,6 +52,8 @@ class Steps(Protocol):
     async def shard(self, group: GroupId, command: ShardCommand, *, deadline: float) -> Receipt: ...
 
     async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+
+    async def refresh_view(self, *, deadline: float) -> None: ...
 
     def holders(self, bucket: str) -> tuple[GroupId, ...]: ...
 
@@ -72,30 +76,37 @@ async def delete_bucket(
         await _refuse_early(steps, name, checks, deadline)
     begun = await steps.control(BeginDeleteBucket(name=name, epoch=begun_under), deadline=deadline)
     epoch = begun.count
-    await _run_hooks(steps, name, epoch, checks, deadline)
+    if (row := await _deleting(steps, name, epoch, deadline)) is None:
+        return
+    await _run_hooks(steps, row, checks, deadline)
     seal = SealBucket(bucket=name, bucket_epoch=epoch)
     sealed = [await _seal(steps, group, seal, deadline) for group in steps.holders(name)]
     if (refusal := _refusal(name, sealed)) is not None:
         await _undo(steps, name, epoch, deadline)
         raise refusal
-    await _run_hooks(steps, name, epoch, finalizers, deadline)
+    await _run_hooks(steps, row, finalizers, deadline)
     for group in steps.holders(name):
-        await _abort_uploads(steps, group, name, deadline)
+        await _abort_uploads(steps, group, name, epoch, deadline)
     await steps.control(FinishDeleteBucket(name=name, epoch=epoch), deadline=deadline)
 
 
-async def _run_hooks(steps: Steps, name: str, epoch: int, hooks: Sequence[Hook], deadline: float) -> None:
-    for hook in hooks:
-        # The read also brings this node's copy of control up to date.
-        row = (await steps.read_group(CONTROL_GROUP, GetBucket(name=name), deadline=deadline)).bucket
-        if row is None or row.epoch != epoch:
-            return  # somebody else has ended this deletion, so its last step removes nothing
-        try:
+async def _run_hooks(steps: Steps, row: BucketRow, hooks: Sequence[Hook], deadline: float) -> None:
+    try:
+        for hook in hooks:
+            await steps.refresh_view(deadline=deadline)
             await hook(row, deadline)
-        except DwError as error:
-            if not isinstance(error, WrongShard):
-                await _undo(steps, name, epoch, deadline)
-            raise
+    except DwError as error:
+        if not isinstance(error, WrongShard):
+            await _undo(steps, row.name, row.epoch, deadline + UNDO_SECONDS)
+        raise
+
+
+async def _deleting(steps: Steps, name: str, epoch: int, deadline: float) -> BucketRow | None:
+    """Returns None if somebody else has finished this deletion. Raises Conflict if the bucket is in use again."""
+    row = (await steps.read_group(CONTROL_GROUP, GetBucket(name=name), deadline=deadline)).bucket
+    if row is not None and row.epoch != epoch:
+        raise Conflict("meta.bucket_not_deleting", f"bucket {name} changed meanwhile", epoch=row.epoch)
+    return row
 
 
 async def _seal(steps: Steps, group: GroupId, seal: SealBucket, deadline: float) -> Receipt:
@@ -163,9 +174,11 @@ async def _undo(steps: Steps, name: str, epoch: int, deadline: float) -> None:
             await steps.shard(group, UnsealBucket(bucket=name, bucket_epoch=cancelled.count), deadline=deadline)
 
 
-async def _abort_uploads(steps: Steps, group: GroupId, name: str, deadline: float) -> None:
+async def _abort_uploads(steps: Steps, group: GroupId, name: str, epoch: int, deadline: float) -> None:
     while True:
         page = await steps.read_group(group, ListUploads(bucket=name), deadline=deadline)
+        if page.uploads and await _deleting(steps, name, epoch, deadline) is None:  # they may be of a later bucket
+            return
         for row in page.uploads:
             command = AbortUpload(bucket=row.bucket, key=row.key, upload=row.upload)
             await steps.shard(group, command, deadline=deadline)

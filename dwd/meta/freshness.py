@@ -96,6 +96,13 @@ class Freshness:
                 await asyncio.sleep(AGAIN_SECONDS)
         self.require()
 
+    async def refresh(self, deadline: float) -> None:
+        """Waits until the copy has all that is committed now. Raises Unavailable meta.control_stale."""
+        while not await self._confirm(min(ANSWER_SECONDS, deadline - self._clock.monotonic())):
+            if self._clock.monotonic() + AGAIN_SECONDS >= deadline:
+                raise Unavailable("meta.control_stale", self._reason(), hint=HINT)
+            await asyncio.sleep(AGAIN_SECONDS)
+
     def age_seconds(self) -> float | None:
         """How old the copy is at most; None when it was never confirmed since the start."""
         if self._confirmed is None:
@@ -116,14 +123,15 @@ class Freshness:
         status = self._host.status(CONTROL_GROUP)
         return bool(status.leader_node) and not status.hindered
 
-    async def _confirm(self, seconds: float) -> None:
+    async def _confirm(self, seconds: float) -> bool:
         began = self._clock.monotonic(), self._clock.unix_ms()
         try:
             _ = await self._host.read_index(CONTROL_GROUP, deadline=began[0] + seconds)
         except DwError:
-            return  # the copy grows older; `require` says why once it is too old
+            return False  # the copy grows older; `require` says why once it is too old
         if self._confirmed is None or self._confirmed[0] < began[0]:
             self._confirmed = began
+        return True
 
     def _reason(self) -> str:
         what = "this node's copy of control"

@@ -15,6 +15,7 @@ from dwd.dr.restore import attempts
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.migrations.commands import IRREVERSIBLE
 from dwd.meta.core.trail.commands import RENEWAL_VERSION
+from dwd.objects.deleted_keys import KIND as DELETED_KEYS
 from dwd.objects.revoked_links import REVOKED_LINKS
 from dwd.upgrade.ports import WayBack
 
@@ -41,9 +42,9 @@ class GuardedWayBack:
         await self.way_back(version)
         if version < attempts.VERSION <= self.dr.meta.version(CONTROL_GROUP):
             await attempts.end_all(self.dr)
-        if version < deleted_buckets.VERSION <= self.dr.meta.version(CONTROL_GROUP):
-            await deleted_buckets.deleted_keys(self.dr).records.trim(0)
         await self.migrations.go_back(job, version)
+        if version < deleted_buckets.VERSION and self.dr.meta.view.has_records(DELETED_KEYS):
+            await deleted_buckets.deleted_keys(self.dr).records.trim(0)
 
     async def _unreadable(self) -> AsyncIterator[str]:
         async for key in self.dr.records(KEY_KIND, Founding).each():

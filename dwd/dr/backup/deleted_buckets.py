@@ -37,7 +37,7 @@ async def keep_key(parts: DrParts, row: BucketRow, deadline: float) -> None:
         raise Unavailable(
             "backup.deleted_keys",
             f"a continuous backup has yet to archive {KEYS_MAX:,} deleted buckets; `dwctl backup status` says why",
-            hint="try again once it has caught up, or remove its policy",
+            hint="try again once it has caught up; or run a backup of its policy, or remove the policy",
         )
     await deleted_keys(parts).keep(row, max(one.newest for one in holds))
 

@@ -16,6 +16,7 @@ VERSION = 19
 SHARDS_AT_ONCE = 32
 FENCE_SECONDS = 10.0
 _OUTSIDE_METADATA = (
+    "Admin/DeleteBucket",  # a worker completes a deletion that was begun
     "Admin/SetWorker",
     "AlertChannels/TestAlertChannels",
     "Audit/",

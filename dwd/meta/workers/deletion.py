@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, NotFound
+from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.client import MetaClient
 from dwd.runtime.worker import Progress
@@ -27,11 +27,16 @@ class DeletionWorker:
             self._seen.clear()
             return Progress.IDLE
         deleting = {(b.name, b.epoch) for b in self._client.view.deleting_buckets()}
+        failure: DwError | None = None
         for name, epoch in sorted(deleting & self._seen):
             deadline = self._clock.monotonic() + DELETE_SECONDS
             try:
                 await self._client.delete_bucket(name, deadline=deadline, begun_under=epoch)
             except (Conflict, NotFound):
                 continue  # undone, since it is not empty; or somebody was faster
+            except DwError as error:
+                failure = error  # it must not hold up the other buckets
         self._seen = deleting
+        if failure is not None:
+            raise failure
         return Progress.IDLE

@@ -10,10 +10,17 @@ import pytest
 
 from dwd.base.errors import Busy, Conflict, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId
-from dwd.meta.core.control.commands import BeginDeleteBucket, CreateBucket, CreateUser, FinishDeleteBucket
+from dwd.meta.core.control.commands import (
+    BeginDeleteBucket,
+    CancelDeleteBucket,
+    CreateBucket,
+    CreateUser,
+    FinishDeleteBucket,
+)
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
-from dwd.meta.core.shard.commands import DeleteObject, PutObject, SealBucket, UnsealBucket
+from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, PutObject, SealBucket, UnsealBucket
+from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.meta.deletion import delete_bucket
 from tests.twins.meta_group import Group
 
@@ -31,11 +38,16 @@ class Steps:
         }
         self.meanwhile: dict[type, Callable[[], Any]] = {}
         self.held: dict[type, list[tuple[GroupId, Any]]] = {}
-        self.begun = 0
+        self.begun, self.now = 0, 0.0
         self.known = (GroupId(1), GroupId(2))
 
     async def control(self, command: Any, *, deadline: float) -> Any:
+        if deadline < self.now:
+            raise Unavailable("test.late", "the deadline has passed")
         return self.carry_out(CONTROL_GROUP, command)
+
+    async def refresh_view(self, *, deadline: float) -> None:
+        """Has no view."""
 
     async def shard(self, group: GroupId, command: Any, *, deadline: float) -> Any:
         return self.carry_out(group, command)
@@ -146,3 +158,25 @@ async def test_deletion_is_refused_when_no_shard_is_known_yet(steps: Steps) -> N
     with pytest.raises(Unavailable, match="which shards"):
         await delete_bucket(steps, "b", deadline=0.0)
     assert steps.row() is not None
+
+
+async def test_bucket_is_active_again_when_a_hook_uses_up_the_deadline(steps: Steps) -> None:
+    async def hang(_row: BucketRow, deadline: float) -> None:
+        steps.now = deadline + 1
+        raise Unavailable("test.hung", "the repository does not answer")
+
+    with pytest.raises(Unavailable, match="repository"):
+        await delete_bucket(steps, "b", deadline=0, finalizers=[hang])
+    steps.groups[GroupId(1)].send(put(steps.epoch()))
+    assert steps.row().state is BucketState.ACTIVE
+
+
+async def test_uploads_stay_when_another_caller_has_undone_the_deletion(steps: Steps) -> None:
+    async def undone(row: BucketRow, _deadline: float) -> None:
+        steps.groups[CONTROL_GROUP].send(CancelDeleteBucket(name="b", epoch=row.epoch))
+
+    shard = steps.groups[GroupId(1)]
+    shard.send(CreateUpload(bucket="b", key="k", bucket_epoch=steps.epoch(), upload="a" * 32))
+    with pytest.raises(Conflict):
+        await delete_bucket(steps, "b", deadline=0, finalizers=[undone])
+    assert len(shard.ask(ListUploads(bucket="b")).uploads) == 1

@@ -15,6 +15,7 @@ from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
 from dwd.meta import freshness
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
+from dwd.meta.core.control.queries import GetUser
 from dwd.meta.freshness import FRESHNESS_SECONDS, Freshness
 from tests.twins.meta_nodes import CLOCK, Node, running, soon
 from tests.twins.waiting import until
@@ -252,3 +253,17 @@ async def test_node_is_starved_only_when_its_copy_ages_and_its_loop_is_late(tmp_
         assert not is_starved(lambda: 1.0)
         watched.clock.pass_seconds(2 * LATER)
         assert (is_starved(lambda: 0.0), is_starved(lambda: 1.0)) == (False, True)
+
+
+async def test_refresh_waits_for_a_lagging_copy_that_a_read_passes_by(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("dwd.meta.router.LOCAL_SECONDS", 0.05)
+    async with follower(tmp_path) as watched:
+        client, make_room = watched.node.client, full(watched.applier)
+        await watched.leader.client.control(CreateUser(name="new"), deadline=soon())
+        assert (await client.read(GetUser(name="new"), deadline=soon())).user
+        assert client.view.user("new") is None
+        with pytest.raises(Unavailable, match="too old"):
+            await client.refresh_view(deadline=CLOCK.monotonic() + 0.1)
+        make_room()
+        await client.refresh_view(deadline=soon())
+        assert client.view.user("new")
