@@ -64,7 +64,7 @@ async def set_quota(
         await context.regions.council.federation(deadline=context.deadline())
     meta, deadline = context.meta, context.deadline()
     while True:  # until the deadline; the record must name the quota that this change has really replaced
-        await meta.read(GetUser(name=name), deadline=deadline)  # brings this node's copy of control up to date
+        await meta.refresh_view(deadline=deadline)
         before = meta.view.federal_quota(holder, name) if all_regions else meta.view.quota(holder, name)
         replaces = before if meta.version(CONTROL_GROUP) >= REPLACES_VERSION else None
         command = SetQuota(holder=holder, name=name, quota=quota, all_regions=all_regions, replaces=replaces)

@@ -79,7 +79,7 @@ class Classifier:
             raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket}", hint="name one bucket")
         if bucket:
             return {bucket: (await self._stored(bucket)).value}
-        # Reading the records also brings this node's copy of control up to date.
+        await self._context.meta.refresh_view(deadline=self._soon())
         kept = {one.name: one.value async for one in self._records.each() if one.name != ALL_BUCKETS}
         view = self._context.meta.view
         found = ((name, view.classification(name)) for name in view.buckets_with(CLASSIFICATION))

@@ -19,7 +19,6 @@ from dwd.compliance.safeguards import Safeguards, require_encrypted
 from dwd.compliance.sessions import SIGN_IN_HEADER, Sessions
 from dwd.doors.request import OF_OBJECTS, Door, Effect, Request
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.records import CALL_SECONDS
 from dwd.observability.metrics import Audience, counter
 
@@ -71,7 +70,7 @@ class Enforcer:
         waiting = None if request.door is Door.S3 else self._session(request, guard, switches)
         writes = request.effect is Effect.WRITE and request.who  # a stranger is refused whatever control says
         if waiting is None and guard and writes and self._view.bucket(request.bucket) is None:
-            waiting = self._learn_of(request.bucket)
+            waiting = self._learn_of_new_buckets()
         if waiting is not None:
             return self._later(waiting, request, guard, switches)
         self._decide(request, guard, switches)
@@ -81,9 +80,9 @@ class Enforcer:
         await waiting
         self._decide(request, guard, switches)
 
-    async def _learn_of(self, bucket: str) -> None:
+    async def _learn_of_new_buckets(self) -> None:
         """Another node may have made the bucket a moment ago, without encryption."""
-        await self._meta.read(GetBucket(name=bucket), deadline=self._clock.monotonic() + CALL_SECONDS)
+        await self._meta.refresh_view(deadline=self._clock.monotonic() + CALL_SECONDS)
 
     def _session(self, request: Request, guard: Guard, switches: Switches) -> Awaitable[None] | None:
         """A call that only reads the cluster's state needs no session and prolongs none. Monitoring makes those."""

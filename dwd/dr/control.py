@@ -48,7 +48,8 @@ async def save_control(parts: DrParts, scope: Scope) -> SavedControl:
     because the owner's access keys open other buckets too.
     """
     meta, view = parts.meta, parts.meta.view
-    named = await meta.read(ListNamedKeys(), deadline=parts.deadline())  # brings this node's copy up to date
+    await meta.refresh_view(deadline=parts.deadline())
+    named = await meta.read(ListNamedKeys(), deadline=parts.deadline())
     named_keys = tuple((row.name, row.standing) for row in named.keys)
     portable, local = _settings(parts)
     if scope.bucket:

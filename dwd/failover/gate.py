@@ -121,7 +121,7 @@ class Gate:
 
     async def _mark(self, deadline: float) -> int:
         shares = {group: await shares_of(self._meta, group, deadline=deadline) for group in self._meta.shards()}
-        await self._council.federation(deadline=deadline)  # the copy of control then knows every bucket with a write
+        await self._meta.refresh_view(deadline=deadline)  # it then knows every bucket with a write
         mark = 0
         for row in self._meta.view.buckets():
             for group in self._meta.holders(row.name):

@@ -9,7 +9,6 @@ from dwd.base.ids import GroupId, RegionId, stamp_ms
 from dwd.base.regions import Federation
 from dwd.geo import sharing
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetUsage
 from dwd.meta.core.shard.shared.filters import fingerprint
@@ -44,7 +43,7 @@ async def backlogs(
 
     An empty answer proves that all that was written before the call has arrived. Raises as `MetaClient` does.
     """
-    await meta.read(GetBucket(name=bucket), deadline=deadline)  # the copy of control then knows every bucket
+    await meta.refresh_view(deadline=deadline)
     found: list[Backlog] = []
     for group in meta.holders(bucket) if bucket else meta.shards():
         found += await shard_backlogs(meta, group, bucket=bucket, without_parked=without_parked, deadline=deadline)

@@ -26,7 +26,6 @@ from dwd.geo.tree import Trees
 from dwd.jobs.book import JobBook
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.shard.shared.commands import Copy, DropCopies
 from dwd.meta.core.shard.shared.rows import Slot
 from dwd.meta.core.shard.shared.survey_queries import Delivery, Sighting
@@ -101,7 +100,7 @@ class DropCopiesKind:
         return sum([one.objects async for one in usage(self._meta, [bucket], deadline=self._soon())])
 
     async def _holders(self, bucket: str) -> list[Region]:
-        await self._meta.read(GetBucket(name=bucket), deadline=self._soon())  # the copy of control is then current
+        await self._meta.refresh_view(deadline=self._soon())
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or not view.shared_bucket(bucket):
             raise NotFound("objects.no_such_bucket", f"there is no shared bucket {bucket[:64]!r}")

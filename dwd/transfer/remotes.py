@@ -8,7 +8,6 @@ from dwd.base.clock import Clock, Rng
 from dwd.base.errors import NotFound
 from dwd.connections.tls import client_context
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.queries import ListRemotes
 from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
 from dwd.s3client.bucket import HttpBucket
 from dwd.s3client.core.places import Place
@@ -49,7 +48,7 @@ class Remotes:
     async def bucket(self, remote: str, name: str) -> HttpBucket:
         """Raises NotFound for a remote that is not known, also to control as it is now."""
         if self._meta.view.remote(remote) is None:
-            _ = await self._meta.read(ListRemotes(), deadline=self._clock.monotonic() + ASK_SECONDS)
+            await self._meta.refresh_view(deadline=self._clock.monotonic() + ASK_SECONDS)
         row = self.row(remote)
         place = Place(endpoint=row.endpoint, region=row.region, virtual_host=row.virtual_host)
         return HttpBucket(await self._server(row), self.credentials(row), place, name)

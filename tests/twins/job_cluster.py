@@ -247,6 +247,9 @@ class JobNode:
     async def shard(self, group: GroupId, command: Any, *, deadline: float, fence: Fence | None = None) -> Receipt:
         return await self._propose(group, command, deadline, fence)
 
+    async def refresh_view(self, *, deadline: float) -> None:
+        await self._travel()
+
     async def read(self, query: Any, *, deadline: float) -> Any:
         await self._travel()
         return read.answer(self.cluster.machines[CONTROL_GROUP].tx, query)

@@ -41,7 +41,7 @@ class FailoversServicer(failover_pb2_grpc.FailoversServicer):
 
     async def ListFailovers(self, request: pb.ListFailoversRequest, context: Context) -> pb.ListFailoversReply:
         inside = [_local_info(entry) for entry in reversed(await self._context.survival.failovers.entries())]
-        if self._context.meta.view.federation() is None:  # reading the records has brought this copy up to date
+        if self._context.meta.view.federation() is None:
             return pb.ListFailoversReply(failovers=inside)
         charter = await self._context.regions.failover.charter()
         between = [_info(charter, record) for record in reversed(charter.failovers)]

@@ -57,4 +57,5 @@ async def read_snapshot(context: AdminContext) -> Snapshot:
     """
     history = await context.meta.read(GetSettingsHistory(), deadline=context.deadline())
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())
+    await context.meta.refresh_view(deadline=context.deadline())
     return Snapshot(version=history.version, rows={row.name: row for row in topology.settings}, changes=history.changes)

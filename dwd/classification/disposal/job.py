@@ -118,7 +118,8 @@ class DisposalKind:
         if job.cursor:
             inventory = from_json(Inventory, job.cursor)
         else:
-            await self._bucket(job, listing)  # brings this node's copy of the classes up to date
+            await listing.meta.refresh_view(deadline=listing.soon())
+            await self._bucket(job, listing)
             until = await time_of_shards(job, listing)
             inventory = Inventory(until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classes(), named=True)
             await job.report(cursor=to_json(inventory))
@@ -178,7 +179,7 @@ class DisposalKind:
         while True:
             await erasure.wait_for_drains(job, listing, owners)
             copied = await stock.count_copied(owners) if rewrites else 0
-            await listing.meta.read(GetJob(job=job.id), deadline=listing.soon())  # brings the map of shards up to date
+            await listing.meta.refresh_view(deadline=listing.soon())
             if (now := (copied, erasure.shards_of(listing, owners))) == before:
                 break
             before = now

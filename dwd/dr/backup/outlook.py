@@ -13,7 +13,6 @@ from dwd.dr.core.saved import Scope
 from dwd.dr.core.saved_control import SavedControl
 from dwd.dr.parts import DrParts
 from dwd.geo.freight import bare_content
-from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.history.commands import VersionImage
@@ -43,7 +42,7 @@ class Outlook:
     async def look(self) -> None:
         """Takes in every change of control that was acknowledged before the call."""
         meta = self._parts.meta
-        _ = await meta.read(GetBucket(name=self._scope.bucket), deadline=self._parts.deadline())  # updates the view
+        await meta.refresh_view(deadline=self._parts.deadline())
         revision = meta.view.revision(_SAVED)
         records_revision = meta.view.revision({Part.RECORDS})
         if revision == self.revision:

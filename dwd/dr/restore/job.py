@@ -226,7 +226,7 @@ class RestoreKind:
     async def _settle(self, job: RunningJob, source: Source) -> None:
         """Restores what the backup holds of control."""
         parts, wish, settings = self._parts, source.wish, Settings(source)
-        await history.record_of(parts, job.id)  # brings this node's copy of control up to date
+        await parts.meta.refresh_view(deadline=parts.deadline())
         control = await self._with_keys_disabled_since(source, await source.control(), settings)
         targets = {wish.bucket_for(saved.name) for saved in control.buckets}
         for row in parts.meta.view.deleting_buckets():
@@ -234,7 +234,7 @@ class RestoreKind:
                 raise _being_deleted(row)
         await self._carry_out(job, settings.commands(control), settings)
         if settings.with_accounts and not wish.scope.bucket:
-            await history.record_of(parts, job.id)
+            await parts.meta.refresh_view(deadline=parts.deadline())
             await records.restore_records(parts, job, control)
         for record in await records.paused(parts, Resumed.ON_CONNECT) if wish.connect and not wish.scope.bucket else ():
             await records.resume(parts, job, record)

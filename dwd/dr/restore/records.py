@@ -46,7 +46,7 @@ async def restore_records(parts: DrParts, job: RunningJob, control: SavedControl
 
 async def paused(parts: DrParts, when: Resumed | None = None) -> list[SavedRecord]:
     """Returns the paused records, under the paths that they will have."""
-    await _find(parts, _PAUSED)  # brings this node's copy of control up to date
+    await parts.meta.refresh_view(deadline=parts.deadline())
     found = [opened_record(parts, row) async for row in record_rows(parts, PAUSED)]
     named = (replace(one, path=one.path.removeprefix(_PAUSED)) for one in found)
     return [one for one in named if (fate := saved_kind(one.path)) and when in {None, fate.resumed}]

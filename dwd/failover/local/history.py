@@ -69,6 +69,7 @@ class History:
 
     async def take_turn(self, job: RunningJob) -> JobRow:
         """Returns the job's own row, and brings this node's copy of control up to date. Raises Conflict."""
+        await self._meta.refresh_view(deadline=self._soon())
         live = (await self._meta.read(ListJobs(limit=JOBS_LIVE_MAX), deadline=self._soon())).jobs
         for row in live:
             if row.kind.startswith(FAILOVER_JOBS) and row.job < job.id:

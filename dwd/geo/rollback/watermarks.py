@@ -29,7 +29,6 @@ from dwd.geo.lag import backlogs
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT
-from dwd.meta.core.control.shared.commands import GetCharter
 from dwd.meta.records import Records
 from dwd.objects.old_disks import BEHIND, old_disks
 from dwd.runtime.abreast import abreast
@@ -161,7 +160,7 @@ class Watermarks:
         """Waits for control, asks each peer once, and sets `done`. It then goes on asking until one has answered."""
         while not done.is_set():
             try:
-                await self._meta.read(GetCharter(), deadline=self._soon())
+                await self._meta.refresh_view(deadline=self._soon())
             except DwError:
                 await asyncio.sleep(RETRY_SECONDS)
             else:
