@@ -68,8 +68,8 @@ IDEMPOTENCY_KEY = Parameter(
     name="Idempotency-Key",
     place=Place.HEADER,
     schema={**TEXT, "minLength": 1, "maxLength": IDEMPOTENCY_CHARACTERS_MAX},
-    description="Names this request. Sent again within a day, to any node, it takes effect once and is answered as at "
-    "first. Another request for the same blob needs another key.",
+    description="Names this request. Sent again within a day, to any node of the same region, it takes effect once "
+    "and is answered as at first. Another request for the same blob needs another key.",
     example="8e03978e-40d5-43e8-bc93-6894a57f9324",
 )
 CONTENT_DIGEST = Parameter(
