@@ -254,7 +254,7 @@ def strategy(
     if name in {Strategy.MERGE, Strategy.KEEP_ALL}:
         output(as_json).note("a loser is kept even if a client deletes it in a region that is cut off or lags")
     elif name is Strategy.MANUAL:
-        output(as_json).note("losers take space until they are resolved, and count against no quota")
+        output(as_json).note("losers take space until they are resolved, and count against quotas")
 
 
 def _carry_out(
@@ -284,8 +284,6 @@ def _carry_out(
     sink.table(table("conflicts", columns, ([*map(_tame, row)] for row in results)), document)
     if not results:
         sink.note("no open conflict matches")
-    if not dry_run and left < len(results) and any(wish.keep != "current" for wish in wishes):
-        sink.note("what was kept may be in this region alone until it is replicated")
     if more:
         sink.note("there are more: run it again, or raise --limit")
     if left:

@@ -12,12 +12,12 @@ from dwd.doors.current import changed
 from dwd.meta.core.control.queries import GetBucket, GetUser
 from dwd.meta.core.control.quota_commands import NO_QUOTA, REPLACES_VERSION, Holder, Quota, SetQuota
 from dwd.meta.core.control.rows import BucketRow, UserRow
-from dwd.meta.usage import buckets_of, usage
+from dwd.meta.usage import buckets_of, by_shard, conflict_bytes_in, usage
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QuotaView:
-    """A quota, and how much of it is used, all versions counted."""
+    """A quota, and how much of it is used, all versions and the bytes of conflict records counted."""
 
     quota: Quota
     bytes: int
@@ -42,6 +42,9 @@ async def quota_of(context: AdminContext, holder: Holder, name: str, *, all_regi
     sizes = objects = 0
     async for held in usage(meta, buckets, deadline=deadline):
         sizes, objects = sizes + held.bytes, objects + held.objects
+    for group, names in by_shard(meta, buckets).items():
+        conflicts = await conflict_bytes_in(meta, group, deadline=deadline)
+        sizes += sum(conflicts.get(bucket, 0) for bucket in names)
     if all_regions:
         await context.regions.council.federation(deadline=deadline)
         abroad = context.regions.objects.quotas.abroad

@@ -109,7 +109,7 @@ class Case:
         )
 
     async def _close(self, command: CloseConflict, deadline: float) -> Receipt:
-        room = await self.context.quotas.room_for(self.row, command.key, deadline=deadline)
+        room = await self.context.quotas.room_for(self.row, command.key, resolving=True, deadline=deadline)
         try:
             receipt = await self.context.meta.keyed(replace(command, room=room), deadline=deadline)
         except Conflict as error:

@@ -3,7 +3,8 @@
     dot   [48 bits Unix ms][8 bits counter][8 bits number of the region]
 
 A dot is a stamp that no other region can make. Dots therefore order all writes, by time and then by region, and name
-versions in every region alike. A vector is the newest dot of each region, sorted by region.
+versions in every region alike. A vector is the newest dot of each region, sorted by region. No region has the
+number 0: that entry says up to which write the key was deleted (`dwd.crdt.rulings.before_deletion`).
 
 Invariant: a dot is above every dot that its maker had made or merged. So a write wins over all that it has seen, even
 where its region's clock is behind.

@@ -31,6 +31,14 @@ class Ruling:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Replacement:
+    """The write that keeps the contents of a closed conflict record. Its key is the record's, followed by `suffix`."""
+
+    suffix: str
+    dot: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Register:
     """A write, or with `deleted` a tombstone."""
 
@@ -42,6 +50,8 @@ class Register:
     lost_to: Stamp = NO_DOT
     """In a conflict record, the first write of a client that displaced this one."""
     ruling: Ruling | None = None
+    replacement: Replacement | None = None
+    """In the tombstone of a conflict record, the write that a region needs before it drops the record."""
 
     @property
     def dated(self) -> Stamp:

@@ -11,9 +11,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base.ids import Stamp
-from dwd.crdt.clock import covers, vector_of
+from dwd.base.ids import RegionId, Stamp
+from dwd.crdt.clock import covers, dot_at, vector_of
 from dwd.crdt.register import Register, Ruling, overwrite
+
+_DELETIONS = RegionId(0)
+"""The entry of a vector that holds the time of the newest deleted write. Earlier releases pass it on like any other."""
 
 
 def overrule(current: Register, dot: Stamp, *, restored: Register | None = None, deleted: bool = False) -> Register:
@@ -26,6 +29,16 @@ def expire(current: Register, dot: Stamp) -> Register:
     """Returns a tombstone that has seen `current` as a client's would, but loses against every younger write."""
     made = overwrite(current, dot, deleted=True)
     return replace(made, ruling=Ruling(winner=current.dated, seen=made.vector, origin=dot))
+
+
+def before_deletion(current: Register) -> Register:
+    """Marks the vector of a write that is about to be deleted. Its tombstone and all later writes inherit the mark."""
+    return replace(current, vector=vector_of((*current.vector, dot_at(current.dot, _DELETIONS))))
+
+
+def follows_deletion(register: Register, dot: Stamp) -> bool:
+    """Returns whether the key was deleted on the way from the write `dot` to the register."""
+    return has_seen(register, dot) and has_seen(register, dot_at(dot, _DELETIONS))
 
 
 def trace_of(deletion: Register, winner: Register) -> Register | None:
@@ -44,6 +57,11 @@ def has_seen(register: Register, dot: Stamp) -> bool:
 def restores(register: Register) -> bool:
     """Returns whether the register holds a loser in the place of its winner."""
     return not register.deleted and origin_of(register) != register.dated
+
+
+def puts_aside(ruling: Register, current: Register) -> bool:
+    """Returns whether a strategy has put another client's write in the place of this one."""
+    return not ruling.deleted and ruling.dated == current.dated and origin_of(ruling) != origin_of(current)
 
 
 def missed_edits(ruling: Register, winner: Register) -> bool:

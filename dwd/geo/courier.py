@@ -13,7 +13,7 @@ from dwd.base.failovers import Failover
 from dwd.base.ids import Stamp, stamp_of
 from dwd.base.regions import Region
 from dwd.federation.ports import Links
-from dwd.geo import freight
+from dwd.geo import freight, replacements
 from dwd.geo.messages import (
     OFFERED_MAX,
     TAKEN,
@@ -107,6 +107,8 @@ class Courier:
         one = self._offered(parcel, vouched)
         if isinstance(one, Acknowledgement):
             return one
+        if one.register.replacement is not None:
+            return await self._close_record(one)
         if one.content is not None and len(parcel.blocks) == 1 and not one.content.parts:
             return await self._carry_whole(one, parcel.blocks[0])
         (answer,) = await self._ask([one])
@@ -114,6 +116,14 @@ class Courier:
             return answer
         answer = await self._carry_pieces(one, one.content, answer.offset)
         return (await self._ask([one]))[0] if answer == TAKEN else answer
+
+    async def _close_record(self, one: Offered) -> Acknowledgement:
+        meta, now = self.context.meta, self.context.clock.unix_ms()
+        withheld = await replacements.withhold(
+            meta, self.row.name, one, self.region.number, now_unix_ms=now, deadline=self._soon()
+        )
+        (answer,) = await self._ask([replace(one, without_replacement=withheld is None)])
+        return withheld if withheld is not None and answer.reception is Reception.WANTED else answer
 
     async def _carry_whole(self, one: Offered, placed: PlacedBlock) -> Acknowledgement:
         async with self.room.holding(placed.content.length, deadline=self._patience(), line=Offered):

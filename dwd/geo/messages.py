@@ -44,6 +44,8 @@ class Offered:
     block: Piece | None = None
     left_out: bool = False
     """No rule chooses it for the receiver, so it comes without content."""
+    without_replacement: bool = False
+    """It closes a conflict record, and the receiver will never get the replacement (`dwd.geo.replacements`)."""
 
 
 class Reception(IntEnum):
@@ -52,7 +54,7 @@ class Reception(IntEnum):
     TAKEN = 0
     """It holds the version durably, or one that wins over it; or rules leave the version out."""
     WANTED = 1
-    """It needs the bytes."""
+    """It needs the bytes, or the replacement of the conflict record that is closed."""
     DEFERRED = 2
     """It cannot take it now, for a reason that passes by itself."""
     REFUSED = 3

@@ -15,7 +15,7 @@ from dwd.base.regions import Region
 from dwd.base.versions import is_displaced
 from dwd.crdt.register import Register, merge, needs_content
 from dwd.federation.ports import Links
-from dwd.geo import freight, partial
+from dwd.geo import freight, partial, replacements
 from dwd.geo.doubts import Doubts
 from dwd.geo.messages import (
     OFFERED_MAX,
@@ -150,10 +150,12 @@ class Receiver:
         self, sender: Region, row: BucketRow, one: Offered, here: Register | None, deadline: float
     ) -> Acknowledgement:
         await partial.owe_what_followed(self._meta, row.name, sender, one, deadline=deadline)
-        if merge(here, one.register) == here:
+        if merge(here, one.register) == here or (
+            one.left_out and not await partial.follows_what_is_held(self._meta, row.name, one, here, deadline=deadline)
+        ):
             return TAKEN
-        if one.left_out and not await partial.follows_what_is_held(self._meta, row.name, one, here, deadline=deadline):
-            return TAKEN
+        if await replacements.is_missing(self._meta, row.name, one, deadline=deadline):
+            return WANTED
         key, content, inline, block, storage_class = one.slot.key, None, None, None, ""
         if needs_content(here, one.register):
             if one.content is None:

@@ -10,6 +10,7 @@ from dwd.base.ids import GroupId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import GetUsage
 from dwd.meta.core.shard.rows import Usage
+from dwd.meta.core.shard.shared.conflict_commands import CountConflicts
 
 LOOKED_UP_MAX = 1_000
 """For more buckets every shard is asked: finding out which shards hold each of them would take longer."""
@@ -58,6 +59,15 @@ async def usage_in(meta: MetaClient, group: GroupId, buckets: Sequence[str], *, 
         found += (one for one in page.buckets if one.bucket in wanted)
         at = end
     return found
+
+
+async def conflict_bytes_in(meta: MetaClient, group: GroupId, *, deadline: float) -> dict[str, int]:
+    """Returns the bytes of one shard's open conflict records, by bucket. The shard reads the row of each record."""
+    if meta.view.federation() is None:
+        return {}
+    return {
+        one.bucket: one.bytes for one in (await meta.read_group(group, CountConflicts(), deadline=deadline)).buckets
+    }
 
 
 def _just_before(bucket: str) -> str:

@@ -145,9 +145,10 @@ async def propose(
             if context.meta.view.federation() is None or isinstance(command, RestoreVersion):
                 return await _commit(context, row, command, once, deadline)
             return await context.gate.write(partial(_commit, context, row, command, once, deadline), deadline=deadline)
-        except PermissionDenied:
+        except PermissionDenied as error:
+            # In another shard the write is tried again: its room was that of a shard which has been merged since.
             if shard == context.meta.view.group_of(row.name, command.key):
-                raise  # else the room was that of a shard which has been merged since
+                raise context.quotas.explain(error, row) from None
         except Conflict as error:
             if error.code in _TOO_EARLY:
                 raise upgrade_under_way() from error

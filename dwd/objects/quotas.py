@@ -9,6 +9,9 @@ may take as much room again as the quota gives.
 
 A quota over all regions counts each object once, wherever it lies. It judges the writes of clients, and never a copy
 that comes from another region: two regions that have filled it at once must still converge.
+
+The bytes of conflict records are looked up here too. They count only against clients: neither a copy from another
+region nor the decision that frees them may wait for them.
 """
 
 from __future__ import annotations
@@ -27,7 +30,7 @@ from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.rows import Room, Usage
 from dwd.meta.core.tx import INTEGER_MAX
-from dwd.meta.usage import buckets_of, by_shard, usage_in
+from dwd.meta.usage import buckets_of, by_shard, conflict_bytes_in, usage_in
 
 FRESH_SECONDS = 1.0
 LOOK_SECONDS = 5.0
@@ -51,6 +54,7 @@ class _Known:
     objects: int = 0
     packed: int = 0
     """Bytes that lie in blocks, those of unfinished uploads among them."""
+    conflict_bytes: int = 0
     abroad: dict[str, Usage] = field(default_factory=dict)
     """By how much the buckets that are not all here are larger than what this region has of them."""
     until: float = -math.inf
@@ -63,26 +67,44 @@ class Quotas:
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
         self._known: dict[tuple[Holder, str], _Known] = {}
+        self._conflicts: dict[GroupId, tuple[float, dict[str, int]]] = {}
+        """Until when each shard's count of conflict records is good, and their bytes by bucket."""
         self._map_epoch = 0
         """What is known is known by shard, and so only under one map."""
         self.abroad: Callable[[Sequence[str], float], Awaitable[dict[str, Usage | None]]] | None = None
         """Is `dwd.geo.census.Census.abroad`, which is built after this."""
 
-    async def room_for(self, row: BucketRow, key: str, *, replica: bool = False, deadline: float) -> Room | None:
+    async def room_for(
+        self, row: BucketRow, key: str, *, replica: bool = False, resolving: bool = False, deadline: float
+    ) -> Room | None:
         """Returns what the bucket may grow to in the shard of the key; None where no quota holds."""
         view, rooms = self._meta.view, list[Room]()
         federal = not replica and view.federation() is not None
+        with_conflicts = federal and not resolving
         for holder, name in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
             own, shared = view.quota(holder, name), view.federal_quota(holder, name) if federal else NO_QUOTA
             if own is shared is NO_QUOTA:
                 continue
             alone = holder is Holder.BUCKET and shared is NO_QUOTA and len(self._meta.holders(name)) == 1
-            known = _Known() if alone else await self._usage(holder, name, deadline)
+            known = _Known() if alone and not with_conflicts else await self._usage(holder, name, deadline)
+            if with_conflicts and known.conflict_bytes:
+                known = replace(known, bytes=known.bytes + known.conflict_bytes)
             here = (view.group_of(row.name, key), row.name)
             rooms += (_left(own, known, *here), _left(shared, _with_abroad(known), *here))
         if not rooms:
             return None
         return Room(bytes=min(one.bytes for one in rooms), objects=min(one.objects for one in rooms))
+
+    def explain(self, error: PermissionDenied, row: BucketRow) -> PermissionDenied:
+        """Names conflict records in a quota's refusal, since no listing shows them. S3 clients see only the message."""
+        view, size = self._meta.view, 0
+        for holder in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
+            if holder in self._known and (view.quota(*holder).bytes or view.federal_quota(*holder).bytes):
+                size = max(size, self._known[holder].conflict_bytes)
+        if error.code != "meta.quota_exceeded" or not size:
+            return error
+        more = f"conflict records take {size} bytes, which an operator frees with `dwctl geo conflict resolve`"
+        return PermissionDenied(error.code, f"{error.message}; {more}", hint=error.hint)
 
     async def admit_part(self, row: BucketRow, size: int, *, deadline: float) -> None:
         """Raises PermissionDenied meta.quota_exceeded where unfinished uploads leave no room for a part."""
@@ -103,6 +125,7 @@ class Quotas:
         epoch = self._meta.view.topology().shard_map.epoch
         if len(self._known) >= KNOWN_MAX or epoch != self._map_epoch:
             self._known.clear()
+            self._conflicts.clear()
             self._map_epoch = epoch
         known = self._known.setdefault((holder, name), _Known())
         now = self._clock.monotonic()
@@ -129,7 +152,11 @@ class Quotas:
 
         buckets = [name] if holder is Holder.BUCKET else await buckets_of(self._meta, name)
         asked = by_shard(self._meta, buckets)
-        answers = await asyncio.gather(*(ask(group, names) for group, names in asked.items()))
+        answers, conflicts = await asyncio.gather(
+            asyncio.gather(*(ask(group, names) for group, names in asked.items())),
+            asyncio.gather(*(self._conflict_bytes(group, names, deadline) for group, names in asked.items())),
+        )
+        known.conflict_bytes = sum(conflicts)
         known.held = dict(zip(asked, answers, strict=True))
         known.bytes = sum(one.bytes for answer in answers for one in answer.values())
         known.objects = sum(one.objects for answer in answers for one in answer.values())
@@ -138,6 +165,17 @@ class Quotas:
             with suppress(DwError):
                 told = (await self.abroad(buckets, deadline)).items()
                 known.abroad = {bucket: last for bucket, one in told if (last := one or known.abroad.get(bucket))}
+
+    async def _conflict_bytes(self, group: GroupId, buckets: Sequence[str], deadline: float) -> int:
+        """One count of a shard serves all holders. A shard that does not answer counts with what it said last."""
+        until, sizes = self._conflicts.get(group, (-math.inf, {}))
+        began = self._clock.monotonic()
+        if began >= until:
+            with suppress(DwError):
+                sizes = await conflict_bytes_in(self._meta, group, deadline=deadline)
+                now = self._clock.monotonic()
+                self._conflicts[group] = (now + max(FRESH_SECONDS, REST_SHARE * (now - began)), sizes)
+        return sum(sizes.get(bucket, 0) for bucket in buckets) if sizes else 0
 
 
 def _with_abroad(known: _Known) -> _Known:

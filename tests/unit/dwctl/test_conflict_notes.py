@@ -15,12 +15,10 @@ from tests.unit.dwctl.conftest import Node, Ran
     ("words", "note"),
     [
         ("strategy bkt keep-all", "even if a client deletes it"),
-        ("strategy bkt manual", "no quota"),
-        ("resolve bkt --all --keep loser", "in this region alone"),
+        ("strategy bkt manual", "count against quotas"),
     ],
 )
 def test_risk_is_named_when_it_is_taken(dwctl: Callable[..., Ran], node: Node, words: str, note: str) -> None:
     for method in pb.DESCRIPTOR.services_by_name["Conflicts"].methods:
         node.answers[method.name] = GetMessageClass(method.output_type)()
-    node.answers["ListConflicts"].conflicts.add(key="k")
     assert note in " ".join(dwctl("geo", "conflict", *words.split(), "--yes").err.split())

@@ -116,6 +116,28 @@ class Ruling(_message.Message):
 Global___Ruling: _TypeAlias = Ruling  # noqa: Y015
 
 @_typing.final
+class Replacement(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SUFFIX_FIELD_NUMBER: _builtins.int
+    DOT_FIELD_NUMBER: _builtins.int
+    suffix: _builtins.str
+    dot: _builtins.int
+    def __init__(
+        self,
+        *,
+        suffix: _builtins.str = ...,
+        dot: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dot", b"dot", "suffix", b"suffix"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Replacement: _TypeAlias = Replacement  # noqa: Y015
+
+@_typing.final
 class Register(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -125,6 +147,7 @@ class Register(_message.Message):
     NOTES_FIELD_NUMBER: _builtins.int
     LOST_TO_FIELD_NUMBER: _builtins.int
     RULING_FIELD_NUMBER: _builtins.int
+    REPLACEMENT_FIELD_NUMBER: _builtins.int
     dot: _builtins.int
     deleted: _builtins.bool
     lost_to: _builtins.int
@@ -134,6 +157,8 @@ class Register(_message.Message):
     def notes(self) -> Global___Notes: ...
     @_builtins.property
     def ruling(self) -> Global___Ruling: ...
+    @_builtins.property
+    def replacement(self) -> Global___Replacement: ...
     def __init__(
         self,
         *,
@@ -143,10 +168,11 @@ class Register(_message.Message):
         notes: Global___Notes | None = ...,
         lost_to: _builtins.int = ...,
         ruling: Global___Ruling | None = ...,
+        replacement: Global___Replacement | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["notes", b"notes", "ruling", b"ruling"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["notes", b"notes", "replacement", b"replacement", "ruling", b"ruling"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "dot", b"dot", "lost_to", b"lost_to", "notes", b"notes", "ruling", b"ruling", "vector", b"vector"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "dot", b"dot", "lost_to", b"lost_to", "notes", b"notes", "replacement", b"replacement", "ruling", b"ruling", "vector", b"vector"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

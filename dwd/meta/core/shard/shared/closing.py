@@ -14,7 +14,7 @@ from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.versions import NULL_VERSION, UNLOCKED, Versioning, displaced_name
 from dwd.crdt.clock import region_of
 from dwd.crdt.notes import UNEDITED, edit_notes
-from dwd.crdt.register import Register
+from dwd.crdt.register import Register, Replacement
 from dwd.crdt.rulings import origin_of, overrule
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import blocks, objects, quotas, versions
@@ -22,6 +22,7 @@ from dwd.meta.core.shard.shared import entries, losers, noted, read_conflicts, s
 from dwd.meta.core.shard.shared.conflict_commands import (
     DECISIONS_MAX,
     KEEP_EDITS_VERSION,
+    REPLACEMENTS_VERSION,
     CloseConflict,
     ConflictRecord,
     Keep,
@@ -55,10 +56,13 @@ def close_conflict(shard: Shard, command: CloseConflict, at: At) -> Receipt:
     if record is None or found is None:
         raise no_such_conflict(bucket)
     _check(command, record)
-    if command.keep is not Keep.CURRENT:
+    replacement = _earlier_copy(shard.tx, command, found.content)
+    if command.keep is not Keep.CURRENT and replacement is None:
+        replacement = Replacement(suffix=command.suffix, dot=entries.upcoming_dot(shard, bucket, at))
         _write(shard, command, record, found.content, at)
     slots.vacate(shard, bucket, slot, found, at)
     closed = overrule(record.loser, entries.upcoming_dot(shard, bucket, at), deleted=True)
+    closed = replace(closed, replacement=replacement)
     entries.put(shard, bucket, slot, closed, at, old=entries.find(shard.tx, bucket, slot))
     _remember(shard.tx, command, record, at)
     return Receipt(index=at.index, stamp=at.stamp)
@@ -80,6 +84,16 @@ def _check(command: CloseConflict, record: ConflictRecord) -> None:
             "the write that won has not come to this region yet",
             hint="wait for it, decide in its region, or keep the loser or both",
         )
+
+
+def _earlier_copy(tx: Tx, command: CloseConflict, lost: objects.Present) -> Replacement | None:
+    """Finds the loser under its new key. Another region may have been lost between sending that and the tombstone."""
+    if not (command.automatic and command.suffix and has_version(tx, REPLACEMENTS_VERSION)):
+        return None
+    entry = entries.find(tx, command.bucket, Slot(key=command.key + command.suffix, name=NULL_VERSION))
+    if entry is None or (entry.size, entry.etag) != (lost.size, lost.etag):
+        return None
+    return Replacement(suffix=command.suffix, dot=entry.register.dot)
 
 
 def _is_ruling(command: CloseConflict) -> bool:

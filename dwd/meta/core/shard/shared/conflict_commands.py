@@ -16,6 +16,8 @@ RECORDS_PAGE_MAX = 100
 DECISIONS_MAX = 500
 """A shard remembers so many decisions of each bucket."""
 LOSER_DELETED_VERSION = 19
+REPLACEMENTS_VERSION = 19
+"""From this version on, a region keeps each side of a conflict until it has what a decision made of that side."""
 KEEP_EDITS_VERSION = 19
 """From this version on, edits of tags and access survive a concurrent ruling."""
 

@@ -1,6 +1,7 @@
 """Entries: one register for each version of a shared bucket, in the order of their changes.
 
     history   JSON: [vector, lost to, edits seen, [[name, dot, value], ...]], and in a ruling [winner, seen, origin]
+              A closed conflict record may add its replacement, [suffix, dot]. Release 1.1 ignores that.
 
 Invariants: every change takes the next position of the bucket's feed; a leaf is the sum of its entries.
 """
@@ -14,10 +15,11 @@ from dwd.base.ids import RegionId, Stamp
 from dwd.crdt import merkle
 from dwd.crdt.clock import next_dot
 from dwd.crdt.notes import notes_from_json, notes_to_json
-from dwd.crdt.register import Register, Ruling
+from dwd.crdt.register import Register, Replacement, Ruling
+from dwd.meta.core.shard.shared.conflict_commands import REPLACEMENTS_VERSION
 from dwd.meta.core.shard.shared.rows import HERE, SharedEntry, Slot
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At, Reader, Row, Tx
+from dwd.meta.core.tx import At, Reader, Row, Tx, has_version
 
 COLUMNS = "key, slot, dot, deleted, history, size, etag, changed, since, source"
 _FIND = f"SELECT {COLUMNS} FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?"
@@ -77,7 +79,7 @@ def put(
         versions -= not old.register.deleted
         if tx.row("SELECT 1 FROM feeds WHERE bucket = ? AND cursor < ?", (bucket, old.changed)):
             since = old.since  # or a key that is written all the time would never seem to lag
-    written = (register.dot, int(register.deleted), _history(register))
+    written = (register.dot, int(register.deleted), _history(tx, register))
     tx.run(
         "INSERT OR REPLACE INTO entries VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         (bucket, leaf, key, slot.name, *written, size, etag, changed, since, source),
@@ -102,10 +104,12 @@ def add_to_leaf(tx: Tx, bucket: str, leaf: int, digest: int, versions: int) -> N
         tx.run("DELETE FROM leaves WHERE bucket = ? AND leaf = ?", (bucket, leaf))
 
 
-def _history(register: Register) -> str:
+def _history(reader: Reader, register: Register) -> str:
     parts = [register.vector, register.lost_to, *notes_to_json(register.notes)]
     if ruling := register.ruling:
         parts.append((ruling.winner, ruling.seen, ruling.origin))
+        if (replacement := register.replacement) and has_version(reader, REPLACEMENTS_VERSION):
+            parts.append((replacement.suffix, replacement.dot))
     return json.dumps(parts, separators=(",", ":")) if any(parts) else ""
 
 
@@ -114,5 +118,14 @@ def _register(dot: Stamp, history: str, *, deleted: bool) -> Register:
         return Register(dot=dot, deleted=deleted)
     vector, lost_to, edits, kept, *ruled = json.loads(history)
     ruling = next((Ruling(winner=winner, seen=tuple(seen), origin=origin) for winner, seen, origin in ruled), None)
+    replacement = Replacement(suffix=ruled[1][0], dot=ruled[1][1]) if len(ruled) > 1 else None
     notes = notes_from_json([edits, kept])
-    return Register(dot=dot, vector=tuple(vector), deleted=deleted, notes=notes, lost_to=lost_to, ruling=ruling)
+    return Register(
+        dot=dot,
+        vector=tuple(vector),
+        deleted=deleted,
+        notes=notes,
+        lost_to=lost_to,
+        ruling=ruling,
+        replacement=replacement,
+    )

@@ -14,7 +14,7 @@ from dwd.base.versions import NULL_VERSION, Versioning, displaced_name
 from dwd.crdt import merkle, rulings
 from dwd.crdt.register import Register, displaces
 from dwd.meta.core.shard.shared import entries, slots
-from dwd.meta.core.shard.shared.conflict_commands import KEEP_EDITS_VERSION
+from dwd.meta.core.shard.shared.conflict_commands import REPLACEMENTS_VERSION
 from dwd.meta.core.shard.shared.rows import SharedEntry, Slot
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.versions import Version
@@ -33,9 +33,9 @@ def give_way(
 ) -> int:
     """Notes what `there` had not seen of the write that it replaces. Returns as `record` does."""
     if found is not None and not found.marker:
-        # The arbiter has made the same record of a winner that it put aside, but without the edits.
-        edited = rulings.restores(there) and rulings.missed_edits(there, here)
-        is_kept = displaces(there, here) or (edited and has_version(shard.tx, KEEP_EDITS_VERSION))
+        # The arbiter has made the same record of a winner that it put aside. That may lack edits, or never arrive.
+        is_put_aside = rulings.puts_aside(there, here) and has_version(shard.tx, REPLACEMENTS_VERSION)
+        is_kept = displaces(there, here) or is_put_aside
         return record(shard, bucket, slot.key, here, there, found, at) if is_kept else 0
     trace = rulings.trace_of(here, there) if slot.name == NULL_VERSION else None
     beside = Slot(key=slot.key, name=displaced_name(here.dot))
@@ -59,10 +59,16 @@ def is_superseded(reader: Reader, bucket: str, key: str, register: Register) -> 
 
 
 def is_deleted(reader: Reader, bucket: str, key: str, loser: Register, winner: Register | None) -> bool:
-    """Returns whether a client's deletion had seen the loser, be that deletion the winner or a trace."""
-    if winner is not None and winner.deleted and rulings.has_seen(winner, rulings.origin_of(loser)):
+    """Returns whether a client's deletion had seen the loser, whether it won, lost or was written over."""
+    origin = rulings.origin_of(loser)
+    if (
+        winner is not None
+        and rulings.has_seen(winner, origin)
+        and (winner.deleted or rulings.follows_deletion(winner, origin))
+    ):
         return True
-    return any(map(_is_trace, _successors(reader, bucket, key, loser)))
+    later = _successors(reader, bucket, key, loser)
+    return any(_is_trace(one) or rulings.follows_deletion(one.register, origin) for one in later)
 
 
 def retract(shard: Shard, bucket: str, key: str, versioning: Versioning, at: At) -> None:

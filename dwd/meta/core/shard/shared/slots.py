@@ -1,7 +1,7 @@
 """The rows behind a slot, as merging changes them: a version may come in anywhere among those of its key.
 
 Nothing here makes an entry. The invariants of `dwd.meta.core.shard.versions` hold again once `show_latest` has run.
-Conflict records stand in the table `displaced`. They do not count against a quota, and no client can name them.
+Conflict records stand in the table `displaced`. They are no part of a bucket's usage, and no client can name them.
 """
 
 from __future__ import annotations

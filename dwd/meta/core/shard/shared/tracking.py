@@ -8,14 +8,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.ids import stamp_ms
-from dwd.base.versions import Lock
+from dwd.base.versions import NULL_VERSION, Lock
 from dwd.crdt.notes import UNEDITED, edit_notes
 from dwd.crdt.register import overwrite
-from dwd.crdt.rulings import expire
+from dwd.crdt.rulings import before_deletion, expire
 from dwd.meta.core.shard.shared import entries, noted
+from dwd.meta.core.shard.shared.conflict_commands import LOSER_DELETED_VERSION
 from dwd.meta.core.shard.shared.rows import Slot
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At
+from dwd.meta.core.tx import At, has_version
 
 Description = tuple[bytes, Lock]
 """The headers and the lock of a version."""
@@ -45,10 +46,10 @@ def deleted(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, expired
         slot = Slot(key=key.decode(), name=name)
         old = entries.find(shard.tx, bucket, slot)
         dot = entries.upcoming_dot(shard, bucket, at)
-        if expired and old is not None:
-            register = expire(old.register, dot)
-        else:
-            register = overwrite(None if old is None else old.register, dot, deleted=True)
+        current = None if old is None else old.register
+        if current is not None and name == NULL_VERSION and has_version(shard.tx, LOSER_DELETED_VERSION):
+            current = before_deletion(current)
+        register = expire(current, dot) if expired and current is not None else overwrite(current, dot, deleted=True)
         entries.put(shard, bucket, slot, register, at, old=old)
 
 
