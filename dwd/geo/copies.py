@@ -12,14 +12,15 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied, Unavailable
-from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp
+from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_ms
 from dwd.base.regions import Region
+from dwd.base.units import DAY_MS
 from dwd.crdt.clock import covers
 from dwd.crdt.register import NO_DOT
 from dwd.federation.ports import Ask, Links
 from dwd.geo.courier import LOCAL_SECONDS
 from dwd.geo.receiver import unknown_bucket
-from dwd.geo.sharing import drop_job, shares_of
+from dwd.geo.sharing import TOMBSTONE_MS_MIN, drop_job, shares_of
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO
 from dwd.meta.core.shard.shared.commands import STEP_ROWS, Copy, DropCopies
@@ -46,6 +47,8 @@ class Held:
     edits: tuple[Stamp, ...] = ()
     horizon: int = 0
     """Deletions up to this position may be forgotten."""
+    has_replacement: bool = False
+    """It closes a conflict record whose contents were kept, and will not be collected within a day."""
 
     def has_deleted(self, one: Sighting) -> bool:
         """Returns whether this is a tombstone that had seen the version with all its edits."""
@@ -107,6 +110,7 @@ class CopyCheck:
         by_group: defaultdict[GroupId, list[Slot]] = defaultdict(list)
         for slot in ask.slots:
             by_group[view.group_of(ask.bucket, slot.key)].append(slot)
+        recent_unix_ms = self._clock.unix_ms() - TOMBSTONE_MS_MIN + DAY_MS
         for group, slots in by_group.items():
             query = FindEntries(bucket=ask.bucket, slots=tuple(slots))
             answer = await self._meta.read_group(group, query, deadline=self._soon())
@@ -121,6 +125,7 @@ class CopyCheck:
                     vector=one.vector,
                     edits=one.notes.seen,
                     horizon=horizon,
+                    has_replacement=one.replacement is not None and stamp_ms(entry.changed) > recent_unix_ms,
                 )
         await self._require_whole(asker, ask.bucket, ask.identity)  # it was whole for all the time of the reading
         return CopiesAnswer(held=tuple(found[slot] for slot in ask.slots))

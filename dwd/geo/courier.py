@@ -108,7 +108,7 @@ class Courier:
         if isinstance(one, Acknowledgement):
             return one
         if one.register.replacement is not None:
-            return await self._close_record(one)
+            return await self._close_record(one, forced=forced)
         if one.content is not None and len(parcel.blocks) == 1 and not one.content.parts:
             return await self._carry_whole(one, parcel.blocks[0])
         (answer,) = await self._ask([one])
@@ -117,10 +117,9 @@ class Courier:
         answer = await self._carry_pieces(one, one.content, answer.offset)
         return (await self._ask([one]))[0] if answer == TAKEN else answer
 
-    async def _close_record(self, one: Offered) -> Acknowledgement:
-        meta, now = self.context.meta, self.context.clock.unix_ms()
+    async def _close_record(self, one: Offered, *, forced: bool) -> Acknowledgement:
         withheld = await replacements.withhold(
-            meta, self.row.name, one, self.region.number, now_unix_ms=now, deadline=self._soon()
+            self.context.meta, self.row.name, one, self.region.number, forced=forced, deadline=self._soon()
         )
         (answer,) = await self._ask([replace(one, without_replacement=withheld is None)])
         return withheld if withheld is not None and answer.reception is Reception.WANTED else answer

@@ -154,7 +154,7 @@ class Receiver:
             one.left_out and not await partial.follows_what_is_held(self._meta, row.name, one, here, deadline=deadline)
         ):
             return TAKEN
-        if await replacements.is_missing(self._meta, row.name, one, deadline=deadline):
+        if await replacements.is_missing(self._meta, row.name, one, sender.number, deadline=deadline):
             return WANTED
         key, content, inline, block, storage_class = one.slot.key, None, None, None, ""
         if needs_content(here, one.register):

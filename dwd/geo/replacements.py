@@ -8,8 +8,9 @@ The two may lie in different shards, so neither check is part of a command.
 
 from __future__ import annotations
 
-from dwd.base.errors import Conflict, Unavailable
-from dwd.base.ids import RegionId, Stamp, stamp_ms
+from dwd.base.errors import Conflict, DwError, Unavailable
+from dwd.base.ids import RegionId, Stamp
+from dwd.base.regions import RegionState
 from dwd.base.versions import NULL_VERSION, displaced_name
 from dwd.crdt.clock import covers, region_of
 from dwd.crdt.register import Register
@@ -18,29 +19,33 @@ from dwd.geo.messages import TAKEN, Acknowledgement, Offered, failed
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.shared.queries import FindEntries, GetDelivery
 from dwd.meta.core.shard.shared.rows import SharedEntry, Slot
-
-STALLED_MS = 600_000
-"""A replacement that lost in the receiver becomes a record once the winner comes here. If that takes longer than this,
-the winner may have been refused. The tombstone is then a dead letter too, so that an operator sees it.
-"""
+from dwd.meta.core.shard.shared.survey_queries import Delivery, SurveyKey
 
 
-async def is_missing(meta: MetaClient, bucket: str, one: Offered, *, deadline: float) -> bool:
-    """Returns whether this region has to wait for a replacement before it merges what is offered."""
-    if one.register.replacement is None or one.without_replacement:
+async def is_missing(meta: MetaClient, bucket: str, one: Offered, sender: RegionId, *, deadline: float) -> bool:
+    """Returns whether this region has to wait for a replacement before it merges what is offered.
+
+    A replacement that lost here becomes a record once the sender has the winner. Raises Conflict if it refuses that.
+    """
+    replacement = one.register.replacement
+    if replacement is None or one.without_replacement or await _find(meta, bucket, one, deadline):
         return False
-    return not await _find(meta, bucket, one, deadline)
+    winner = Slot(key=one.slot.key + replacement.suffix, name=NULL_VERSION)
+    delivery = await meta.read_key(bucket, winner.key, GetDelivery(bucket=bucket, slot=winner), deadline=deadline)
+    if sender in delivery.refused:
+        raise _missing(Conflict)
+    return True
 
 
 async def withhold(
-    meta: MetaClient, bucket: str, one: Offered, region: RegionId, *, now_unix_ms: int, deadline: float
+    meta: MetaClient, bucket: str, one: Offered, region: RegionId, *, forced: bool, deadline: float
 ) -> Acknowledgement | None:
     """Returns what becomes of a tombstone whose replacement the region lacks. None: it is to be merged without."""
     federation, settings = meta.view.federation(), meta.view.replication(bucket)
     if federation is None:
         return TAKEN
     found = await _find(meta, bucket, one, deadline)
-    for entry in found:
+    for entry in found or await _unsent_successors(meta, bucket, one, region, deadline):
         query = GetDelivery(bucket=bucket, slot=entry.slot)
         delivery = await meta.read_key(bucket, entry.slot.key, query, deadline=deadline)
         reached = region in delivery.reached
@@ -48,15 +53,28 @@ async def withhold(
             continue
         if reached and not settings.holds(federation.own):
             return TAKEN  # no winner comes to a former holder, so the record stays open there
-        is_stalled = reached and now_unix_ms - stamp_ms(entry.changed) > STALLED_MS
-        kind = Conflict if is_stalled or region in delivery.refused else Unavailable
-        return failed(
-            kind("geo.replacement_missing", "the region keeps the conflict record until it has its replacement")
-        )
-    if found or region_of(one.register.dot) == federation.own.number:
+        return failed(_missing(Conflict if region in delivery.refused else Unavailable))
+    decider = region_of(one.register.dot)
+    if found or decider == federation.own.number or settings.holds_all(federation.own):
         return None
-    # A partial region cannot tell a replacement that is gone from one that it never got. The others send the tombstone.
-    return None if settings.holds_all(federation.own) else TAKEN
+    # A partial region cannot tell a replacement that is gone from one that it never got, so it leaves the tombstone to
+    # the decider. If that is lost the two regions go on differing, which a proof accepts only of a dead letter.
+    is_lost = all(peer.state is RegionState.FENCED for peer in federation.peers() if peer.number == decider)
+    return failed(_missing(Conflict)) if is_lost and settings.holds(federation.own) and not forced else TAKEN
+
+
+async def _unsent_successors(
+    meta: MetaClient, bucket: str, one: Offered, region: RegionId, deadline: float
+) -> list[SharedEntry]:
+    """Returns the records of writes that took the replacement's place and then lost, if the region lacks them."""
+    if (replacement := one.register.replacement) is None:
+        return []
+    key, dot = one.slot.key + replacement.suffix, replacement.dot
+    page = await meta.read_key(bucket, key, SurveyKey(bucket=bucket, region=region, key=key), deadline=deadline)
+    unsent = (seen.slot for seen in page.sightings if seen.delivery is not Delivery.ACKNOWLEDGED)
+    slots = tuple(slot for slot in unsent if slot.name > displaced_name(dot))  # only later ones, so no wait is circular
+    answer = await meta.read_key(bucket, key, FindEntries(bucket=bucket, slots=slots), deadline=deadline)
+    return [entry for entry in answer.entries if _includes(entry.register, dot)]
 
 
 async def _find(meta: MetaClient, bucket: str, one: Offered, deadline: float) -> list[SharedEntry]:
@@ -72,3 +90,7 @@ async def _find(meta: MetaClient, bucket: str, one: Offered, deadline: float) ->
 def _includes(register: Register, dot: Stamp) -> bool:
     """A ruling that restores another loser only puts the write aside, so the write's own record has to arrive."""
     return register.dot == dot or (has_seen(register, dot) if restores(register) else covers(register.vector, dot))
+
+
+def _missing(kind: type[DwError]) -> DwError:
+    return kind("geo.replacement_missing", "the region keeps the conflict record until it has its replacement")

@@ -128,7 +128,7 @@ class NodeRegions:
         """Makes the workers and the answering parts that the admin API does not use."""
         meta, clock, sender = objects.meta, objects.clock, self.parts.sender
         confirmed = self._watermarks.require_confirmed
-        self._resolver = Resolver(objects, self.parts.webhooks, confirmed)
+        self._resolver = Resolver(objects, self.parts.webhooks, self._watermarks.require_caught_up)
         self._settler = AccountReceiver(meta=meta, links=links, ring=ring, clock=clock, require_confirmed=confirmed)
         self._rollback = RollbackWatch(
             meta=meta,

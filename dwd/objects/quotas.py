@@ -171,6 +171,8 @@ class Quotas:
         until, sizes = self._conflicts.get(group, (-math.inf, {}))
         began = self._clock.monotonic()
         if began >= until:
+            if began < until + OLD_SECONDS:  # meanwhile the other holders go by the last count
+                self._conflicts[group] = (deadline, sizes)
             with suppress(DwError):
                 sizes = await conflict_bytes_in(self._meta, group, deadline=deadline)
                 now = self._clock.monotonic()

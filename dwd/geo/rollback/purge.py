@@ -163,6 +163,8 @@ class Purge:
 
     def _was_deleted(self, one: Sighting, held: Held) -> bool:
         """A peer that came after the version was written may never have had its tombstone."""
+        if held.has_replacement:
+            return False  # the fetch brings this tombstone, after the replacement
         came_later = stamp_ms(one.dot) < max(self._added_unix_ms(), self.peer.joined_unix_ms)
         forgotten = held.may_have_deleted(one) or held.may_follow_deletion_of(one) or (came_later and not held.dot)
         return forgotten or held.has_deleted(one)

@@ -147,6 +147,11 @@ class Watermarks:
             raise Unavailable("federation.unreachable", "no other region has answered since this node started")
         self._refuse(lambda one: not one.purged)
 
+    async def require_caught_up(self) -> None:
+        """Raises Unavailable also during the fetch, when conflict records that a peer has closed may still be open."""
+        await self.require_confirmed()
+        self._refuse(lambda _: True)
+
     def why_unconfirmed(self) -> str:
         """Returns a reason from a start at which no peer answered, until one does or all are failed over."""
         if not (self._started_alone and self._is_alone()):

@@ -8,29 +8,33 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
 import pytest
 
+from dwd.admin.quotas import quota_of
 from dwd.base.errors import PermissionDenied, Unavailable
-from dwd.base.regions import Region
-from dwd.base.replication import REPLICATION, Replication, Rule, encode_replication
+from dwd.base.regions import Region, RegionState
+from dwd.base.replication import REPLICATION, Replication, Rule, Strategy, encode_replication
 from dwd.base.versions import is_displaced
+from dwd.geo.anti_entropy import Proof
 from dwd.geo.messages import Acknowledgement, Offered
 from dwd.geo.receiver import Receiver
 from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.control.shared.charter import encode_charter
 from dwd.meta.core.shard.shared.conflict_commands import Keep
 from dwd.objects.bodies import GivenBody
 from dwd.objects.documents import keep_document
 from dwd.objects.values import ObjectHeaders
 from tests.sim.regions.checkers import convergence
 from tests.sim.regions.decisions import open_cases
-from tests.sim.regions.nemesis import Nemesis
+from tests.sim.regions.nemesis import Nemesis, leap
 from tests.sim.regions.site import Site
 from tests.twins.regions import BUCKET, USER
-from tests.unit.geo.test_rollback import delete, in_two_regions
+from tests.unit.geo.test_rollback import SETTLE_SECONDS, caught_up, delete, in_two_regions
 
 pytestmark = pytest.mark.slow
 
@@ -124,8 +128,7 @@ async def test_record_waits_as_a_dead_letter_until_a_refused_replacement_is_dele
         await settled(eu, us)
 
 
-@in_three_regions
-async def test_partial_region_drops_the_record_for_itself_alone(eu: Site, us: Site, net: Nemesis) -> None:
+async def decide_for_partial_region_only(eu: Site, us: Site, net: Nemesis) -> None:
     ap = net.sites[2]
     await clash(eu, us, net)
     settings = encode_replication(Replication(rules=(Rule(region="ap", prefix="other/"),)))
@@ -137,8 +140,96 @@ async def test_partial_region_drops_the_record_for_itself_alone(eu: Site, us: Si
     await case.keep_both(".lost", deadline=eu.soon())
     await asyncio.sleep(5)
     assert (sizes(ap, "displaced"), sizes(us, "displaced"), sizes(ap, "debts")) == ([], [LOST], [])
+
+
+@in_three_regions
+async def test_partial_region_drops_the_record_for_itself_alone(eu: Site, us: Site, net: Nemesis) -> None:
+    await decide_for_partial_region_only(eu, us, net)
     net.heal(eu, us)
     await settled(eu, us)
+
+
+@in_three_regions
+async def test_proof_with_a_partial_region_holds_when_the_decider_is_lost(eu: Site, us: Site, net: Nemesis) -> None:
+    ap = net.sites[2]
+    await decide_for_partial_region_only(eu, us, net)
+    net.isolate(eu, eu)
+    charter = (await us.parts.council.federation(deadline=us.soon())).charter
+    regions = (replace(eu.region, state=RegionState.FENCED), us.region, ap.region)
+    for site in (us, ap):
+        fenced = replace(charter, revision=charter.revision + 1, regions=regions)
+        await site.parts.council.learn(encode_charter(fenced), deadline=site.soon())
+    for _ in range(2):
+        await asyncio.sleep(2)
+        holds = await us.parts.anti_entropy.prove(us.region, ap.region, Proof(since_unix_ms=us.clock.unix_ms()))
+    assert (holds, sizes(us, "displaced")) == (True, [LOST])
+    (case,) = await open_cases(us)
+    await case.keep_both(".lost", deadline=us.soon())
+    await asyncio.sleep(3)
+    assert not ap.rows("SELECT 1 FROM debts WHERE parked")
+
+
+@in_three_regions
+async def test_record_stays_when_its_replacement_is_merged_again_and_loses(eu: Site, us: Site, net: Nemesis) -> None:
+    ap = net.sites[2]
+    net.isolate(ap, ap)
+    net.cut(eu, us)
+    for site, size in ((ap, 1), (eu, LOST), (us, WON)):
+        await put(site, size)
+    net.heal(eu, us)
+    await asyncio.sleep(4)
+    with delayed(lambda one: one.content is not None and one.content.size > LOST):
+        for size in (LOST + 1, LOST + 2):
+            case, *_ = await open_cases(eu)
+            await replace(case, automatic=True).keep_merged(bytes(size), case.record.loser_row, deadline=eu.soon())
+        await put(us, 2)
+        await asyncio.sleep(3)
+        assert sizes(us, "displaced") == [1, LOST]
+    await asyncio.sleep(4)
+    await settled(eu, us, ap)
+    assert sizes(us, "displaced") == [LOST + 2]
+
+
+@pytest.mark.parametrize("refused", [False, True])
+def test_tombstone_is_a_dead_letter_only_if_the_new_winner_is_one(tmp_path: Path, refused: bool) -> None:
+    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
+        await clash(eu, us, net)
+        await eu.meta.control(SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(bytes=LOST)), deadline=eu.soon())
+        (case,) = await open_cases(eu)
+        net.isolate(eu, us)
+        await case.keep_one(Keep.LOSER, deadline=eu.soon())
+        await asyncio.sleep(0.01)
+        await put(us, LOST + 1 if refused else 1)
+        leap((eu, us), 0 if refused else 3_600_000)
+        with delayed(lambda one: one.content is not None and one.content.size == 1):
+            net.heal(eu, us)
+            await asyncio.sleep(5)
+        assert (sizes(us, "displaced"), eu.rows("SELECT parked FROM debts")) == ([LOST], [(refused,)])
+
+    in_two_regions(scenario)(tmp_path)
+
+
+@pytest.mark.parametrize("keep", [Keep.LOSER, Keep.CURRENT])
+def test_old_disks_keep_a_record_until_they_have_its_replacement(tmp_path: Path, keep: Keep) -> None:
+    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
+        await clash(eu, us, net)
+        restore = eu.back_up()
+        (case,) = await open_cases(us)
+        await case.keep_one(keep, deadline=us.soon())
+        await asyncio.sleep(1)
+        settings = encode_replication(Replication(strategy=Strategy.KEEP_ALL))  # it must not decide a second time
+        await keep_document(us.context, BUCKET, REPLICATION, settings, deadline=us.soon())
+        await asyncio.sleep(SETTLE_SECONDS)
+        with delayed(lambda one: one.content is not None or keep is Keep.CURRENT):
+            restore()
+            await asyncio.sleep(8)
+            assert sizes(eu, "displaced") == ([LOST] if keep is Keep.LOSER else [])
+        await asyncio.sleep(SETTLE_SECONDS)
+        await caught_up(eu)
+        await settled(eu, us)
+        assert (sizes(eu, "objects"), sizes(eu, "displaced")) == ([LOST if keep is Keep.LOSER else WON], [])
+
+    in_two_regions(scenario)(tmp_path)
 
 
 @in_two_regions
@@ -242,6 +333,9 @@ def test_records_count_against_quotas_for_clients_alone(tmp_path: Path, holder: 
     async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
         await eu.meta.control(SetQuota(holder=holder, name=name, quota=Quota(bytes=LOST + WON)), deadline=eu.soon())
         await clash(eu, us, net)
+        admin: Any = SimpleNamespace(meta=eu.meta, deadline=eu.soon)
+        shown = await quota_of(admin, holder, name)
+        assert (shown.bytes, shown.objects) == (LOST + WON, 1)
         with pytest.raises(PermissionDenied, match=r"conflict records take 100 bytes.*dwctl geo conflict resolve"):
             await put(eu, 1, "refused")
         await put(us, 2, "replicated")
@@ -252,3 +346,17 @@ def test_records_count_against_quotas_for_clients_alone(tmp_path: Path, holder: 
         await put(eu, WON - 2, "fits")
 
     in_two_regions(scenario)(tmp_path)
+
+
+@in_two_regions
+async def test_writers_share_a_slow_count_of_records(eu: Site, us: Site, net: Nemesis) -> None:
+    async def slow(*_: Any, deadline: float) -> dict[str, int]:
+        return await asyncio.sleep(1, {})
+
+    for holder, name in ((Holder.BUCKET, BUCKET), (Holder.USER, USER.user)):
+        await eu.meta.control(SetQuota(holder=holder, name=name, quota=Quota(bytes=LOST)), deadline=eu.soon())
+    await put(eu, 1)
+    await asyncio.sleep(2)
+    with patch("dwd.objects.quotas.conflict_bytes_in", side_effect=slow) as count:
+        await asyncio.gather(put(eu, 1), put(eu, 1))
+    assert count.call_count == 1

@@ -164,10 +164,12 @@ class Held(_message.Message):
     EDITS_FIELD_NUMBER: _builtins.int
     HORIZON_FIELD_NUMBER: _builtins.int
     LIVES_FIELD_NUMBER: _builtins.int
+    HAS_REPLACEMENT_FIELD_NUMBER: _builtins.int
     dot: _builtins.int
     dated: _builtins.int
     horizon: _builtins.int
     lives: _builtins.bool
+    has_replacement: _builtins.bool
     @_builtins.property
     def vector(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
@@ -181,10 +183,11 @@ class Held(_message.Message):
         edits: _abc.Iterable[_builtins.int] | None = ...,
         horizon: _builtins.int = ...,
         lives: _builtins.bool = ...,
+        has_replacement: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dated", b"dated", "dot", b"dot", "edits", b"edits", "horizon", b"horizon", "lives", b"lives", "vector", b"vector"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dated", b"dated", "dot", b"dot", "edits", b"edits", "has_replacement", b"has_replacement", "horizon", b"horizon", "lives", b"lives", "vector", b"vector"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
