@@ -84,8 +84,8 @@ class Gateway:
         assert self.writer is not None
         self.writer.write(data)
 
-    async def receive(self, *, method: str = "GET") -> Answer:
-        async with asyncio.timeout(20):
+    async def receive(self, *, method: str = "GET", seconds: float = 20) -> Answer:
+        async with asyncio.timeout(seconds):
             reader = self.reader
             assert reader is not None
             raw = await reader.readuntil(b"\r\n\r\n")

@@ -54,7 +54,7 @@ async def served_beside(running: Gateway, method: str, target: str, body: bytes,
             serving = group.create_task(serve_other())
             await running.send(head)
             running.push(body)
-            answer = await running.receive(method=method)
+            answer = await running.receive(method=method, seconds=120)  # counting every call slows the server
             stop.set()
         assert await serving > 0
         return answer
