@@ -30,6 +30,7 @@ class QuotaView:
 async def quota_of(context: AdminContext, holder: Holder, name: str, *, all_regions: bool = False) -> QuotaView:
     """Raises NotFound."""
     meta, deadline = context.meta, context.deadline()
+    await meta.refresh_view(deadline=deadline)
     found: BucketRow | UserRow | None
     if holder is Holder.BUCKET:
         found, buckets = (await meta.read(GetBucket(name=name), deadline=deadline)).bucket, [name]

@@ -63,6 +63,7 @@ class Listing:
     async def same_bucket(self, created: int) -> BucketRow:
         """Does as `bucket`. Raises Conflict emptying.another_bucket unless that is the one which was `created` then."""
         row = await self.bucket()
+        await self.meta.refresh_view(deadline=self.soon())  # so that its classes and holds are no older than the row
         if row.created != created:
             raise Conflict(
                 "emptying.another_bucket",

@@ -362,6 +362,9 @@ class JobRunner:
                 before = job.progress
                 _log.info("a step is tried again", job=job_name(job.id), kind=job.kind, error=str(error))
                 await job.report(blocker=f"{error.message}; tried again")
+                if error.code == "meta.control_stale" and failures > 1:  # control answers, so only this node lags
+                    self._declined.add(job.id)
+                    raise LeaseLost(error.code, error.message) from error
             await job.wait(self._pause_seconds(failures))
 
     def _pause_seconds(self, failures: int) -> float:

@@ -98,7 +98,12 @@ class Freshness:
 
     async def refresh(self, deadline: float) -> None:
         """Waits until the copy has all that is committed now. Raises Unavailable meta.control_stale."""
-        while not await self._confirm(min(ANSWER_SECONDS, deadline - self._clock.monotonic())):
+        began = self._clock.monotonic()
+        while True:
+            now = self._clock.monotonic()
+            # Each attempt may take longer, or a copy that is always some seconds behind would never pass.
+            if await self._confirm(min(ANSWER_SECONDS + now - began, deadline - now)):
+                return
             if self._clock.monotonic() + AGAIN_SECONDS >= deadline:
                 raise Unavailable("meta.control_stale", self._reason(), hint=HINT)
             await asyncio.sleep(AGAIN_SECONDS)

@@ -19,7 +19,7 @@ from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_V
 from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
 from dwd.objects.authorisation import bucket_for
-from dwd.objects.context import Context, fresh_bucket, upgrade_under_way
+from dwd.objects.context import Context, upgrade_under_way
 from dwd.objects.strong_settings import hindrance
 from dwd.objects.values import Caller
 
@@ -105,7 +105,7 @@ async def keep_document(
                 raise
     if before is not None:
         changed(kind, _told(kind, before), _told(kind, document))
-    await fresh_bucket(context, bucket, deadline=deadline)
+    await context.meta.refresh_view(deadline=deadline)
 
 
 def _told(kind: str, document: bytes) -> str:

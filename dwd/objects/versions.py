@@ -27,7 +27,7 @@ from dwd.objects.consistency import (
     settle,
     skipped_prefix,
 )
-from dwd.objects.context import Context, converted, fresh_bucket, listed, object_info, propose, require_object
+from dwd.objects.context import Context, converted, listed, object_info, propose, require_object
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.version_names import parse_version, version_name
 from dwd.objects.keeping import changing, classification_of, keeping_of, require_class_kept, require_not_kept
@@ -96,7 +96,7 @@ async def delete_version(
 
     found: ObjectRow | None = None
     if at.row.object_lock and (restores := context.restores.port) and (found := await present()) is None:
-        await fresh_bucket(context, bucket, deadline=deadline)  # this node then knows every restore that has started
+        await context.meta.refresh_view(deadline=deadline)  # this node then knows every restore that has started
         is_covered = restores.cover(at.row, key)
         found = await restores.unplaced(at.row, key, name, deadline=deadline)
         if not is_covered and not context.meta.view.pact(bucket) and await present() is None:

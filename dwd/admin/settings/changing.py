@@ -108,7 +108,7 @@ async def planned(context: AdminContext, planner: Planner, *, expected: int | No
 async def carry_out(
     context: AdminContext, planner: Planner, *, by: str, reason: str = "", expected: int | None = None
 ) -> tuple[Plan, int]:
-    """Returns what was done, and the version afterwards. This node's copy of control has it by then.
+    """Returns what was done, and the version afterwards. This node's copy of control has it by then, unless it lags.
 
     Raises Conflict settings.changed where somebody else changed one of the same values meanwhile, or any value since
     the `expected` version.

@@ -118,8 +118,7 @@ class DisposalKind:
         if job.cursor:
             inventory = from_json(Inventory, job.cursor)
         else:
-            await listing.meta.refresh_view(deadline=listing.soon())
-            await self._bucket(job, listing)
+            await self._bucket(job, listing)  # refreshes this node's copy of the classes
             until = await time_of_shards(job, listing)
             inventory = Inventory(until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classes(), named=True)
             await job.report(cursor=to_json(inventory))

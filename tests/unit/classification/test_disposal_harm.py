@@ -117,7 +117,7 @@ class Meta(TwoShards):
 
     def __init__(self, node: JobNode, blocks: Blocks) -> None:
         super().__init__(node)
-        self._blocks, self.read, self.refresh_view = blocks, self._read, node.refresh_view
+        self._blocks, self.read = blocks, self._read
         self.control, self.shard, self.topology = node.control, node.shard, node.topology
         self.version, self.documents, self.classification = lambda _: NEWEST, lambda _: {}, lambda _: UNCLASSIFIED
 

@@ -68,4 +68,5 @@ async def test_stranger_who_writes_to_invented_buckets_asks_nothing_of_control(
 ) -> None:
     await clinic.enable(Scope(framework=Framework.HIPAA))
     monkeypatch.setattr(clinic.meta, "read", None)
+    monkeypatch.setattr(clinic.meta, "refresh_view", None)
     assert await clinic.refused(by_jane(Effect.WRITE, who="", credential="", bucket="invented")) == CheckId.ANONYMOUS

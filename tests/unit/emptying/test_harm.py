@@ -40,7 +40,7 @@ class TwoShards:
     def __init__(self, node: JobNode) -> None:
         self._node = node
         self.view = self
-        self.read, self.holders = node.read, node.holders
+        self.read, self.holders, self.refresh_view = node.read, node.holders, node.refresh_view
 
     def federation(self) -> None: ...
 

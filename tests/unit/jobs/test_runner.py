@@ -259,6 +259,20 @@ def test_step_that_stands_still_is_given_to_another_node() -> None:
     tell(story, meets=meets, options=replace(OPTIONS, stall=60.0))
 
 
+def test_job_goes_to_another_node_when_its_runners_copy_of_control_stays_stale() -> None:
+    async def meets(job: RunningJob) -> None:
+        if job.fence.epoch == 1:
+            raise Unavailable("meta.control_stale", "nothing can be applied")
+        await job.wait(1)
+
+    async def story(cluster: JobCluster, job: JobId) -> None:
+        first = await until(cluster, job, lambda row: bool(row.blocker))
+        assert (await until(cluster, job, lambda row: row.attempts == 2)).runner != first.runner
+        assert (await cluster.over(job)).state is JobState.DONE
+
+    tell(story, meets=meets)
+
+
 def test_jobs_are_spread_over_the_nodes_and_bounded_on_each() -> None:
     async def story(cluster: JobCluster, _first: JobId) -> None:
         most: dict[NodeId, int] = {}

@@ -13,8 +13,9 @@ import pytest
 
 from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
+from dwd.emptying.listing import Listing
 from dwd.meta import freshness
-from dwd.meta.core.control.commands import CreateUser, DeleteUser
+from dwd.meta.core.control.commands import CreateBucket, CreateUser, DeleteUser
 from dwd.meta.core.control.queries import GetUser
 from dwd.meta.freshness import FRESHNESS_SECONDS, Freshness
 from tests.twins.meta_nodes import CLOCK, Node, running, soon
@@ -267,3 +268,16 @@ async def test_refresh_waits_for_a_lagging_copy_that_a_read_passes_by(tmp_path: 
         make_room()
         await client.refresh_view(deadline=soon())
         assert client.view.user("new")
+
+
+async def test_jobs_that_delete_objects_stop_on_a_lagging_copy(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("dwd.meta.router.LOCAL_SECONDS", 0.05)
+    async with follower(tmp_path) as watched:
+        make_room = full(watched.applier)
+        await watched.leader.client.control(CreateBucket(name="new", owner="u", profile="none"), deadline=soon())
+        listing = Listing(meta=watched.node.client, clock=CLOCK, wish=SimpleNamespace(bucket="new"))
+        row = await listing.bucket()
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(listing.same_bucket(row.created), 0.2)
+        make_room()
+        assert await listing.same_bucket(row.created) == watched.node.client.view.bucket("new")
