@@ -31,7 +31,7 @@ class Worker(Protocol):
 
     @property
     def idle_seconds(self) -> float:
-        """How long to rest after IDLE unless woken."""
+        """How long to rest after IDLE unless woken. The rest may last a tenth of a second longer."""
         ...
 
     async def work(self) -> Progress:

@@ -31,6 +31,10 @@ from dwd.runtime.worker import Progress, Worker
 
 TIMER_GRAIN_SECONDS = 0.0015
 """uvloop counts whole milliseconds, so a timer may fire this much early. A worker would then spin through the rest."""
+SLACK_SECONDS, SLACK_FROM_SECONDS = 0.1, 0.5
+"""Idle rests of the second length or more end on multiples of the first. Waking the process costs more than what an
+idle worker does, so workers share their wake-ups.
+"""
 THROTTLED_SECONDS = 1.0
 BACKOFF_SECONDS_MIN = 0.5
 BACKOFF_SECONDS_MAX = 60.0
@@ -99,6 +103,7 @@ class WorkerRunner:
         self._tasks = tasks
         self._clock = clock
         self._rng = rng
+        self._started = clock.monotonic()
         self._runs: dict[str, _Run] = {}
 
     def add(self, worker: Worker, *, pace: float = PACE_DEFAULT) -> None:
@@ -210,6 +215,8 @@ class WorkerRunner:
         """Until `seconds` are over, the worker is paused, or (when idle) woken. Yields to the loop in any case."""
         run.state = state
         until = self._clock.monotonic() + seconds
+        if state is WorkerState.IDLE and seconds >= SLACK_FROM_SECONDS:
+            until += round((self._started - until) % SLACK_SECONDS, 6) % SLACK_SECONDS
         rested = False
         while not run.paused and not (run.woken and state is WorkerState.IDLE):
             left = until - self._clock.monotonic()

@@ -92,7 +92,7 @@ class CheckpointWorker:
     async def work(self) -> Progress:
         """One group's trouble keeps no other waiting."""
         trouble = list[DwError]()
-        for group in self._host.groups():
+        for group in filter(self._needs_a_look, self._host.groups()):
             try:
                 status = self._host.status(group)
                 self._mind_quarantine(status)
@@ -108,6 +108,12 @@ class CheckpointWorker:
         if trouble:
             raise trouble[0]
         return Progress.IDLE
+
+    def _needs_a_look(self, group: GroupId) -> bool:
+        """A healthy follower has nothing to do, and a group's status is costly to build."""
+        if self._host.leads(group) or group in self._watched or group in self._audit.to_rescan:
+            return True
+        return not self._host.serves(group) or self._audit.rot_of(group) is not None
 
     def _mind_quarantine(self, status: GroupStatus) -> None:
         """A state that has just been replaced is read at once, whole."""

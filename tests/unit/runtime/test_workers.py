@@ -100,6 +100,14 @@ def test_rests_for_its_idle_time_when_nothing_is_to_do() -> None:
     assert status.last_run_ms == EPOCH_MS + 101_000
 
 
+@pytest.mark.parametrize(("idle", "work", "again"), [(1, 0.01, 1.1), (1, 0.09, 1.1), (1, 0.1, 1.1), (0.2, 0.01, 0.21)])
+def test_long_idle_rests_end_together_and_never_early(idle: float, work: float, again: float) -> None:
+    worker = Scripted(work_seconds=work)
+    worker.idle_seconds = idle
+    played(worker, after(2))
+    assert worker.started[1] == pytest.approx(again, abs=1e-5)
+
+
 def test_waits_about_a_second_when_throttled() -> None:
     worker = Scripted(Progress.THROTTLED)
     played(worker, after(10))
