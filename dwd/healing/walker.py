@@ -130,7 +130,7 @@ class Walker:
         return Tally(degraded=total.degraded, at_risk=total.at_risk)
 
     def counting(self) -> Counting:
-        led = set(self._catalogue.groups())
+        led = set(self._catalogue.groups() if self._finished else ())  # a joining node has no shard map yet
         return summed(done.walk.counting for group, done in self._finished.items() if group in led)
 
     def survival(self, bucket: str) -> list[Survival]:

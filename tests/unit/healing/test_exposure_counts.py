@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from dwd.base.blocks import Owner
+from dwd.base.errors import Unavailable
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.policy import Policy
 from dwd.healing import walker
@@ -111,3 +113,10 @@ async def test_a_count_begins_anew_when_leadership_was_lost_in_between(
         counting.catalogue.rows.clear()
         counting.catalogue.led = (GroupId(1),)
         assert await counting.tally() == Tally()
+
+
+async def test_joining_node_counts_nothing_without_a_shard_map(tmp_path: Path) -> None:
+    async with MemoryCluster(tmp_path) as cluster:
+        counting = Counting(cluster)
+        counting.catalogue.groups = Mock(side_effect=Unavailable("test.joining", "group 0 is not on this node"))
+        assert not counting.worker.counting().todo
