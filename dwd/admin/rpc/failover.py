@@ -40,6 +40,7 @@ class FailoversServicer(failover_pb2_grpc.FailoversServicer):
         )
 
     async def ListFailovers(self, request: pb.ListFailoversRequest, context: Context) -> pb.ListFailoversReply:
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
         inside = [_local_info(entry) for entry in reversed(await self._context.survival.failovers.entries())]
         if self._context.meta.view.federation() is None:
             return pb.ListFailoversReply(failovers=inside)

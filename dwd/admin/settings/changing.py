@@ -15,7 +15,7 @@ from dwd.admin.settings.checks import CHECKED_WHEN_UNSET, CHECKS
 from dwd.admin.settings.naming import key_words, text_words
 from dwd.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.admin.versioned import reach
-from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.errors import Busy, Conflict, InvalidArgument, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
 from dwd.base.remarks import kept_remark
 from dwd.base.units import format_time
@@ -23,7 +23,7 @@ from dwd.compliance.floors import require_compliant
 from dwd.doors.current import changed
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.settings import table
-from dwd.meta.core.control.settings.commands import ChangeSettings, GetSettingsHistory, SettingChangeRow, SettingEdit
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingChangeRow, SettingEdit
 from dwd.meta.core.control.settings.compatible import commands_for
 from dwd.placement.core.depots import is_depot
 from dwd.settings.declaration import BAD_VALUE, AnySetting, Values
@@ -108,7 +108,7 @@ async def planned(context: AdminContext, planner: Planner, *, expected: int | No
 async def carry_out(
     context: AdminContext, planner: Planner, *, by: str, reason: str = "", expected: int | None = None
 ) -> tuple[Plan, int]:
-    """Returns what was done, and the version afterwards. This node's copy of control has it by then, unless it lags.
+    """Returns what was done, and the version afterwards. This node's copy of control has it by then.
 
     Raises Conflict settings.changed where somebody else changed one of the same values meanwhile, or any value since
     the `expected` version.
@@ -138,7 +138,11 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
     receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
     for key, text in proposal.edits.items():
         changed(key, proposal.before.setting(key), text)
-    await meta.read(GetSettingsHistory(version_only=True), deadline=context.deadline())
+    try:
+        await meta.refresh_view(deadline=context.deadline())
+    except Unavailable as error:
+        message = f"the settings were changed, but {error.message}"
+        raise Unavailable(error.code, message, hint="see them with `dwctl settings history` on another node") from error
     return receipts[0].count
 
 

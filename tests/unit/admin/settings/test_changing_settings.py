@@ -8,6 +8,7 @@ from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -19,7 +20,7 @@ from dwd.admin.rpc.layouts import LayoutsServicer
 from dwd.admin.rpc.lifecycle import LifecycleServicer
 from dwd.admin.rpc.profiles import ProfilesServicer
 from dwd.admin.settings.catalogue import CATALOGUE
-from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, SafetyRefused
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.pb.admin.v1 import devices_pb2, heal_pb2, layout_pb2, lifecycle_pb2, profiles_pb2
@@ -208,6 +209,13 @@ async def test_change_is_judged_anew_when_another_setting_changed_meanwhile(
     come_between(desk, monkeypatch, HIGH.name, "25")
     with pytest.raises(InvalidArgument, match="low is above high"):
         await desk.set(LOW.name, "30")
+
+
+async def test_lagging_node_reports_the_change_instead_of_its_old_value(desk: Desk, monkeypatch) -> None:
+    monkeypatch.setattr(desk.context.meta, "refresh_view", AsyncMock(side_effect=[None, Unavailable("t.l", "it lags")]))
+    with calling(operator("ann")), pytest.raises(Unavailable, match="were changed, but it lags"):
+        await DevicesServicer(desk.context).SetScrubPeriod(devices_pb2.SetScrubPeriodRequest(days=2), desk.context)
+    assert len(await desk.history()) == 1
 
 
 async def test_older_verbs_keep_their_own_codes_for_a_bad_value(desk: Desk) -> None:
