@@ -15,8 +15,9 @@ import structlog
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, DwError, NotFound
-from dwd.base.ids import GroupId, JobId, NodeId, job_name
+from dwd.base.ids import JobId, NodeId, job_name
 from dwd.jobs.core.spread import TURN_SECONDS, TURNS_MAX, leasable, turn_seconds
+from dwd.jobs.fencing import fence_shards
 from dwd.jobs.kinds import JobKind, LeaseLost
 from dwd.jobs.leased import JobOptions, LeasedJob
 from dwd.jobs.ports import JobMeta
@@ -252,7 +253,7 @@ class JobRunner:
         failure: DwError | None = None
         try:
             if taken_over:
-                await self._shut_out(job)
+                await fence_shards(job, self._meta.shards(), seconds=HOLD_SECONDS)
             if job.cancelling:
                 ended = JobState.CANCELLED
                 await self._insist(job, lambda: kind.cancelled(job))
@@ -328,20 +329,6 @@ class JobRunner:
             step=job.step_name,
             error="" if failure is None else str(failure),
         )
-
-    async def _shut_out(self, job: LeasedJob) -> None:
-        """Have every shard know this lease, so that a predecessor that wakes is refused at once everywhere. A shard
-        that does not answer learns of it with the first command that the job sends there.
-        """
-
-        async def hold(group: GroupId) -> None:
-            with contextlib.suppress(DwError, TimeoutError):
-                async with asyncio.timeout(HOLD_SECONDS):
-                    await job.hold(group)
-
-        async with asyncio.TaskGroup() as group_tasks:
-            for group in self._meta.shards():
-                _ = group_tasks.create_task(hold(group))
 
     async def _insist(self, job: LeasedJob, act: Callable[[], Awaitable[None]]) -> None:
         """`act`, again and again while what goes wrong may pass; the reason shows as the blocker. Raises the rest, and

@@ -28,8 +28,9 @@ from dwd.dr.runbooks.core.interpreter import Task, failed, in_doubt
 from dwd.dr.runbooks.core.language import ATTEMPTS_MAX
 from dwd.dr.runbooks.core.model import JOB_KIND, OPEN, Action, Entry, State
 from dwd.dr.runbooks.core.replies import settled
-from dwd.dr.runbooks.fencing import fence_shards, is_fenced
+from dwd.dr.runbooks.fencing import FENCE_SECONDS, is_fenced
 from dwd.dr.runbooks.journal import Journal, key_of, packed
+from dwd.jobs.fencing import fence_shards
 from dwd.jobs.kinds import RunningJob
 from dwd.meta.core.control.job_queries import NEWEST
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish, arguments_of
@@ -63,7 +64,7 @@ class Performer:
         self._secrets = await self._journal.secrets(self._job.id)
         unsettled = (one for one in self.entries.values() if one.state in {State.RUNNING, State.DOUBTFUL})
         if any((method := self._admin.verbs.methods.get(one.verb)) and not method.reads for one in unsettled):
-            self._shards_fenced = await fence_shards(self._parts, self._job)
+            self._shards_fenced = await fence_shards(self._job, self._parts.meta.shards(), seconds=FENCE_SECONDS)
             if not self._shards_fenced:
                 _log.warning("a shard may still take a call of an earlier runner", job=job_name(self._job.id))
 
