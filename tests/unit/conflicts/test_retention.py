@@ -61,6 +61,16 @@ async def clash(eu: Site, us: Site, net: Nemesis) -> None:
     assert sizes(eu, "displaced") == sizes(us, "displaced") == [LOST]
 
 
+async def clash_of_three(eu: Site, us: Site, net: Nemesis) -> None:
+    ap = net.sites[2]
+    net.isolate(ap, ap)
+    net.cut(eu, us)
+    for site, size in ((ap, 1), (eu, LOST), (us, WON)):
+        await put(site, size)
+    net.heal(eu, us)
+    await asyncio.sleep(4)
+
+
 async def settled(*sites: Site) -> None:
     await asyncio.sleep(6)
     assert not list(convergence(sites))
@@ -171,13 +181,7 @@ async def test_proof_with_a_partial_region_holds_when_the_decider_is_lost(eu: Si
 
 @in_three_regions
 async def test_record_stays_when_its_replacement_is_merged_again_and_loses(eu: Site, us: Site, net: Nemesis) -> None:
-    ap = net.sites[2]
-    net.isolate(ap, ap)
-    net.cut(eu, us)
-    for site, size in ((ap, 1), (eu, LOST), (us, WON)):
-        await put(site, size)
-    net.heal(eu, us)
-    await asyncio.sleep(4)
+    await clash_of_three(eu, us, net)
     with delayed(lambda one: one.content is not None and one.content.size > LOST):
         for size in (LOST + 1, LOST + 2):
             case, *_ = await open_cases(eu)
@@ -186,7 +190,7 @@ async def test_record_stays_when_its_replacement_is_merged_again_and_loses(eu: S
         await asyncio.sleep(3)
         assert sizes(us, "displaced") == [1, LOST]
     await asyncio.sleep(4)
-    await settled(eu, us, ap)
+    await settled(*net.sites)
     assert sizes(us, "displaced") == [LOST + 2]
 
 
@@ -245,20 +249,14 @@ async def test_overruled_winner_stays_when_its_record_is_late(eu: Site, us: Site
 
 @in_three_regions
 async def test_record_stays_when_a_second_ruling_puts_its_replacement_aside(eu: Site, us: Site, net: Nemesis) -> None:
-    ap = net.sites[2]
-    net.isolate(ap, ap)
-    net.cut(eu, us)
-    for site, size in ((ap, 1), (eu, LOST), (us, WON)):
-        await put(site, size)
-    net.heal(eu, us)
-    await asyncio.sleep(4)
+    await clash_of_three(eu, us, net)
     with delayed(lambda one: one.content is not None and one.content.size == LOST):
         for size in (LOST, 1):
             (case,) = (one for one in await open_cases(eu) if one.record.loser_row.size == size)
             await replace(case, automatic=True).keep_one(Keep.LOSER, deadline=eu.soon())
         await asyncio.sleep(2)
         assert (sizes(us, "objects"), sizes(us, "displaced")) == ([1], [WON, LOST])
-    await settled(eu, us, ap)
+    await settled(*net.sites)
 
 
 @in_two_regions
