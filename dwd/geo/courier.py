@@ -118,11 +118,11 @@ class Courier:
         return (await self._ask([one]))[0] if answer == TAKEN else answer
 
     async def _close_record(self, one: Offered, *, forced: bool) -> Acknowledgement:
-        withheld = await replacements.withhold(
+        one, withheld = await replacements.withhold(
             self.context.meta, self.row.name, one, self.region.number, forced=forced, deadline=self._soon()
         )
-        (answer,) = await self._ask([replace(one, without_replacement=withheld is None)])
-        return withheld if withheld is not None and answer.reception is Reception.WANTED else answer
+        (answer,) = await self._ask([one])
+        return withheld if answer.reception is Reception.WANTED else answer
 
     async def _carry_whole(self, one: Offered, placed: PlacedBlock) -> Acknowledgement:
         async with self.room.holding(placed.content.length, deadline=self._patience(), line=Offered):

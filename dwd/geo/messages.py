@@ -46,6 +46,8 @@ class Offered:
     """No rule chooses it for the receiver, so it comes without content."""
     without_replacement: bool = False
     """It closes a conflict record, and the receiver will never get the replacement (`dwd.geo.replacements`)."""
+    replacement_overwritten: bool = False
+    """The replacement has left no record that the receiver lacks, so a write that covers it ends the wait."""
 
 
 class Reception(IntEnum):

@@ -154,9 +154,11 @@ class Offered(_message.Message):
     BLOCK_FIELD_NUMBER: _builtins.int
     LEFT_OUT_FIELD_NUMBER: _builtins.int
     WITHOUT_REPLACEMENT_FIELD_NUMBER: _builtins.int
+    REPLACEMENT_OVERWRITTEN_FIELD_NUMBER: _builtins.int
     vouched: _builtins.int
     left_out: _builtins.bool
     without_replacement: _builtins.bool
+    replacement_overwritten: _builtins.bool
     @_builtins.property
     def slot(self) -> _shared_pb2.Slot: ...
     @_builtins.property
@@ -178,10 +180,11 @@ class Offered(_message.Message):
         block: Global___Piece | None = ...,
         left_out: _builtins.bool = ...,
         without_replacement: _builtins.bool = ...,
+        replacement_overwritten: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["block", b"block", "content", b"content", "inline", b"inline", "register", b"register", "slot", b"slot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["block", b"block", "content", b"content", "inline", b"inline", "left_out", b"left_out", "register", b"register", "slot", b"slot", "vouched", b"vouched", "without_replacement", b"without_replacement"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["block", b"block", "content", b"content", "inline", b"inline", "left_out", b"left_out", "register", b"register", "replacement_overwritten", b"replacement_overwritten", "slot", b"slot", "vouched", b"vouched", "without_replacement", b"without_replacement"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
