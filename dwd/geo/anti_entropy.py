@@ -106,11 +106,18 @@ class AntiEntropy:
                 return results, Bookmark(name)
             found, identity = Findings(bucket=name, region=other), view.shared_bucket(name)
             results.append(found)
-            comparison = Comparison(
-                trees=self._trees, links=self._links, clock=self._clock, identity=identity, mend=mend, found=found
-            )
             try:
-                found.by_rules = any(map(view.replication(name).is_filtered, (own, other)))
+                partial = frozenset(one.number for one in (own, other) if view.replication(name).is_filtered(one))
+                found.by_rules = bool(partial)
+                comparison = Comparison(
+                    trees=self._trees,
+                    links=self._links,
+                    clock=self._clock,
+                    identity=identity,
+                    mend=mend,
+                    found=found,
+                    partial=partial,
+                )
                 if (
                     leaf := await comparison.run(start.leaf if name == start.bucket else 0, pause_at=pause_at)
                 ) < LEAVES:

@@ -14,8 +14,10 @@ from enum import StrEnum
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError
+from dwd.base.ids import RegionId
 from dwd.base.regions import Region
-from dwd.crdt.clock import covers
+from dwd.base.versions import is_displaced
+from dwd.crdt.clock import covers, region_of
 from dwd.crdt.merkle import FANOUT, LEAVES
 from dwd.federation.ports import A, Ask, Links
 from dwd.geo.courier import ASK_SECONDS
@@ -61,6 +63,8 @@ class Difference:
     newer: Sighting
     lacked_here: bool
     cause: Cause
+    relayed: bool = False
+    """It closes a conflict record, and a partial region leaves its delivery to the decider. No proof waits for it."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -83,7 +87,7 @@ class Findings:
         self.counts[difference.cause] += 1
         if self.counts[difference.cause] <= EXAMPLES_MAX:
             self.examples.append(difference)
-        if difference.cause in {Cause.MISSING, Cause.UNDER_WAY}:
+        if difference.cause in {Cause.MISSING, Cause.UNDER_WAY} and not difference.relayed:
             self.oldest = min(self.oldest or difference.newer.since, difference.newer.since)
 
 
@@ -99,6 +103,8 @@ class Comparison:
     found: Findings
     on_unmatched: Callable[[Sequence[Sighting]], Awaitable[None]] | None = None
     """It is given, page by page, the entries of this region in whose slots the other has another write or none."""
+    partial: frozenset[RegionId] = frozenset()
+    """Those of the two regions that hold a part of the bucket."""
     _oldest_here: dict[str, int] = field(default_factory=dict)
     _oldest_there: dict[str, int] = field(default_factory=dict)
 
@@ -141,12 +147,20 @@ class Comparison:
             *_lacking(_meant(theirs, after, self._oldest_here), after, lacked_here=True),
         ]
         for one in differences:
-            self.found.note(one)
+            self.found.note(replace(one, cause=Cause.UNDER_WAY, relayed=True) if self._is_relayed(one) else one)
         if self.on_unmatched is not None:
             await self.on_unmatched([one for at, one in after.items() if at not in theirs or theirs[at].dot != one.dot])
         if self.mend:
             await self._mend([one for one in differences if one.cause is Cause.MISSING])
         return reached
+
+    def _is_relayed(self, one: Difference) -> bool:
+        """A partial region counts such a tombstone as acknowledged although it waits (`dwd.geo.replacements`)."""
+        if not (one.cause is Cause.MISSING and one.newer.deleted and is_displaced(one.newer.slot.name)):
+            return False
+        other = {self.found.region.number}
+        partial_sender = self.partial & other if one.lacked_here else self.partial - other
+        return bool(partial_sender - {region_of(one.newer.dot)})
 
     async def _mend(self, missing: Sequence[Difference]) -> None:
         for lacked_here in (False, True):
