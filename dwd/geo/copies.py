@@ -55,6 +55,10 @@ class Held:
         is_later = (self.dated, self.dot) > one.rank
         return not self.lives and is_later and all(covers(self.vector, dot) for dot in (one.dot, *one.edits))
 
+    def has_overruled(self, one: Sighting) -> bool:
+        """Returns whether this is what a strategy has written in the place of the version."""
+        return self.lives and self.dated == one.dated and self.dot > one.dot
+
     def may_have_deleted(self, one: Sighting) -> bool:
         """Returns whether the slot is empty, and a tombstone of the version could have been collected."""
         return not self.dot and self.horizon > one.dot

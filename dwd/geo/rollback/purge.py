@@ -10,16 +10,16 @@ Hazard: a peer that has lost an old version without noticing is taken to have de
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, PermissionDenied
-from dwd.base.ids import CONTROL_GROUP, stamp_ms, stamp_of
+from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms, stamp_of
 from dwd.base.pacts import Pact, PactState
 from dwd.base.regions import Region, RegionState
-from dwd.base.versions import NULL_VERSION, is_displaced
+from dwd.base.versions import NULL_VERSION, displaced_name, is_displaced
 from dwd.crdt.clock import covers, lowest_dot, next_dot, region_of
 from dwd.crdt.register import NO_DOT, Ruling, overwrite
 from dwd.federation.ports import Links
@@ -155,7 +155,26 @@ class Purge:
     async def _judge(self, unmatched: Sequence[Sighting]) -> None:
         """A later write of the peer is merged as usual, unless a deletion before it may have been forgotten."""
         if doubted := [one for one in unmatched if self._was_delivered(one)]:
-            await self._delete([one for one, held in await self._ask(doubted) if self._was_deleted(one, held)])
+            pairs = list(await self._ask(doubted))
+            await self._delete([one for one, held in pairs if self._was_deleted(one, held)])
+            overruled = {one: held.dot for one, held in pairs if held.has_overruled(one)}
+            if overruled and not self.meta.view.pact(self.row.name):
+                await self._keep_closed(overruled)
+
+    async def _keep_closed(self, overruled: Mapping[Sighting, Stamp]) -> None:
+        """Fetching a ruling makes a record of the winner here. A tombstone prevents that if the peer has closed it.
+
+        Each winner comes with the dot of its ruling. No record of it was closed before that.
+        """
+        found = await find_entries(self.meta, self.row.name, (one.slot for one in overruled), deadline=self._soon())
+        same = [one for one in overruled if one.slot in found and found[one.slot].changed == one.changed]
+        records = [replace(one, slot=replace(one.slot, name=displaced_name(one.dot))) for one in same]
+        closed = [
+            replace(found[one.slot], slot=record.slot)
+            for one, (record, held) in zip(same, await self._ask(records), strict=True)
+            if self._was_deleted(record if held.dot else replace(record, dot=overruled[one]), held)
+        ]
+        await abreast(closed, self._bury, at_once=min(len(closed), MERGES_AT_ONCE))
 
     async def _ask(self, doubted: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
         ask = AskAboutCopies(bucket=self.row.name, identity=self.identity, slots=tuple(one.slot for one in doubted))

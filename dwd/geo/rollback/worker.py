@@ -133,7 +133,11 @@ class RollbackWatch:
         except DwError as error:
             if peer.state is not RegionState.FENCED or error.code != "federation.unreachable":
                 raise
-            await self._end(peer, f"Region {peer.name} was failed over, so this region serves what it has")
+            text = (
+                f"Region {peer.name} was failed over, so this region serves what it has. It may lack later writes, "
+                "and also the objects and conflict records that those replaced. Keep the copy of the old disks"
+            )
+            await self._end(peer, text)
             return
         if proven is not None or not behind.purged:
             if proven is not None and not proven.behind:  # of two regions on old disks, neither knows better
