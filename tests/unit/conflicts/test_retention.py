@@ -34,7 +34,7 @@ from tests.sim.regions.decisions import open_cases
 from tests.sim.regions.nemesis import Nemesis, leap
 from tests.sim.regions.site import Site
 from tests.twins.regions import BUCKET, USER
-from tests.unit.geo.test_rollback import SETTLE_SECONDS, caught_up, delete, in_two_regions
+from tests.unit.geo.test_rollback import SETTLE_SECONDS, caught_up, delete, forget_deletions, in_two_regions
 
 pytestmark = pytest.mark.slow
 
@@ -69,6 +69,16 @@ async def clash_of_three(eu: Site, us: Site, net: Nemesis) -> None:
         await put(site, size)
     net.heal(eu, us)
     await asyncio.sleep(4)
+
+
+async def lose(lost: Site, net: Nemesis) -> None:
+    net.isolate(lost, lost)
+    charter = (await lost.parts.council.federation(deadline=lost.soon())).charter
+    regions = tuple(replace(one.region, state=RegionState.FENCED) if one is lost else one.region for one in net.sites)
+    fenced = encode_charter(replace(charter, revision=charter.revision + 1, regions=regions))
+    for site in net.sites:
+        if site is not lost:
+            await site.parts.council.learn(fenced, deadline=site.soon())
 
 
 async def settled(*sites: Site) -> None:
@@ -123,6 +133,25 @@ async def test_record_stays_when_its_replacement_loses_in_turn(eu: Site, us: Sit
     assert sizes(us, "displaced") == [LOST]
 
 
+@pytest.mark.parametrize("loses", [False, True])
+def test_overwrite_ends_the_wait_only_if_the_replacement_left_no_record(tmp_path: Path, loses: bool) -> None:
+    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
+        await clash(eu, us, net)
+        (case,) = await open_cases(eu)
+        with delayed(lambda one: one.content is not None and one.content.size == LOST):
+            await case.keep_one(Keep.LOSER, deadline=eu.soon())
+            if loses:
+                await put(us, 1)
+            await asyncio.sleep(1)
+            await put(eu, 2)
+            await put(eu, 3)  # its vector covers every earlier write of eu
+            await asyncio.sleep(3)
+            assert (sizes(us, "objects"), sizes(us, "displaced")) == ([3], [LOST] if loses else [])
+        await settled(eu, us)
+
+    in_two_regions(scenario)(tmp_path)
+
+
 @in_two_regions
 async def test_record_waits_as_a_dead_letter_until_a_refused_replacement_is_deleted(
     eu: Site, us: Site, net: Nemesis
@@ -163,12 +192,7 @@ async def test_partial_region_drops_the_record_for_itself_alone(eu: Site, us: Si
 async def test_proof_with_a_partial_region_holds_when_the_decider_is_lost(eu: Site, us: Site, net: Nemesis) -> None:
     ap = net.sites[2]
     await decide_for_partial_region_only(eu, us, net)
-    net.isolate(eu, eu)
-    charter = (await us.parts.council.federation(deadline=us.soon())).charter
-    regions = (replace(eu.region, state=RegionState.FENCED), us.region, ap.region)
-    for site in (us, ap):
-        fenced = replace(charter, revision=charter.revision + 1, regions=regions)
-        await site.parts.council.learn(encode_charter(fenced), deadline=site.soon())
+    await lose(eu, net)
     for _ in range(2):
         await asyncio.sleep(2)
         holds = await us.parts.anti_entropy.prove(us.region, ap.region, Proof(since_unix_ms=us.clock.unix_ms()))
@@ -180,6 +204,20 @@ async def test_proof_with_a_partial_region_holds_when_the_decider_is_lost(eu: Si
 
 
 @in_three_regions
+async def test_proof_with_a_partial_region_holds_despite_a_dead_letter(eu: Site, us: Site, net: Nemesis) -> None:
+    ap = net.sites[2]
+    await decide_for_partial_region_only(eu, us, net)
+    await us.meta.control(SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(bytes=WON)), deadline=us.soon())
+    net.heal(eu, us)
+    await asyncio.sleep(12)
+    assert eu.rows("SELECT parked FROM debts") == [(1,), (1,)]
+    for own, other in ((us, ap), (ap, us)):
+        assert await own.parts.anti_entropy.prove(own.region, other.region, Proof(since_unix_ms=own.clock.unix_ms()))
+        await asyncio.sleep(1)
+    assert (sizes(us, "displaced"), sizes(ap, "debts")) == ([LOST], [])
+
+
+@in_three_regions
 async def test_record_stays_when_its_replacement_is_merged_again_and_loses(eu: Site, us: Site, net: Nemesis) -> None:
     await clash_of_three(eu, us, net)
     with delayed(lambda one: one.content is not None and one.content.size > LOST):
@@ -187,6 +225,10 @@ async def test_record_stays_when_its_replacement_is_merged_again_and_loses(eu: S
             case, *_ = await open_cases(eu)
             await replace(case, automatic=True).keep_merged(bytes(size), case.record.loser_row, deadline=eu.soon())
         await put(us, 2)
+        await asyncio.sleep(3)
+        assert sizes(us, "displaced") == [1, LOST]
+        await put(eu, 3)
+        await delete(eu, "k")
         await asyncio.sleep(3)
         assert sizes(us, "displaced") == [1, LOST]
     await asyncio.sleep(4)
@@ -237,6 +279,47 @@ def test_old_disks_keep_a_record_until_they_have_its_replacement(tmp_path: Path,
 
 
 @in_two_regions
+async def test_old_disks_warn_of_what_is_missing_when_the_peer_is_lost(eu: Site, us: Site, net: Nemesis) -> None:
+    await put(eu, 1, "before renaming")
+    await clash(eu, us, net)
+    restore = eu.back_up()
+    (case,) = await open_cases(us)
+    await case.keep_both(".lost", deadline=us.soon())
+    await put(us, 1, "after renaming")
+    await delete(us, "before renaming")
+    await forget_deletions(eu, us)
+    with delayed():
+        restore()
+        await asyncio.sleep(4)
+        await lose(us, net)
+        await caught_up(eu)
+    assert (sizes(eu, "objects"), sizes(eu, "displaced")) == ([WON], [])
+    ((text,),) = eu.rows("SELECT text FROM events WHERE kind = 'region.caught_up'", control=True)
+    assert "conflict records" in text
+
+
+@pytest.mark.parametrize(("closed", "forgotten"), [(True, True), (True, False), (False, False)])
+def test_old_disks_do_not_reopen_the_record_of_an_overruled_winner(
+    tmp_path: Path, closed: bool, forgotten: bool
+) -> None:
+    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
+        await clash(eu, us, net)
+        restore = us.back_up()
+        (case,) = await open_cases(eu)
+        await replace(case, automatic=True).keep_one(Keep.LOSER, deadline=eu.soon())
+        if closed:
+            (case,) = await open_cases(eu)
+            await case.keep_one(Keep.CURRENT, deadline=eu.soon())
+        await (forget_deletions(eu, us) if forgotten else asyncio.sleep(SETTLE_SECONDS))
+        restore()
+        await caught_up(us)
+        await settled(eu, us)
+        assert (sizes(us, "objects"), sizes(us, "displaced")) == ([LOST], [] if closed else [WON])
+
+    in_two_regions(scenario)(tmp_path)
+
+
+@in_two_regions
 async def test_overruled_winner_stays_when_its_record_is_late(eu: Site, us: Site, net: Nemesis) -> None:
     await clash(eu, us, net)
     (case,) = await open_cases(eu)
@@ -256,6 +339,9 @@ async def test_record_stays_when_a_second_ruling_puts_its_replacement_aside(eu: 
             await replace(case, automatic=True).keep_one(Keep.LOSER, deadline=eu.soon())
         await asyncio.sleep(2)
         assert (sizes(us, "objects"), sizes(us, "displaced")) == ([1], [WON, LOST])
+        await put(us, 2)
+        await asyncio.sleep(3)
+        assert sizes(us, "displaced") == [WON, LOST]
     await settled(*net.sites)
 
 
