@@ -212,7 +212,8 @@ async def test_change_is_judged_anew_when_another_setting_changed_meanwhile(
 
 
 async def test_lagging_node_reports_the_change_instead_of_its_old_value(desk: Desk, monkeypatch) -> None:
-    monkeypatch.setattr(desk.context.meta, "refresh_view", AsyncMock(side_effect=[None, Unavailable("t.l", "it lags")]))
+    lags_after_the_commit = AsyncMock(side_effect=[None, Unavailable("meta.control_stale", "it lags"), None])
+    monkeypatch.setattr(desk.context.meta, "refresh_view", lags_after_the_commit)
     with calling(operator("ann")), pytest.raises(Unavailable, match="were changed, but it lags"):
         await DevicesServicer(desk.context).SetScrubPeriod(devices_pb2.SetScrubPeriodRequest(days=2), desk.context)
     assert len(await desk.history()) == 1
