@@ -16,7 +16,6 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError
 from dwd.base.ids import RegionId
 from dwd.base.regions import Region
-from dwd.base.versions import is_displaced
 from dwd.crdt.clock import covers, region_of
 from dwd.crdt.merkle import FANOUT, LEAVES
 from dwd.federation.ports import A, Ask, Links
@@ -156,7 +155,7 @@ class Comparison:
 
     def _is_relayed(self, one: Difference) -> bool:
         """A partial region counts such a tombstone as acknowledged although it waits (`dwd.geo.replacements`)."""
-        if not (one.cause is Cause.MISSING and one.newer.deleted and is_displaced(one.newer.slot.name)):
+        if one.cause is not Cause.MISSING or not one.newer.has_replacement:
             return False
         other = {self.found.region.number}
         partial_sender = self.partial & other if one.lacked_here else self.partial - other

@@ -24,8 +24,8 @@ from dwd.geo.sharing import TOMBSTONE_MS_MIN, drop_job, shares_of
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.shared.accounts import LIVE, MERGED_INTO
 from dwd.meta.core.shard.shared.commands import STEP_ROWS, Copy, DropCopies
-from dwd.meta.core.shard.shared.queries import FindEntries
-from dwd.meta.core.shard.shared.rows import Slot
+from dwd.meta.core.shard.shared.queries import FindEntries, GetDelivery
+from dwd.meta.core.shard.shared.rows import SharedEntry, Slot
 from dwd.meta.core.shard.shared.survey_queries import Sighting
 from dwd.meta.core.since import require_version
 from dwd.meta.view import ControlView
@@ -48,7 +48,7 @@ class Held:
     horizon: int = 0
     """Deletions up to this position may be forgotten."""
     has_replacement: bool = False
-    """It closes a conflict record whose contents were kept, and will not be collected within a day."""
+    """It closes a conflict record whose contents were kept, and is not about to be collected."""
 
     def has_deleted(self, one: Sighting) -> bool:
         """Returns whether this is a tombstone that had seen the version with all its edits."""
@@ -114,7 +114,6 @@ class CopyCheck:
         by_group: defaultdict[GroupId, list[Slot]] = defaultdict(list)
         for slot in ask.slots:
             by_group[view.group_of(ask.bucket, slot.key)].append(slot)
-        recent_unix_ms = self._clock.unix_ms() - TOMBSTONE_MS_MIN + DAY_MS
         for group, slots in by_group.items():
             query = FindEntries(bucket=ask.bucket, slots=tuple(slots))
             answer = await self._meta.read_group(group, query, deadline=self._soon())
@@ -129,10 +128,18 @@ class CopyCheck:
                     vector=one.vector,
                     edits=one.notes.seen,
                     horizon=horizon,
-                    has_replacement=one.replacement is not None and stamp_ms(entry.changed) > recent_unix_ms,
+                    has_replacement=one.replacement is not None and await self._is_kept(ask.bucket, entry),
                 )
         await self._require_whole(asker, ask.bucket, ask.identity)  # it was whole for all the time of the reading
         return CopiesAnswer(held=tuple(found[slot] for slot in ask.slots))
+
+    async def _is_kept(self, bucket: str, tombstone: SharedEntry) -> bool:
+        """Returns whether it stays for another day, or because some region has yet to take it."""
+        if stamp_ms(tombstone.changed) > self._clock.unix_ms() - TOMBSTONE_MS_MIN + DAY_MS:
+            return True
+        query = GetDelivery(bucket=bucket, slot=tombstone.slot)
+        delivery = await self._meta.read_key(bucket, tombstone.slot.key, query, deadline=self._soon())
+        return len(delivery.reached) < len(delivery.filters)
 
     async def _require_left(self, asker: Region, bucket: str) -> None:
         """Every shard must have ended the asker's feed, so that a later one offers it everything again."""

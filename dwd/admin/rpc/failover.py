@@ -14,6 +14,8 @@ from dwd.base.regions import Charter, Region
 from dwd.failover.core import moves
 from dwd.failover.core.verdicts import Matrix
 from dwd.failover.local.history import Entry
+from dwd.meta.core.control.shared.charter import federation_of
+from dwd.meta.core.control.shared.commands import GetCharter
 from dwd.pb.admin.v1 import failover_pb2 as pb
 from dwd.pb.admin.v1 import failover_pb2_grpc
 
@@ -40,9 +42,8 @@ class FailoversServicer(failover_pb2_grpc.FailoversServicer):
         )
 
     async def ListFailovers(self, request: pb.ListFailoversRequest, context: Context) -> pb.ListFailoversReply:
-        await self._context.meta.refresh_view(deadline=self._context.deadline())
         inside = [_local_info(entry) for entry in reversed(await self._context.survival.failovers.entries())]
-        if self._context.meta.view.federation() is None:
+        if federation_of(await self._context.meta.read(GetCharter(), deadline=self._context.deadline())) is None:
             return pb.ListFailoversReply(failovers=inside)
         charter = await self._context.regions.failover.charter()
         between = [_info(charter, record) for record in reversed(charter.failovers)]

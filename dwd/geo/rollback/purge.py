@@ -157,7 +157,7 @@ class Purge:
         if doubted := [one for one in unmatched if self._was_delivered(one)]:
             pairs = list(await self._ask(doubted))
             await self._delete([one for one, held in pairs if self._was_deleted(one, held)])
-            overruled = {one: held.dot for one, held in pairs if held.has_overruled(one)}
+            overruled = {one: held.dot for one, held in pairs if held.has_overruled(one) and not self._came_later(one)}
             if overruled and not self.meta.view.pact(self.row.name):
                 await self._keep_closed(overruled)
 
@@ -181,12 +181,14 @@ class Purge:
         return (await self.links.ask(self.peer, ask, deadline=self.clock.monotonic() + ASK_SECONDS)).paired(doubted)
 
     def _was_deleted(self, one: Sighting, held: Held) -> bool:
-        """A peer that came after the version was written may never have had its tombstone."""
         if held.has_replacement:
             return False  # the fetch brings this tombstone, after the replacement
-        came_later = stamp_ms(one.dot) < max(self._added_unix_ms(), self.peer.joined_unix_ms)
-        forgotten = held.may_have_deleted(one) or held.may_follow_deletion_of(one) or (came_later and not held.dot)
-        return forgotten or held.has_deleted(one)
+        forgotten = held.may_have_deleted(one) or held.may_follow_deletion_of(one)
+        return forgotten or held.has_deleted(one) or (self._came_later(one) and not held.dot)
+
+    def _came_later(self, one: Sighting) -> bool:
+        """A peer that came after the version was written may never have had its tombstone, or its conflict record."""
+        return stamp_ms(one.dot) < max(self._added_unix_ms(), self.peer.joined_unix_ms)
 
     def _added_unix_ms(self) -> int:
         return dict(self.meta.view.replication(self.row.name).added).get(self.peer.name, 0)

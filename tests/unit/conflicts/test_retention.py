@@ -22,6 +22,7 @@ from dwd.base.versions import is_displaced
 from dwd.geo.anti_entropy import Proof
 from dwd.geo.messages import Acknowledgement, Offered
 from dwd.geo.receiver import Receiver
+from dwd.geo.sharing import TOMBSTONE_MS_MIN
 from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.control.shared.charter import encode_charter
@@ -317,6 +318,30 @@ def test_old_disks_do_not_reopen_the_record_of_an_overruled_winner(
         assert (sizes(us, "objects"), sizes(us, "displaced")) == ([LOST], [] if closed else [WON])
 
     in_two_regions(scenario)(tmp_path)
+
+
+@pytest.mark.parametrize("has_record", [False, True])
+def test_old_disks_leave_a_record_to_a_region_that_refuses_its_replacement(tmp_path: Path, has_record: bool) -> None:
+    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
+        ap = net.sites[2]
+        await clash(eu, us, net)
+        restore = None if has_record else us.back_up()
+        (case,) = await open_cases(eu)
+        await replace(case, automatic=True).keep_one(Keep.LOSER, deadline=eu.soon())
+        await asyncio.sleep(4)
+        await ap.meta.control(SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(bytes=LOST)), deadline=ap.soon())
+        await asyncio.sleep(2)
+        restore = restore or us.back_up()
+        (case,) = await open_cases(eu)
+        await case.keep_both(".won", deadline=eu.soon())
+        await asyncio.sleep(SETTLE_SECONDS)
+        leap(net.sites, TOMBSTONE_MS_MIN - 3_600_000)
+        await asyncio.sleep(3)
+        restore()
+        await asyncio.sleep(2 * SETTLE_SECONDS)
+        assert (sizes(us, "displaced"), sizes(ap, "objects"), sizes(ap, "displaced")) == ([], [LOST], [WON])
+
+    in_three_regions(scenario)(tmp_path)
 
 
 @in_two_regions

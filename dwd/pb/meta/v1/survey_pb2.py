@@ -25,29 +25,29 @@ _sym_db = _symbol_database.Default()
 from dwd.pb.meta.v1 import shared_pb2 as dwd_dot_meta_dot_v1_dot_shared__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/meta/v1/survey.proto\x12\x0b\x64wd.meta.v1\x1a\x18\x64wd/meta/v1/shared.proto\"<\n\x08TreeNode\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x10\n\x08versions\x18\x03 \x01(\x03\"\xee\x01\n\x08Sighting\x12\x1f\n\x04slot\x18\x01 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x0b\n\x03\x64ot\x18\x02 \x01(\x03\x12\x0f\n\x07\x64\x65leted\x18\x03 \x01(\x08\x12\r\n\x05\x65\x64its\x18\x04 \x03(\x03\x12\x0c\n\x04\x65tag\x18\x05 \x01(\t\x12\x0c\n\x04size\x18\x06 \x01(\x03\x12\x0f\n\x07\x63hanged\x18\x07 \x01(\x03\x12\r\n\x05since\x18\x08 \x01(\x03\x12\'\n\x08\x64\x65livery\x18\t \x01(\x0e\x32\x15.dwd.meta.v1.Delivery\x12\x0e\n\x06reason\x18\n \x01(\t\x12\x10\n\x08left_out\x18\x0e \x01(\x08\x12\r\n\x05\x64\x61ted\x18\x14 \x01(\x03\"2\n\nTreeAnswer\x12$\n\x05nodes\x18\x01 \x03(\x0b\x32\x15.dwd.meta.v1.TreeNode\"=\n\x07SumTree\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x10\n\x08\x62ranches\x18\x03 \x03(\x03\"I\n\x0fSightingsAnswer\x12(\n\tsightings\x18\x01 \x03(\x0b\x32\x15.dwd.meta.v1.Sighting\x12\x0c\n\x04more\x18\x02 \x01(\x08\"`\n\x0cSurveyLeaves\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06region\x18\x02 \x01(\x03\x12\x0e\n\x06leaves\x18\x03 \x03(\x03\x12 \n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\"8\n\tSurveyKey\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06region\x18\x02 \x01(\x03\x12\x0b\n\x03key\x18\x03 \x01(\t\"b\n\x0eSurveyFailures\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06region\x18\x02 \x01(\x03\x12\x0e\n\x06parked\x18\x03 \x01(\x08\x12 \n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x11.dwd.meta.v1.Slot*R\n\x08\x44\x65livery\x12\x19\n\x15\x44\x45LIVERY_ACKNOWLEDGED\x10\x00\x12\x16\n\x12\x44\x45LIVERY_UNDER_WAY\x10\x01\x12\x13\n\x0f\x44\x45LIVERY_PARKED\x10\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/meta/v1/survey.proto\x12\x0b\x64wd.meta.v1\x1a\x18\x64wd/meta/v1/shared.proto\"<\n\x08TreeNode\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x10\n\x08versions\x18\x03 \x01(\x03\"\x87\x02\n\x08Sighting\x12\x1f\n\x04slot\x18\x01 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x0b\n\x03\x64ot\x18\x02 \x01(\x03\x12\x0f\n\x07\x64\x65leted\x18\x03 \x01(\x08\x12\r\n\x05\x65\x64its\x18\x04 \x03(\x03\x12\x0c\n\x04\x65tag\x18\x05 \x01(\t\x12\x0c\n\x04size\x18\x06 \x01(\x03\x12\x0f\n\x07\x63hanged\x18\x07 \x01(\x03\x12\r\n\x05since\x18\x08 \x01(\x03\x12\'\n\x08\x64\x65livery\x18\t \x01(\x0e\x32\x15.dwd.meta.v1.Delivery\x12\x0e\n\x06reason\x18\n \x01(\t\x12\x10\n\x08left_out\x18\x0e \x01(\x08\x12\r\n\x05\x64\x61ted\x18\x14 \x01(\x03\x12\x17\n\x0fhas_replacement\x18\x15 \x01(\x08\"2\n\nTreeAnswer\x12$\n\x05nodes\x18\x01 \x03(\x0b\x32\x15.dwd.meta.v1.TreeNode\"=\n\x07SumTree\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x10\n\x08\x62ranches\x18\x03 \x03(\x03\"I\n\x0fSightingsAnswer\x12(\n\tsightings\x18\x01 \x03(\x0b\x32\x15.dwd.meta.v1.Sighting\x12\x0c\n\x04more\x18\x02 \x01(\x08\"`\n\x0cSurveyLeaves\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06region\x18\x02 \x01(\x03\x12\x0e\n\x06leaves\x18\x03 \x03(\x03\x12 \n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\"8\n\tSurveyKey\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06region\x18\x02 \x01(\x03\x12\x0b\n\x03key\x18\x03 \x01(\t\"b\n\x0eSurveyFailures\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06region\x18\x02 \x01(\x03\x12\x0e\n\x06parked\x18\x03 \x01(\x08\x12 \n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x11.dwd.meta.v1.Slot*R\n\x08\x44\x65livery\x12\x19\n\x15\x44\x45LIVERY_ACKNOWLEDGED\x10\x00\x12\x16\n\x12\x44\x45LIVERY_UNDER_WAY\x10\x01\x12\x13\n\x0f\x44\x45LIVERY_PARKED\x10\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.meta.v1.survey_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_DELIVERY']._serialized_start=816
-  _globals['_DELIVERY']._serialized_end=898
+  _globals['_DELIVERY']._serialized_start=841
+  _globals['_DELIVERY']._serialized_end=923
   _globals['_TREENODE']._serialized_start=67
   _globals['_TREENODE']._serialized_end=127
   _globals['_SIGHTING']._serialized_start=130
-  _globals['_SIGHTING']._serialized_end=368
-  _globals['_TREEANSWER']._serialized_start=370
-  _globals['_TREEANSWER']._serialized_end=420
-  _globals['_SUMTREE']._serialized_start=422
-  _globals['_SUMTREE']._serialized_end=483
-  _globals['_SIGHTINGSANSWER']._serialized_start=485
-  _globals['_SIGHTINGSANSWER']._serialized_end=558
-  _globals['_SURVEYLEAVES']._serialized_start=560
-  _globals['_SURVEYLEAVES']._serialized_end=656
-  _globals['_SURVEYKEY']._serialized_start=658
-  _globals['_SURVEYKEY']._serialized_end=714
-  _globals['_SURVEYFAILURES']._serialized_start=716
-  _globals['_SURVEYFAILURES']._serialized_end=814
+  _globals['_SIGHTING']._serialized_end=393
+  _globals['_TREEANSWER']._serialized_start=395
+  _globals['_TREEANSWER']._serialized_end=445
+  _globals['_SUMTREE']._serialized_start=447
+  _globals['_SUMTREE']._serialized_end=508
+  _globals['_SIGHTINGSANSWER']._serialized_start=510
+  _globals['_SIGHTINGSANSWER']._serialized_end=583
+  _globals['_SURVEYLEAVES']._serialized_start=585
+  _globals['_SURVEYLEAVES']._serialized_end=681
+  _globals['_SURVEYKEY']._serialized_start=683
+  _globals['_SURVEYKEY']._serialized_end=739
+  _globals['_SURVEYFAILURES']._serialized_start=741
+  _globals['_SURVEYFAILURES']._serialized_end=839
 # @@protoc_insertion_point(module_scope)

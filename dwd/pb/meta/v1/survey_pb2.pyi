@@ -78,6 +78,7 @@ class Sighting(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     LEFT_OUT_FIELD_NUMBER: _builtins.int
     DATED_FIELD_NUMBER: _builtins.int
+    HAS_REPLACEMENT_FIELD_NUMBER: _builtins.int
     dot: _builtins.int
     deleted: _builtins.bool
     etag: _builtins.str
@@ -88,6 +89,7 @@ class Sighting(_message.Message):
     reason: _builtins.str
     left_out: _builtins.bool
     dated: _builtins.int
+    has_replacement: _builtins.bool
     @_builtins.property
     def slot(self) -> _shared_pb2.Slot: ...
     @_builtins.property
@@ -107,10 +109,11 @@ class Sighting(_message.Message):
         reason: _builtins.str = ...,
         left_out: _builtins.bool = ...,
         dated: _builtins.int = ...,
+        has_replacement: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["slot", b"slot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "dated", b"dated", "deleted", b"deleted", "delivery", b"delivery", "dot", b"dot", "edits", b"edits", "etag", b"etag", "left_out", b"left_out", "reason", b"reason", "since", b"since", "size", b"size", "slot", b"slot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "dated", b"dated", "deleted", b"deleted", "delivery", b"delivery", "dot", b"dot", "edits", b"edits", "etag", b"etag", "has_replacement", b"has_replacement", "left_out", b"left_out", "reason", b"reason", "since", b"since", "size", b"size", "slot", b"slot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

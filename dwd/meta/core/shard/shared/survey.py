@@ -129,6 +129,7 @@ def _sighting(reader: Reader, bucket: str, rules: str, row: Row) -> Sighting:
         dated=entry.register.dated,
         deleted=entry.register.deleted,
         edits=entry.register.notes.seen,
+        has_replacement=entry.register.replacement is not None,
         etag=entry.etag,
         size=entry.size,
         changed=entry.changed,

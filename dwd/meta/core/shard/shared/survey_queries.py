@@ -44,6 +44,8 @@ class Sighting:
     left_out: bool = False
     """No rule chooses it for the region."""
     dated: Stamp
+    has_replacement: bool = False
+    """It closes a conflict record whose contents were kept."""
 
     @property
     def rank(self) -> tuple[Stamp, Stamp]:
