@@ -57,13 +57,15 @@ def await_gate(region: Lab, percent: int) -> None:
 
 
 def exchange(world: Federation, key: str) -> None:
-    """Each region writes, and deletes, what the other must see."""
+    """Each region writes an object, the other deletes it, and the first writes it again."""
     for here, there in (("eu", "us"), ("us", "eu")):
         name, body = f"{key}/{here}", content(key, 300_000)
         world.s3[here].put_object(Bucket="shop", Key=name, Body=body)
         world.arrives(there, "shop", name, body)
         world.s3[there].delete_object(Bucket="shop", Key=name)
         world.arrives(here, "shop", name, None)
+        world.s3[here].put_object(Bucket="shop", Key=name, Body=b"again")
+        world.arrives(there, "shop", name, b"again")
 
 
 def test_clients_follow_the_weights_and_never_fail_when_both_regions_are_upgraded(tmp_path: Path) -> None:
