@@ -46,11 +46,11 @@ async def raft_status(context: AdminContext, groups: Collection[GroupId], *, loc
     return reply
 
 
-async def not_held(context: AdminContext, groups: frozenset[GroupId], nodes: Iterable[NodeId]) -> int | None:
-    """Counts the groups of which none of these nodes has a replica. None: a silent node may. It wakes no group."""
+async def not_held(context: AdminContext, groups: frozenset[GroupId], nodes: Iterable[NodeId]) -> tuple[int, bool]:
+    """Counts the groups that these nodes do not report, and says if a silent one may hold any. It wakes no group."""
     answers = await asyncio.gather(*(_ask(context, node, groups) for node in nodes)) if groups else []
     missing = groups - {GroupId(one.group) for answer in answers if answer is not None for one in answer.replicas}
-    return None if missing and any(answer is None for answer in answers) else len(missing)
+    return len(missing), bool(missing) and any(answer is None for answer in answers)
 
 
 def here(context: AdminContext, groups: Collection[GroupId]) -> pb.RaftStatusReply:

@@ -22,6 +22,8 @@ from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
 
 SAVE_SECONDS = 1.0
+SILENT_SECONDS = 60.0
+"""After so long, a shard that no node reports counts as dead, although a silent node may hold it."""
 STALE_SECONDS = 60.0
 """What is older is not reported: a worker that was paused must not go on saying that all is well."""
 
@@ -37,6 +39,7 @@ class StateWatch:
         self._stalls = control.Stalls(patient_jobs, context.meta, context.clock)
         self._dead_shards = 0
         self._asked_about: object = None
+        self._unsure_since: float | None = None
         self._once_paused: set[str] = set()
         self._seen: Mapping[Gauge, list[tuple[float, Mapping[str, Label]]]] = {}
         self._seen_at = 0.0
@@ -64,7 +67,7 @@ class StateWatch:
                 async with asyncio.timeout(SAVE_SECONDS):
                     await self._stalls.save(context.clock.unix_ms())
         else:
-            self._dead_shards, self._asked_about = 0, None
+            self._dead_shards, self._asked_about, self._unsure_since = 0, None, None
         return Progress.IDLE
 
     async def _find_dead_shards(self, topology: Topology, down: set[NodeId]) -> None:
@@ -73,8 +76,14 @@ class StateWatch:
         elsewhere = shards.difference(self._context.host.groups())
         if self._dead_shards or self._asked_about != (elsewhere, down):
             living = [row.node for row in topology.nodes if row.node not in down]
-            if (dead := await not_held(self._context, elsewhere, living)) is not None:
-                self._dead_shards, self._asked_about = dead, (elsewhere, down)
+            missing, unsure = await not_held(self._context, elsewhere, living)
+            now = self._context.clock.monotonic()
+            since = now if self._unsure_since is None else self._unsure_since
+            self._unsure_since = since if unsure else None
+            if unsure and now - since < SILENT_SECONDS:
+                self._dead_shards, self._asked_about = min(self._dead_shards, missing), None
+            else:
+                self._dead_shards, self._asked_about = missing, (elsewhere, down)
 
     def _others(self, topology: Topology | None) -> Values:
         context, now_ms = self._context, self._context.clock.unix_ms()

@@ -58,3 +58,16 @@ async def test_shard_without_a_living_replica_is_leaderless(context: Any, monkey
     assert await reported(watch, gauges.UNCOUNTED) == len(shards)
     answer.replicas.extend(pb.RaftReplica(group=group) for group in shards)
     assert await reported(watch, gauges.LEADERLESS) == 0
+
+
+async def test_dead_shards_are_counted_when_a_node_stays_silent(context: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    watch, ask = StateWatch(context, patient_jobs=()), AsyncMock()
+    monkeypatch.setattr(raft_status, "_ask", ask)
+    shards = [pb.RaftReplica(group=one.group) for one in context.meta.view.topology().shard_map.ranges]
+    await context.meta.control(add_node(2), deadline=soon())
+    await context.meta.control(SetNodeLiveness(node=NodeId(2), liveness=Liveness.DOWN), deadline=soon())
+    context.clock = MagicMock(wraps=CLOCK)
+    held = pb.RaftStatusReply(replicas=shards)
+    for seconds, answer, dead in ((100, None, 0), (159, None, 0), (160, None, len(shards)), (165, held, 0)):
+        context.clock.monotonic.return_value, ask.return_value = seconds, answer
+        assert await reported(watch, gauges.LEADERLESS) == dead
