@@ -122,7 +122,7 @@ class Collector:
         if len(self._batch) >= CELLS_MAX or age >= (BUSY_SECONDS if self._batch.telling else QUIET_SECONDS):
             return True
         # While earlier batches wait, control does not answer. Hurrying would only make more files.
-        hurry = age >= max(BURNING_SECONDS, nodes / BURNING_BATCHES_PER_SECOND) and not self._spool
+        hurry = age >= burning_seconds(nodes) and not self._spool
         return hurry and self._batch.burns({one.series: one.allowed for one in self.meter.objectives})
 
 
@@ -147,3 +147,8 @@ class Sender:
             dropped = "refused"  # it would block all later batches for ever
         await self._spool.remove(batch, dropped=dropped)
         return Progress.BUSY
+
+
+def burning_seconds(nodes: int) -> float:
+    """Returns how long a node keeps a batch that misses a target, in a cluster of so many nodes."""
+    return max(BURNING_SECONDS, nodes / BURNING_BATCHES_PER_SECOND)

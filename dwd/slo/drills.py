@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.tallies.commands import MINUTE, AddTallies, Dimension, TallyCause, TallyCell
+from dwd.meta.core.control.tallies.commands import MINUTE, AddTallies, Dimension, TallyCause, TallyCell, TallySum
 from dwd.meta.core.control.tallies.table import VERSION
 from dwd.meta.records import CALL_SECONDS
 from dwd.slo.catalogue import Catalogue
-from dwd.slo.collector import TICK_SECONDS
-from dwd.slo.core.burns import breach
+from dwd.slo.collector import TICK_SECONDS, burning_seconds
+from dwd.slo.core.budgets import WINDOWS
+from dwd.slo.core.burns import FAST, breach
 from dwd.slo.core.objectives import Indicator, Unit
 from dwd.slo.ledger import Ledger
 
@@ -52,12 +54,26 @@ async def burning(meta: MetaClient, clock: Clock) -> list[str]:
     ]
 
 
-async def slowed(meta: MetaClient, clock: Clock, since_unix_ms: int) -> str:
-    """Names an objective of latency that has burnt since then, without waiting for the long window of its alert.
+class LatencyCheck:
+    """Judges the latency since a drill began, without waiting for the long window of an alert.
 
-    Requests are counted by the minute, up to a tick late. A minute with both earlier and later ones is left out.
+    Requests are counted by the minute, up to a tick late, so the first minute holds earlier ones too. Its counts are
+    noted once the nodes have had time to report those, and only what is added later is judged.
     """
-    minute, second = divmod(since_unix_ms // 1000, MINUTE)
-    mixed = 1 + int(second + TICK_SECONDS) // MINUTE
-    burns = await Ledger(meta, clock).burns(minute * MINUTE, skipped=mixed * MINUTE)
-    return breach(one for one in burns if one.objective.indicator is Indicator.LATENCY)
+
+    def __init__(self, meta: MetaClient, clock: Clock, began_unix_ms: int) -> None:
+        self._meta, self._ledger, self._began = meta, Ledger(meta, clock), began_unix_ms // 1000
+        self._earlier: dict[str, TallySum] = {}
+
+    async def slowed(self) -> str:
+        """Names an objective of latency that has burnt, or returns nothing."""
+        start = self._began // MINUTE * MINUTE
+        mixed = (1 + int(self._began - start + TICK_SECONDS) // MINUTE) * MINUTE
+        burns = list(await self._ledger.burns(start, skipped=mixed))
+        reported = self._began + 2 * TICK_SECONDS + burning_seconds(len(self._meta.view.topology().nodes))
+        if reported < self._ledger.now < start + WINDOWS[FAST.short]:
+            for one in await self._ledger.burns(start):
+                earlier = self._earlier.setdefault(one.objective.series, one.since)
+                added = TallySum(total=one.since.total - earlier.total, bad=one.since.bad - earlier.bad)
+                burns.append(replace(one, since=added))
+        return breach(one for one in burns if one.objective.indicator is Indicator.LATENCY)

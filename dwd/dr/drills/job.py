@@ -37,7 +37,7 @@ from dwd.runtime.abreast import first_of
 from dwd.runtime.clock import SystemRng
 from dwd.s3client.server import Server
 from dwd.slo.core.objectives import Indicator
-from dwd.slo.drills import burning, count_drill, slowed
+from dwd.slo.drills import LatencyCheck, burning, count_drill
 
 BEAT_SECONDS = 0.2
 LOOK_SECONDS = 2.0
@@ -176,24 +176,24 @@ class DrillKind:
 
     async def _watch(self, job: RunningJob) -> None:
         forced = from_json(_Details, job.plan.details).forced
-        began_unix_ms = self._parts.clock.unix_ms()
+        latency = LatencyCheck(self._parts.meta, self._parts.clock, self._parts.clock.unix_ms())
         while True:
             await asyncio.sleep(LOOK_SECONDS)
             require_room(self._parts.scratch, 0)
             if not forced:
-                await self._require_health(began_unix_ms)
+                await self._require_health(latency)
 
-    async def _require_health(self, began_unix_ms: int = 0) -> None:
-        if trouble := await self._lasting_trouble(began_unix_ms):
+    async def _require_health(self, latency: LatencyCheck | None = None) -> None:
+        if trouble := await self._lasting_trouble(latency):
             raise SafetyRefused("drill.degraded", f"this cluster degraded: {trouble}")
 
-    async def _lasting_trouble(self, began_unix_ms: int = 0) -> str:
+    async def _lasting_trouble(self, latency: LatencyCheck | None = None) -> str:
         found: list[str] = []
         for look in range(BAD_LOOKS_MAX):
             await asyncio.sleep(LOOK_SECONDS if look else 0)
             try:
                 found = [*await self._troubles(), *await burning(self._parts.meta, self._parts.clock)]
-                if began_unix_ms and (slow := await slowed(self._parts.meta, self._parts.clock, began_unix_ms)):
+                if latency is not None and (slow := await latency.slowed()):
                     found.append(slow)
                 if (await self._canaries.notes()).overdue(self._parts.clock.unix_ms()):
                     found.append("canary writes fail")

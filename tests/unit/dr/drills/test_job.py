@@ -7,6 +7,7 @@ import itertools
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -31,7 +32,7 @@ from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.control.tallies.commands import MINUTE, AddTallies, TallyCell
 from dwd.meta.records import Records
 from dwd.slo.core.objectives import Indicator
-from dwd.slo.drills import slowed
+from dwd.slo.drills import LatencyCheck
 from dwd.slo.ledger import Ledger
 from tests.twins.dr_node import DrNode, dr_node
 from tests.twins.meta_nodes import add_node, soon
@@ -234,7 +235,7 @@ async def test_drill_stops_after_one_slow_minute_in_a_good_hour(stage: Stage) ->
     assert (report.result, f"{latency.name} is burning" in report.failures[0]) == (Result.STOPPED, True)
 
 
-async def test_minute_in_which_a_drill_began_counts_neither_against_it_nor_for_it(stage: Stage) -> None:
+async def test_earlier_requests_of_its_first_minute_count_neither_against_a_drill_nor_for_it(stage: Stage) -> None:
     parts = stage.node.parts
     ledger = Ledger(parts.meta, parts.clock)
     latency = next(one for one in ledger.catalogue.known() if one.indicator is Indicator.LATENCY)
@@ -242,5 +243,20 @@ async def test_minute_in_which_a_drill_began_counts_neither_against_it_nor_for_i
     for number, bad in enumerate((0, 100, 100)):
         cell = TallyCell(series=latency.series, start=first + number * MINUTE, total=100, bad=bad)
         await parts.meta.control(AddTallies(stream="test", sequence=number + 1, cells=(cell,)), deadline=soon())
-        stopped.append(bool(await slowed(parts.meta, parts.clock, (first + MINUTE + 30) * 1000)))
+        stopped.append(bool(await LatencyCheck(parts.meta, parts.clock, (first + MINUTE + 30) * 1000).slowed()))
     assert stopped == [False, False, True]
+
+
+@pytest.mark.parametrize("second", [0, 59])
+async def test_drill_stops_when_its_first_minute_turns_slow(stage: Stage, second: int) -> None:
+    meta, clock = stage.node.parts.meta, Mock(wraps=stage.node.parts.clock)
+    ledger = Ledger(meta, clock)
+    latency = next(one for one in ledger.catalogue.known() if one.indicator is Indicator.LATENCY)
+    began, stopped = (ledger.now // MINUTE - 2) * MINUTE + second, []
+    check = LatencyCheck(meta, clock, began * 1000)
+    for number, (after, bad) in enumerate(((-MINUTE, 0), (1, 900), (10, 0), (20, 0), (30, 900))):
+        clock.unix_ms.return_value = (began + after) * 1000
+        cell = TallyCell(series=latency.series, start=(began + after) // MINUTE * MINUTE, total=bad or 100, bad=bad)
+        await meta.control(AddTallies(stream="test", sequence=number + 1, cells=(cell,)), deadline=soon())
+        stopped.append(bool(await check.slowed()))
+    assert stopped == [False, False, False, False, True]
