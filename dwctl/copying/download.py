@@ -89,7 +89,10 @@ class Download:
         """Covers unchanged files too, which an interrupted run may have left unsynced."""
         if not self.dry_run:
             with self.tally.of_one("."):
-                self.tree.sync()
+                if self.only is None:
+                    self.tree.sync()
+                elif not self.tally.failed:
+                    self.tree.sync_file(self.only.path)
 
     def _make_directory(self, path: str) -> None:
         """An empty object whose key ends in a slash stands for a directory."""

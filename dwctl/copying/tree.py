@@ -78,6 +78,22 @@ class Tree:
             with self.directory(path) as descriptor:
                 portable.sync_file_system(descriptor)
 
+    def sync_file(self, name: str) -> None:
+        """Makes one file in the root durable, with the directories that this or an interrupted run may have made."""
+        try:
+            with self.read(name) as file:
+                os.fsync(file.fileno())
+            root = self._root.resolve()
+            for path in (root, *root.parents):
+                if not os.access(path, os.W_OK) or path.stat().st_dev != root.stat().st_dev:
+                    break
+                with Tree(path).directory("") as descriptor:
+                    os.fsync(descriptor)
+        except OSError as error:
+            if error.errno not in {errno.EACCES, errno.EINVAL}:
+                raise
+            self.sync()  # one of them is not readable, or the file system syncs no directories
+
     def read(self, path: str) -> BinaryIO:
         """Opens a regular file."""
         *parents, name = names_of(path)

@@ -293,3 +293,26 @@ async def test_download_fails_when_its_files_cannot_be_synced(
     assert (await served.cp("-r", "dwd://bkt", back)).code != 0
     assert (await served.cp("-r", "dwd://bkt", back)).code == 0
     assert synced == [files, files]
+
+
+async def test_download_of_one_file_syncs_only_it_and_its_directories(
+    served: Served, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    target, synced, whole = tmp_path / "new/er/f", set[int](), list[int]()
+    await fill(served.bucket, {"f": b"1"})
+    monkeypatch.setattr("dwd.runtime.portable.sync_file_system", whole.append)
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(os.fstat(descriptor).st_ino))
+    for copied in (1, 0):
+        synced.clear()
+        assert (await served.cp("dwd://bkt/f", target)).document["copied"] == copied
+        assert not whole
+        assert synced >= {one.stat().st_ino for one in (target, *target.parents[:3])}
+
+    for number, succeeds in ((errno.EINVAL, True), (errno.EIO, False)):
+
+        def fail(descriptor: int, number: int = number) -> None:
+            if os.path.samestat(os.fstat(descriptor), target.parent.stat()):
+                raise OSError(number, os.strerror(number))
+
+        monkeypatch.setattr(os, "fsync", fail)
+        assert ((await served.cp("dwd://bkt/f", target)).code == 0, len(whole)) == (succeeds, 1)
