@@ -117,7 +117,8 @@ def test_region_leaves_the_tagged_release_while_the_other_is_down_and_they_meet_
         world.dev("kill", "us")
         assert "upgrade.region_unreachable" in world.dwctl("eu", *start).err
         alone = (*start, "--region", "eu")
-        until("eu has no stand-in", lambda: "upgrade.no_stand_in" in world.dwctl("eu", *alone, "--dry-run").err)
+        until("eu has missed us", lambda: "unhealthy" in world.dwctl("eu", "region", "health").out)
+        assert "upgrade.no_stand_in" in world.dwctl("eu", *alone, "--dry-run").err
         eu.ask(*alone, "--force")
         eu.ask("upgrade", "finalize", "--yes")
         world.s3["eu"].put_object(Bucket="shop", Key="meanwhile", Body=b"new")
