@@ -55,6 +55,8 @@ _NEVER_SENT = ("failed to connect to all addresses", "connections to all backend
 """How gRPC words that no connection could be made. If a later gRPC words it otherwise, mutations are reported as
 OutcomeUnknown instead of Unavailable: safe, and a test notices."""
 _UNTRUSTED = ("CERTIFICATE", "andshake", "certificate", "Hostname Verification")
+_INTERRUPTED = ("Handshake read failed", "Handshake write failed", "Handshake timed out")
+"""These say nothing about certificates. A proxy whose server is down causes them."""
 
 
 def status_of(error: DwError) -> grpc.StatusCode:
@@ -81,7 +83,7 @@ def translate(error: grpc.RpcError, *, sent: bool) -> DwError:
             return errors.OutcomeUnknown(carried.code, carried.message, hint=carried.hint, **carried.fields)
         return carried
     if status is grpc.StatusCode.UNAVAILABLE and any(mark in details for mark in _NEVER_SENT):
-        if any(mark in details for mark in _UNTRUSTED):
+        if any(mark in details for mark in _UNTRUSTED) and not any(mark in details for mark in _INTERRUPTED):
             return errors.Unavailable(
                 "rpc.untrusted",
                 f"no trusted connection: {details}",

@@ -46,6 +46,13 @@ async def test_call_is_refused_when_another_node_has_the_address(world, handlers
     assert world.members.asked == []
 
 
+async def test_node_is_unreachable_when_its_proxy_closes_the_connection(world) -> None:
+    async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0) as proxy:
+        with pytest.raises(Unavailable) as caught:
+            await _echo(world.channels(world.node(2)).to_address(f"127.0.0.1:{proxy.sockets[0].getsockname()[1]}"))
+    assert caught.value.code == "rpc.unreachable"
+
+
 async def test_any_node_answers_when_called_by_address(world, handlers) -> None:
     await world.serve(1, handlers.methods())
     joining = world.channels(world.authority.issue_join("t1", clock=world.clock, minutes=5))
