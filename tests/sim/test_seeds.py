@@ -16,6 +16,7 @@ from tests.sim.world import run
 SECONDS = 8.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.campaign) for seed in range(3, 7))])
 def test_promises_hold_when_a_whole_cluster_is_under_faults(seed: int) -> None:
     outcome = run(plan_of(seed, seconds=SECONDS))

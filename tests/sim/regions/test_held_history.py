@@ -51,6 +51,7 @@ def changing(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     return changing
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "seconds"), [(3, 4.0), *LONG])
 def test_history_of_each_command_leads_from_the_rows_before_it_to_those_after(
     seed: int, seconds: float, changing: Counter[str]
