@@ -1,4 +1,6 @@
-"""Counts and bounds the rows that voters keep for keys without an object. Quotas count only objects.
+"""Counts and bounds the rows that voters keep for keys without an object.
+
+A quota of objects bounds them too, or a user could fill the voters' disks without ever exceeding it.
 
 Hazard: the count follows the writes, so a bucket exceeds its limit by what is deleted during one pass.
 """
@@ -13,19 +15,22 @@ from dwd.base.errors import PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.pacts import Pact
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.quota_commands import Holder
 from dwd.meta.core.shard.strong.commands import COUNT_VOTES_VERSION, CountUnusedVotes
 from dwd.meta.records import Records
 from dwd.settings.declaration import Setting
 from dwd.settings.kinds import Whole
 
-WARNING_ROWS = 5_000_000
+DEFAULT_ROWS = 10_000_000
+"""The lowest limit that a quota sets. Deleted keys add up over time, so a small quota would soon stop ordinary use."""
 DELETED_KEYS_MAX = Setting(
     name="regions.strong_deleted_keys_max",
     kind=Whole(least=0, most=10**10, unit="keys"),
     default=0,
     affects="How many deleted keys a strong bucket remembers before this region refuses new keys in it. Each takes a "
     "row in every voter, until strong is turned off. From half of this on, dwctl status names the bucket. With 0 "
-    f"nothing is refused, and the bucket is named from {WARNING_ROWS} keys on.",
+    f"the limit is the object quota of the bucket or its owner, but at least {DEFAULT_ROWS}. Without such a quota "
+    f"nothing is refused, and the bucket is named from {DEFAULT_ROWS // 2} keys on.",
 )
 _REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or set a higher {DELETED_KEYS_MAX.name}"
 
@@ -57,14 +62,14 @@ class UnusedVotes:
 
     def refusal(self, pact: Pact) -> PermissionDenied | None:
         """Returns the error for a new key, if the bucket has reached its limit."""
-        if not self._limit() or self._rows(pact) < self._limit():
+        if not 0 < self._limit(pact) <= self._rows(pact):
             return None
         return PermissionDenied("meta.quota_exceeded", self._described(pact), hint=_REMEDY)
 
     def warnings(self) -> Iterator[str]:
-        """Yields a line for each bucket that has used half of its limit, or WARNING_ROWS without a limit."""
+        """Yields a line for each bucket that has used half of its limit, or of DEFAULT_ROWS without a limit."""
         for pact in self._pacts():
-            if 2 * self._rows(pact) >= (self._limit() or 2 * WARNING_ROWS):
+            if 2 * self._rows(pact) >= (self._limit(pact) or DEFAULT_ROWS):
                 yield f"{self._described(pact)}: {_REMEDY}"
 
     async def count(self, pact: Pact, deadline: float) -> None:
@@ -104,11 +109,17 @@ class UnusedVotes:
         return next((one.value.rows for one in known if one.name == _name(pact)), 0)
 
     def _described(self, pact: Pact) -> str:
-        limit = f", and takes no new keys from {self._limit()} on" if self._limit() else ""
+        limit = f", and takes no new keys from {self._limit(pact)} on" if self._limit(pact) else ""
         return f"the strong bucket {pact.bucket} remembers {self._rows(pact)} deleted keys{limit}"
 
-    def _limit(self) -> int:
-        return DELETED_KEYS_MAX.of(self._meta.view.topology())
+    def _limit(self, pact: Pact) -> int:
+        """Returns 0 for a bucket that may also hold any number of objects."""
+        view = self._meta.view
+        if (limit := DELETED_KEYS_MAX.of(view.topology())) or (row := view.bucket(pact.bucket)) is None:
+            return limit
+        holders = ((Holder.BUCKET, row.name), (Holder.USER, row.owner))
+        quotas = [find(*holder).objects for holder in holders for find in (view.quota, view.federal_quota)]
+        return min((max(objects, DEFAULT_ROWS) for objects in quotas if objects), default=0)
 
     def _pacts(self) -> tuple[Pact, ...]:
         return () if (federation := self._meta.view.federation()) is None else federation.charter.pacts

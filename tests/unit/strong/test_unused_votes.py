@@ -9,10 +9,11 @@ import pytest
 
 from dwd.base.errors import NotFound, PermissionDenied
 from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.strong.keeper import Keeper
-from dwd.strong.unused_votes import DELETED_KEYS_MAX, UnusedVotes
+from dwd.strong.unused_votes import DEFAULT_ROWS, DELETED_KEYS_MAX, UnusedVotes
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
 from tests.twins.regions import BUCKET, USER
@@ -33,11 +34,23 @@ async def test_a_request_that_changes_nothing_leaves_no_row(eu: Site, us: Site, 
 
 
 @in_two_regions
-async def test_many_deleted_keys_only_warn_by_default(eu: Site, us: Site, net: Nemesis) -> None:
+async def test_many_deleted_keys_only_warn_without_a_quota(eu: Site, us: Site, net: Nemesis) -> None:
     await make_strong(eu)
     with patch.object(UnusedVotes, "_rows", return_value=10**9):
         await put(eu, "new")
         assert ["bkt remembers 1000000000 deleted keys:" in line for line in eu.parts.warnings()] == [True]
+
+
+@in_two_regions
+async def test_an_object_quota_bounds_deleted_keys(eu: Site, us: Site, net: Nemesis) -> None:
+    await make_strong(eu)
+    owner, many = eu.meta.view.bucket(BUCKET).owner, 2 * DEFAULT_ROWS
+    for holder, name, objects, limit in ((Holder.USER, owner, many, many), (Holder.BUCKET, BUCKET, 5, DEFAULT_ROWS)):
+        await eu.meta.control(SetQuota(holder=holder, name=name, quota=Quota(objects=objects)), deadline=eu.soon())
+        with patch.object(UnusedVotes, "_rows", return_value=limit - 1):
+            await put(eu, f"below {limit}")
+        with patch.object(UnusedVotes, "_rows", return_value=limit), pytest.raises(PermissionDenied, match="no new"):
+            await put(eu, "new")
 
 
 @in_two_regions
