@@ -128,6 +128,11 @@ class Watermarks:
         known = {one.name: one.value for one in self._behind.known(self._meta.view)}
         return {peer: known[peer.cluster] for peer in self._federation().peers() if peer.cluster in known}
 
+    def removed_while_behind(self) -> list[Region]:
+        """Returns the peers that were removed before this region had caught up with them."""
+        clusters = {one.name for one in self._behind.known(self._meta.view)} - {one.cluster for one in self.behind()}
+        return [region for region in self._federation().charter.regions if region.cluster in clusters]
+
     async def require_purged(self, peer: Region, *, deadline: float) -> None:
         """Raises Unavailable geo.old_disks while this region may hold what others have deleted."""
         if peer.number not in self._checked and not peer.witness and self.behind().get(peer) != Behind():
@@ -236,10 +241,11 @@ class Watermarks:
         await self._told.update(self._pair(peer), change)
         await self._behind.put(peer.cluster, Behind(purged=True))
 
-    async def end(self, peer: Region, text: str) -> None:
-        """Ends catching up with the peer. `text` says why, in the history."""
+    async def end(self, peer: Region, text: str, severity: Severity) -> None:
+        """Ends catching up with the peer. The event comes first, so that a crash cannot lose its warning."""
+        event = RecordEvent(kind="region.caught_up", text=text, severity=severity)
+        await self._meta.control(event, deadline=self._soon())
         await self._behind.remove(peer.cluster)
-        await self._meta.control(RecordEvent(kind="region.caught_up", text=text), deadline=self._soon())
 
     async def _check_all(self) -> None:
         async def check(peer: Region) -> None:

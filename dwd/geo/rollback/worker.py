@@ -24,6 +24,7 @@ from dwd.geo.rollback.purge import Purge
 from dwd.geo.rollback.watermarks import ASK_SECONDS, Behind, Watermark, Watermarks
 from dwd.geo.sharing import readable_replication, shares_of
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import Severity
 from dwd.meta.core.control.shared.commands import SumAccounts
 from dwd.meta.core.control.state import Part
 from dwd.runtime.abreast import abreast
@@ -82,6 +83,8 @@ class RollbackWatch:
         if federation is None or not storing or not self._meta.leads(CONTROL_GROUP):
             self._peers.clear()
             return Progress.IDLE
+        for removed in self._watermarks.removed_while_behind():
+            await self._give_up(removed, "removed")
         behind, failures = self._watermarks.behind(), list[DwError]()
 
         async def tend(peer: Region) -> None:
@@ -133,11 +136,7 @@ class RollbackWatch:
         except DwError as error:
             if peer.state is not RegionState.FENCED or error.code != "federation.unreachable":
                 raise
-            text = (
-                f"Region {peer.name} was failed over, so this region serves what it has. It may lack later writes, "
-                "and also the objects and conflict records that those replaced. Keep the copy of the old disks"
-            )
-            await self._end(peer, text)
+            await self._give_up(peer, "failed over")
             return
         if proven is not None or not behind.purged:
             if proven is not None and not proven.behind:  # of two regions on old disks, neither knows better
@@ -180,7 +179,14 @@ class RollbackWatch:
         state.proof = state.proof or Proof(since_unix_ms=self._clock.unix_ms())
         return await self._anti_entropy.prove(own, peer, state.proof)
 
-    async def _end(self, peer: Region, text: str) -> None:
-        await self._watermarks.end(peer, text)
+    async def _give_up(self, peer: Region, what_happened: str) -> None:
+        text = (
+            f"Region {peer.name} was {what_happened}, so this region serves what it has. It may lack later writes, "
+            "and also the objects and conflict records that those replaced. Keep the copy of the old disks"
+        )
+        await self._end(peer, text, Severity.WARNING)
+
+    async def _end(self, peer: Region, text: str, severity: Severity = Severity.INFO) -> None:
+        await self._watermarks.end(peer, text, severity)
         self._peers[peer.number] = _Peer()
         _log.warning("catching up has ended", region=peer.name, why=text)

@@ -72,10 +72,10 @@ async def clash_of_three(eu: Site, us: Site, net: Nemesis) -> None:
     await asyncio.sleep(4)
 
 
-async def lose(lost: Site, net: Nemesis) -> None:
+async def lose(lost: Site, net: Nemesis, state: RegionState = RegionState.FENCED) -> None:
     net.isolate(lost, lost)
     charter = (await lost.parts.council.federation(deadline=lost.soon())).charter
-    regions = tuple(replace(one.region, state=RegionState.FENCED) if one is lost else one.region for one in net.sites)
+    regions = tuple(replace(one.region, state=state) if one is lost else one.region for one in net.sites)
     fenced = encode_charter(replace(charter, revision=charter.revision + 1, regions=regions))
     for site in net.sites:
         if site is not lost:
@@ -166,6 +166,32 @@ async def test_record_waits_as_a_dead_letter_until_a_refused_replacement_is_dele
         assert (sizes(us, "displaced"), eu.rows("SELECT parked FROM debts")) == ([LOST], [(1,), (1,)])
         await delete(eu, "k.lost")
         await settled(eu, us)
+
+
+@in_three_regions
+async def test_record_counts_as_unsent_when_an_overwrite_arrives_before_it(eu: Site, us: Site, net: Nemesis) -> None:
+    ap = net.sites[2]
+    await clash(eu, us, net)
+    net.isolate(ap, ap)
+    (case,) = await open_cases(eu)
+    await case.keep_one(Keep.LOSER, deadline=eu.soon())
+    await asyncio.sleep(2)
+    assert (sizes(us, "objects"), sizes(us, "displaced")) == ([LOST], [])
+    await put(ap, 1)
+    net.heal(eu, us)
+    net.isolate(us, us)
+    await asyncio.sleep(5)
+    await put(eu, 2)
+    await put(eu, 3)  # its vector covers the replacement, which has lost to the write of ap
+    with delayed(lambda one: is_displaced(one.slot.name)):
+        net.heal(eu, us)
+        await asyncio.sleep(8)
+        assert (sizes(us, "objects"), sizes(us, "displaced"), sizes(eu, "displaced")) == ([3], [], [LOST])
+        assert LOST in sizes(eu, "debts")
+        assert not await us.parts.anti_entropy.prove(us.region, eu.region, Proof(since_unix_ms=us.clock.unix_ms()))
+    await asyncio.sleep(SETTLE_SECONDS)
+    await settled(*net.sites)
+    assert sizes(us, "displaced") == [LOST]
 
 
 async def decide_for_partial_region_only(eu: Site, us: Site, net: Nemesis) -> None:
@@ -279,24 +305,28 @@ def test_old_disks_keep_a_record_until_they_have_its_replacement(tmp_path: Path,
     in_two_regions(scenario)(tmp_path)
 
 
-@in_two_regions
-async def test_old_disks_warn_of_what_is_missing_when_the_peer_is_lost(eu: Site, us: Site, net: Nemesis) -> None:
-    await put(eu, 1, "before renaming")
-    await clash(eu, us, net)
-    restore = eu.back_up()
-    (case,) = await open_cases(us)
-    await case.keep_both(".lost", deadline=us.soon())
-    await put(us, 1, "after renaming")
-    await delete(us, "before renaming")
-    await forget_deletions(eu, us)
-    with delayed():
-        restore()
-        await asyncio.sleep(4)
-        await lose(us, net)
-        await caught_up(eu)
-    assert (sizes(eu, "objects"), sizes(eu, "displaced")) == ([WON], [])
-    ((text,),) = eu.rows("SELECT text FROM events WHERE kind = 'region.caught_up'", control=True)
-    assert "conflict records" in text
+@pytest.mark.parametrize("state", [RegionState.FENCED, RegionState.REMOVED])
+def test_old_disks_warn_of_what_is_missing_when_the_peer_is_lost(tmp_path: Path, state: RegionState) -> None:
+    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
+        await put(eu, 1, "before renaming")
+        await clash(eu, us, net)
+        restore = eu.back_up()
+        (case,) = await open_cases(us)
+        await case.keep_both(".lost", deadline=us.soon())
+        await put(us, 1, "after renaming")
+        await delete(us, "before renaming")
+        await forget_deletions(eu, us)
+        with delayed():
+            restore()
+            await asyncio.sleep(4)
+            await lose(us, net, state)
+            await asyncio.sleep(1)
+            await caught_up(eu)
+        assert (sizes(eu, "objects"), sizes(eu, "displaced")) == ([WON], [])
+        ((text,),) = eu.rows("SELECT text FROM events WHERE kind = 'region.caught_up'", control=True)
+        assert "conflict records" in text
+
+    in_two_regions(scenario)(tmp_path)
 
 
 @pytest.mark.parametrize(("closed", "forgotten"), [(True, True), (True, False), (False, False)])
