@@ -27,12 +27,13 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends \
-            haproxy libpostgresql-jdbc-java postgresql-client prometheus rclone
+            ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java postgresql-client prometheus radosgw \
+            rclone rsyslog
           sudo systemctl stop haproxy prometheus
       - uses: mamba-org/setup-micromamba@v2
         with:
-          environment-name: kubernetes
-          create-args: --channel conda-forge etcd kubernetes-helm kubernetes-server
+          environment-name: servers
+          create-args: --channel conda-forge etcd garage kubernetes-helm kubernetes-server minio-server seaweedfs
       - run: make campaign PART=${{ matrix.part }}/${{ strategy.job-total }}
         shell: bash -el {0}
 
@@ -78,8 +79,14 @@ jobs:
           persist-credentials: false
       - if: matrix.targets == 's3'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends rclone restic
+      - if: matrix.targets == 's3'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: clients
+          create-args: --channel conda-forge litestream minio-client opentofu s5cmd
       - if: matrix.targets == 'partitions'
         run: |
           sudo apt-get update && sudo apt-get install --yes --no-install-recommends haproxy nftables
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: make --keep-going ${{ matrix.targets }}
+        shell: bash -el {0}

@@ -70,11 +70,14 @@ def program(name: str) -> str:
     return found
 
 
-def run(*words: str | Path, environment: Mapping[str, str] | None = None, user: str | None = None) -> str:
+def run(
+    *words: str | Path, environment: Mapping[str, str] | None = None, user: str | None = None, stdin: str = ""
+) -> str:
     """What a command printed. Fails the test, with both streams, when it did not exit 0."""
     done = subprocess.run(
         [str(word) for word in words],
         env={"PATH": os.environ["PATH"], "HOME": "/nonexistent", **(environment or {})},
+        input=stdin,
         capture_output=True,
         text=True,
         user=user,

@@ -14,13 +14,14 @@ PACKAGES = Path(sys.prefix) / "javascript"
 """Where `make s3` installs what npm has; modules are found from the working directory."""
 
 
-def test_objects_uploads_pages_and_links(s3: S3, bucket: str) -> None:
+@pytest.mark.parametrize("script", ["client.mjs", "presigner.mjs"])
+def test_objects_uploads_pages_and_links(s3: S3, bucket: str, script: str) -> None:
     node = program("node")
     if not (PACKAGES / "node_modules").is_dir():
         pytest.skip("npm is not installed, so neither are the SDK's packages")
     done = subprocess.run(
         [node, "--input-type=module", "-", bucket],
-        stdin=(Path(__file__).parent / "javascript/client.mjs").open(),
+        stdin=(Path(__file__).parent / "javascript" / script).open(),
         cwd=PACKAGES,
         env=s3.environment,
         capture_output=True,
