@@ -23,6 +23,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
+from aiohttp.http import HttpProcessingError
 from yarl import URL
 
 from dwd.base.errors import PermissionDenied, Unavailable
@@ -30,6 +31,8 @@ from dwd.connections.tls import client_context
 
 DIAL_SECONDS = 3.0
 """An address that stays silent so long gives way to the next one."""
+HTTP_FAILURES = (aiohttp.ClientError, HttpProcessingError, OSError, ValueError)
+"""What an exchange may raise. A malformed body raises HttpProcessingError, which is no ClientError."""
 
 Network = IPv4Network | IPv6Network
 
@@ -135,7 +138,7 @@ async def posted(
                 ) as answer,
             ):
                 yield answer
-    except (aiohttp.ClientError, OSError, ValueError) as error:
+    except HTTP_FAILURES as error:
         # The cause is dropped: aiohttp's errors hold the URL and the headers.
         raise Unavailable("outgoing.failed", failure_of(error, seconds)) from None
 
@@ -154,7 +157,8 @@ def failure_of(error: Exception, seconds: float) -> str:
         return f"the connection failed: {os.strerror(error.errno).lower()}"
     if isinstance(error, OSError | aiohttp.ClientConnectionError | aiohttp.ClientPayloadError):
         return "the connection broke"
-    return "its answer cannot be read" if isinstance(error, aiohttp.ClientResponseError) else "its address is malformed"
+    is_unreadable = isinstance(error, aiohttp.ClientResponseError | HttpProcessingError)
+    return "its answer cannot be read" if is_unreadable else "its address is malformed"
 
 
 class _Pinned(AbstractResolver):

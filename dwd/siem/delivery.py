@@ -7,8 +7,6 @@ from collections.abc import Sequence
 from ipaddress import ip_network
 from urllib.parse import urlsplit
 
-from aiohttp.http import HttpProcessingError
-
 from dwd.base.audit.records import Record
 from dwd.base.errors import DwError, PermissionDenied
 from dwd.base.units import KIB
@@ -45,7 +43,7 @@ async def deliver(
         return Receipt(taken=0, failure=f"{error.message}; --allow-network allows it")
     except DwError as error:
         return Receipt(taken=0, failure=error.message)
-    except (OSError, ValueError, HttpProcessingError) as error:
+    except (OSError, ValueError) as error:
         return Receipt(taken=0, failure=failure_of(error, seconds))
     return Receipt(taken=len(records))
 

@@ -15,7 +15,7 @@ import aiohttp
 
 from dwd.base.errors import Unavailable
 from dwd.base.units import KIB, MIB
-from dwd.connections.outgoing import ANYWHERE, failure_of
+from dwd.connections.outgoing import ANYWHERE, HTTP_FAILURES, failure_of
 from dwd.connections.tls import client_context
 
 ANSWER_BYTES_MAX = 16 * MIB
@@ -62,5 +62,5 @@ async def _get(url: str, query: Mapping[str, str], seconds: float) -> tuple[int,
             return answer.status, bytes(body)
     except aiohttp.ClientConnectorDNSError as error:
         raise Unavailable("advisories.unreachable", f"the name {error.host} was not resolved") from None
-    except (aiohttp.ClientError, OSError, ValueError) as error:
+    except HTTP_FAILURES as error:
         raise Unavailable("advisories.unreachable", failure_of(error, seconds)) from None
