@@ -77,6 +77,7 @@ class _Sending:
     attempts: dict[str, int] = field(default_factory=dict)
     due: dict[str, float] = field(default_factory=dict)
     """Infinite once a channel has the trigger."""
+    delivered: dict[str, float] = field(default_factory=dict)
 
 
 class Lookout:
@@ -158,6 +159,11 @@ class Lookout:
             return ()
         policy = policies.policy_for(alert, policies.in_order(ledger.policies))
         routed = policies.route(policy, alert, scene.channels, waited_ms)
+        for one in scene.channels:
+            if one.kind.keeps_incidents and now - sending.delivered.get(one.name, now) >= policies.repeat_seconds(
+                policy
+            ):
+                del sending.delivered[one.name], sending.due[one.name]
         waiting = [one for one in scene.channels if one.name in routed and sending.due.get(one.name, 0.0) <= now]
         if waiting and not sending.speaker and now - sending.asked >= SPEAKER_SECONDS:
             sending.asked, sending.speaker = now, await self._quorum.is_speaker()
@@ -168,6 +174,7 @@ class Lookout:
         message = outage.message(known, scene, Action.TRIGGER, self._clock.unix_ms())
         outcome = await send(self._channels, channel, message)
         if isinstance(outcome, Delivered):
+            self._sending.delivered[channel] = self._clock.monotonic()
             return
         _log.warning("the loss of control's quorum was not delivered", channel=channel, error=outcome.reason)
         attempts = self._sending.attempts[channel] = self._sending.attempts.get(channel, 0) + 1

@@ -2,7 +2,8 @@
 
 Invariants:
 * a channel that is sent the trigger of an incident is sent its resolution, whatever is muted or changed meanwhile;
-* an acknowledged incident takes no new alerts. They open another one, because a pager stays quiet about the first.
+* an incident that is acknowledged, or that a pager was told of, takes no new alerts. They open another one: a pager
+  stays quiet about a dedup key that it knows, and dwd does not hear of an acknowledgement made there.
 """
 
 from __future__ import annotations
@@ -21,10 +22,10 @@ from dwd.alerting.engine.core.values import Alert, Group, Incident, Policy, Sile
 from dwd.base.work import Work
 
 PER_RULE_MAX = 5
-"""Beyond so many open incidents of one rule, its further alerts share one whatever their labels are."""
+"""Beyond so many open groups of one rule, its further alerts share one whatever their labels are."""
 UPDATE_MS_MIN = 30 * 1000
 UPDATE_MS_MAX = 5 * 60 * 1000
-"""Alerts that join an incident are told after a wait that doubles with each update, between these bounds."""
+"""Later alerts of a group are told after a wait that doubles with each update or incident, between these bounds."""
 INCIDENT_BYTES = 800
 PIECE = 100
 
@@ -92,8 +93,11 @@ def _follow_members(draft: Draft, scene: Scene, incident: Incident, members: Seq
 def _group(draft: Draft, scene: Scene, newcomers: Sequence[Alert]) -> Work[None]:
     """An alert that no channel would ever take stays outside, and is looked at again when there is one."""
     ordered = policies.in_order(draft.policies)
-    joinable = {one.group: one for one in draft.incidents.values() if not one.acknowledged}
-    per_rule = Counter(group.rule for group in joinable)
+    unacknowledged: dict[Group, list[Incident]] = {}
+    for one in draft.incidents.values():
+        if not one.acknowledged:
+            unacknowledged.setdefault(one.group, []).append(one)
+    per_rule = Counter(group.rule for group in unacknowledged)
     joining: dict[Group, list[int]] = {}
     for count, alert in enumerate(newcomers if scene.channels else (), start=1):
         policy = policies.policy_for(alert, ordered)
@@ -105,7 +109,7 @@ def _group(draft: Draft, scene: Scene, newcomers: Sequence[Alert]) -> Work[None]
             channels=policies.route(policy, alert, scene.channels),
             labels=tuple(pair for pair in alert.labels if pair[0] in apart),
         )
-        if group.channels and group not in joinable and group not in joining:
+        if group.channels and group not in unacknowledged and group not in joining:
             group = group if per_rule[alert.rule] < PER_RULE_MAX else replace(group, labels=())
             per_rule[alert.rule] += 1
         if group.channels:
@@ -115,8 +119,22 @@ def _group(draft: Draft, scene: Scene, newcomers: Sequence[Alert]) -> Work[None]
     for group, numbers in joining.items():
         if draft.is_full(urgent=True):
             break
-        incident = joinable.get(group) or _opened(draft, scene, group)
-        _keep(draft, replace(incident, alerts=(*incident.alerts, *numbers), grown=bool(incident.told)))
+        if incident := _incident_for(draft, scene, group, unacknowledged.get(group, ())):
+            _keep(draft, replace(incident, alerts=(*incident.alerts, *numbers), grown=bool(incident.told)))
+
+
+def _incident_for(draft: Draft, scene: Scene, group: Group, earlier: Sequence[Incident]) -> Incident | None:
+    """Returns the incident that takes the new alerts of a group, or None while it is too soon to page again."""
+    if latest := max(earlier, key=lambda one: one.number, default=None):
+        if not any(channel.kind.keeps_incidents and channel.name in latest.told for channel in scene.channels):
+            return latest
+        if draft.steady_ms - latest.opened_steady_ms < _update_wait_ms(len(earlier) - 1):
+            return None
+    return _opened(draft, scene, group)
+
+
+def _update_wait_ms(updates: int) -> int:
+    return min(UPDATE_MS_MIN << min(updates, 8), UPDATE_MS_MAX)
 
 
 def _opened(draft: Draft, scene: Scene, group: Group) -> Incident:
@@ -133,10 +151,10 @@ def _tell(draft: Draft, scene: Scene, incident: Incident, members: Sequence[Aler
     told = [channel for channel in scene.channels if channel.name in incident.told]
     quiet_ms, after = draft.steady_ms - incident.told_steady_ms, incident
     again: list[str] = []
-    if incident.grown and quiet_ms >= min(UPDATE_MS_MIN << min(incident.updates, 8), UPDATE_MS_MAX):
+    if incident.grown and quiet_ms >= _update_wait_ms(incident.updates):
         again, after = [channel.name for channel in told], replace(after, grown=False, updates=incident.updates + 1)
-    elif policy.remind_seconds and quiet_ms >= policy.remind_seconds * 1000:
-        again = [channel.name for channel in told if not channel.kind.keeps_incidents]
+    elif quiet_ms >= policies.repeat_seconds(policy) * 1000:
+        again = [channel.name for channel in told if policy.remind_seconds or channel.kind.keeps_incidents]
     if not new and not again:
         return
     message = _message(draft, scene, incident, members, Action.TRIGGER)

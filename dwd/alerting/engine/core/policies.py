@@ -52,6 +52,14 @@ def route(policy: Policy, alert: Alert, channels: Sequence[Channel], waited_ms: 
     )
 
 
+def repeat_seconds(policy: Policy) -> int:
+    """Returns how often a pager is sent a trigger again, even under a policy without reminders.
+
+    A repeat pages only where the vendor has no open incident: it dropped the trigger, or somebody closed it too early.
+    """
+    return policy.remind_seconds or BUILT_IN.remind_seconds
+
+
 def next_step_ms(policy: Policy, waited_ms: int) -> int | None:
     """Returns how long it is until the next step, if there is one."""
     later = (step.after_seconds * 1000 - waited_ms for step in policy.steps)

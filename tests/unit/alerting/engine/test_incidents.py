@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from asyncio import sleep
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
 from dwd.alerting.core.matchers import parse_matchers
-from dwd.alerting.engine.core import incidents, muting, states
+from dwd.alerting.engine.core import incidents, muting, policies, states
 from dwd.alerting.engine.core.values import Silence
 from dwd.alerting.engine.windows import maintenance_windows
 from dwd.base.errors import DwError
@@ -26,18 +27,19 @@ async def test_storm_of_a_thousand_becomes_few_messages_and_crowds_out_nothing(c
     await sleep(35)
     assert await states_of(cluster) == ["firing"] * 1001
     chat = cluster.receivers["chat"]
-    assert (len(chat.incidents), len(chat.messages)) == (2, 3)  # the storm fits no single change, so an update follows
-    assert "Disk 0000 is bad (and 999 more)" in [message.title for message in chat.messages]
+    assert (len(chat.incidents), len(chat.messages)) == (3, 3)  # the storm fits no single change, so it pages twice
+    assert sum(len(message.alerts) + message.alerts_left_out for message in chat.messages) == 1001
     assert chat.messages[0].labels == {"node": "n1", "path": "x" * 300, "rule": "Disk", "severity": "critical"}
     cluster.holding.clear()
     await sleep(SETTLED)
-    assert [state for _, state in chat.incidents] == ["resolve"] * 2
+    assert [state for _, state in chat.incidents] == ["resolve"] * 3
     assert len(cluster.events()) < 10
     assert cluster.largest_write < COMMAND_BYTES_MAX * 0.8
 
 
 @story
 async def test_incidents_and_messages_stay_few_when_alerts_of_many_groups_trickle_in(cluster: AlertCluster) -> None:
+    del cluster.receivers["pager"]
     for number in range(60):
         cluster.hold(NODE, node=f"m{number:02}")
         await sleep(2)
@@ -45,6 +47,42 @@ async def test_incidents_and_messages_stay_few_when_alerts_of_many_groups_trickl
     chat = cluster.receivers["chat"]
     assert len(chat.incidents) == incidents.PER_RULE_MAX + 1
     assert (len(chat.messages), chat.messages[-1].title) == (9, "Node m05 is down (and 54 more)")
+
+
+@story
+async def test_every_later_alert_pages_under_a_new_key_and_pages_stay_few(cluster: AlertCluster) -> None:
+    for number in range(30):
+        cluster.hold(NODE, node=f"m{number:02}")
+        cluster.hold(DISK, disk=str(number))
+        await sleep(2)
+    await sleep(70)
+    pager = cluster.receivers["pager"]
+    assert len(pager.incidents) == len(pager.messages) == incidents.PER_RULE_MAX + 2 * 3
+    assert sum(len(message.alerts) + message.alerts_left_out for message in pager.messages) == 60
+
+
+@story
+async def test_lost_trigger_pages_later_when_reminders_are_off(cluster: AlertCluster) -> None:
+    pager, chat = cluster.receivers["pager"], cluster.receivers["chat"]
+    await escalate(cluster, {0: policies.ALL})
+    with patch.object(policies, "BUILT_IN", replace(policies.BUILT_IN, remind_seconds=60)):
+        cluster.hold(DISK, disk="1")
+        await sleep(SETTLED)
+        lost = pager.incidents.pop()
+        await sleep(65)
+    assert (pager.incidents, chat.actions) == ([lost], ["trigger"])
+
+
+@story
+async def test_lost_trigger_pages_later_when_control_has_no_quorum(cluster: AlertCluster) -> None:
+    pager, chat = cluster.receivers["pager"], cluster.receivers["chat"]
+    await escalate(cluster, {0: policies.ALL}, remind=60)
+    await sleep(5)
+    cluster.elect(None)
+    await sleep(25)
+    lost = pager.incidents.pop()
+    await sleep(65)
+    assert (pager.incidents, len(pager.messages), chat.actions) == ([lost], 2 * len(cluster.nodes), ["trigger"])
 
 
 @story
@@ -67,7 +105,7 @@ async def test_alert_is_held_back_only_while_another_one_inhibits_it(cluster: Al
     assert [message.title for message in chat.messages] == ["Node n8 is down", "Disk 2 is bad"]
     cluster.clear(NODE, node="n8")
     await sleep(45)
-    assert chat.messages[-1].title == "Disk 2 is bad (and 1 more)"
+    assert chat.messages[-1].title == "Disk 1 is bad"
 
 
 @story
@@ -111,12 +149,12 @@ async def test_maintenance_mutes_its_node_and_a_window_mutes_everything(cluster:
 
 
 @story
-async def test_steps_follow_their_times_and_reminders_go_only_to_chats(cluster: AlertCluster) -> None:
+async def test_steps_follow_their_times_and_reminders_go_to_every_channel(cluster: AlertCluster) -> None:
     await escalate(cluster, {0: "chat", 50: "pager"}, "severity=critical", remind=100)
     cluster.hold(DISK, disk="1")
     await sleep(130)
     chat, pager = cluster.receivers["chat"].attempts, cluster.receivers["pager"].attempts
-    assert [at - chat[0] for at in (*pager, *chat[1:])] == pytest.approx([51, 101], abs=1.5)
+    assert [at - chat[0] for at in (*pager, *chat[1:])] == pytest.approx([51, 101, 101], abs=1.5)
     await acknowledge(cluster, "Disk")
     await sleep(130)
     assert cluster.receivers["chat"].actions == ["trigger", "trigger", "acknowledge"]
