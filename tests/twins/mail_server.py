@@ -1,4 +1,7 @@
-"""A local mail server for the tests of e-mail. It runs in a thread of its own, and wants TLS and a password."""
+"""A local mail server for the tests of e-mail. It runs in a thread of its own, and wants TLS and a password.
+
+The protocol is aiosmtpd's. Like a strict relay, it wants a full domain name or an address in EHLO (RFC 5321, 4.1.1.1).
+"""
 
 from __future__ import annotations
 
@@ -25,6 +28,7 @@ class MailServer:
 
     def __init__(self, directory: Path, scheme: str = "smtp") -> None:
         self.messages: list[EmailMessage] = []
+        self.greetings: list[str] = []
         self.refusals: dict[str, str] = {}
         self.answers: list[str] = []
         self.certificate, key = self_signed(directory)
@@ -50,7 +54,10 @@ class MailServer:
         who = ["--from", "dwd@example.com", "--to", "ops@example.com", "--user", self.user, "--secret-file", str(file)]
         return ["email", *where, *who]
 
-    async def handle_RCPT(self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any) -> str:  # noqa: N802
+    async def handle_RCPT(self, _server: Any, session: Any, envelope: Any, address: str, _options: Any) -> str:  # noqa: N802
+        self.greetings.append(session.host_name)
+        if "." not in session.host_name:
+            return "504 the greeting needs a full domain name"
         envelope.rcpt_tos.append(address)
         return self.refusals.get(address, "250 OK")
 

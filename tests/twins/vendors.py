@@ -1,6 +1,8 @@
 """Local servers that play the vendors of alert channels. Each runs in threads of its own, so any test can use it.
 
 A stand-in checks the key and the schema as its vendor does, and keeps what it took. `fail` scripts its next answers.
+Each names the documents that it follows. What it calls assumed is in none of them, and `Fault` plays networks and
+proxies. The texts of refusals are made up, because dwd only quotes them.
 """
 
 from __future__ import annotations
@@ -13,14 +15,16 @@ import struct
 import threading
 from collections import deque
 from collections.abc import Mapping
-from contextlib import suppress
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, suppress
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Self
+from unittest.mock import patch
 from urllib.parse import unquote
 
+from aiohttp import StreamReader
 from jsonschema import Draft202012Validator
 
 from tests.twins import vendor_schemas as schemas
@@ -40,6 +44,8 @@ class Fault(Enum):
     """Bytes that are not HTTP."""
     LOGIN_PAGE = auto()
     """200 with a page of HTML, as a proxy gives."""
+    CHALLENGE_PAGE = auto()
+    """202 with a page of HTML."""
     ENDLESS_ERROR = auto()
     RESET = auto()
     REDIRECT = auto()
@@ -161,7 +167,14 @@ class Vendor:
 
 
 class PagerDuty(Vendor):
-    """Merges triggers into the open incident of their dedup key. After its resolution a trigger opens a new one."""
+    """Merges triggers into the open incident of their dedup key. After its resolution a trigger opens a new one.
+
+    Sources, in github.com/PagerDuty:
+    * developer-docs, "Send an Alert Event": the dedup key, and what each action does;
+    * developer-docs, "Events API v2 Overview": 202, 400 and 429, the limit of 512 KB, and change events;
+    * api-schema, reference/events-v2/openapiv3.json: the bodies of answers.
+    Assumed: a wrong key gets 400, and a change event is answered like an alert.
+    """
 
     kind, key = "pagerduty", "R0UT1NGKEY0123456789abcdefSECRET"
 
@@ -182,7 +195,13 @@ class PagerDuty(Vendor):
 
 
 class OpsGenie(Vendor):
-    """Keeps incidents by alias; their severity is the priority. `pings` has the names of heartbeats."""
+    """Keeps incidents by alias; their severity is the priority. `pings` has the names of heartbeats.
+
+    Sources:
+    * docs.opsgenie.com/docs/alert-api: the key's header, the alias, and 202 even for an alert that does not exist;
+    * docs.opsgenie.com/docs/heartbeat-api: the ping, and its answer even for a heartbeat that does not exist;
+    * opsgenie.com/docs/rest-api/heartbeat-api-v2, "Response Codes": 401, 404 and 422.
+    """
 
     kind, key = "opsgenie", "5ec2e7aa-1111-4222-8333-0123456789ab"
 
@@ -212,7 +231,28 @@ class OpsGenie(Vendor):
         return 202, {"result": "Request will be processed", "requestId": "1"}
 
 
+class JiraServiceManagement(OpsGenie):
+    """Serves the alerts of OpsGenie below a path. It has no heartbeats there, because its reference lists none.
+
+    Source: developer.atlassian.com/cloud/jira/service-desk-ops/rest/v1/api-group-integration-events.
+    """
+
+    base = "/jsm/ops/integration"
+
+    def answer(self, call: Call) -> Reply:
+        if not call.path.startswith(f"{self.base}/v2/alerts"):
+            return 404, {"message": "No handler found"}
+        return super().answer(replace(call, path=call.path.removeprefix(self.base)))
+
+
 class Slack(Vendor):
+    """Plays an incoming webhook.
+
+    Sources:
+    * api.slack.com/changelog/2016-05-17-changes-to-errors-for-incoming-webhooks: 200, 400, 403 and 404;
+    * docs.slack.dev/tools/python-slack-sdk/webhook: the body of a success is "ok".
+    """
+
     kind, path = "slack", "/services/T0001/B0002/SlackSecretToken0123456"
 
     def answer(self, call: Call) -> Reply:
@@ -222,6 +262,12 @@ class Slack(Vendor):
 
 
 class Teams(Vendor):
+    """Plays a workflow.
+
+    Sources, at Microsoft Learn: "Create an Incoming Webhook" for 28 KB; the Request trigger of Logic Apps for 202.
+    Assumed: the size is counted in UTF-16, and refusals are 400 and 401.
+    """
+
     kind, path = (
         "teams",
         "/workflows/77/triggers/manual/paths/invoke?sp=%2Ftriggers%2Fmanual%2Frun&sig=TeamsSecret-01_2",
@@ -235,6 +281,12 @@ class Teams(Vendor):
 
 
 class Discord(Vendor):
+    """Plays a webhook.
+
+    Source: github.com/discord/discord-api-docs, "Execute Webhook": the path, and the message that `wait` returns.
+    Assumed: refusals are 400, 401 and 404.
+    """
+
     kind, path = "discord", "/api/webhooks/1234567890/DiscordSecretToken-0123456789"
 
     def answer(self, call: Call) -> Reply:
@@ -262,6 +314,12 @@ class Hook(Vendor):
         if self.revoked or call.path != self.path or parts.get("v1") != expected:
             return 403, f"bad signature for {call.path} and {self.key}"
         return (204, "") if self.take(call, schemas.WEBHOOK) else (400, "invalid")
+
+
+def bytewise_answers() -> AbstractContextManager[object]:
+    """Makes each bounded read of an answer return one byte, as it may on a slow network."""
+    read = StreamReader.read
+    return patch.object(StreamReader, "read", lambda stream, n=-1: read(stream, min(n, 1)))
 
 
 class _Server(ThreadingHTTPServer):
@@ -299,6 +357,8 @@ class _Handler(BaseHTTPRequestHandler):
                 self._reply(429, "slow down", {"Retry-After": str(RETRY_AFTER_SECONDS)})
             case Fault.LOGIN_PAGE:
                 self._reply(200, "<html>Please sign in</html>")
+            case Fault.CHALLENGE_PAGE:
+                self._reply(202, "<html>Prove that you are human</html>")
             case Fault.REDIRECT:
                 self._reply(307, "", {"Location": vendor.endpoint + self.path})
             case Fault.SILENCE:

@@ -1,7 +1,7 @@
 """Sends e-mail by SMTP. The daemon imports this module when it sends its first e-mail.
 
 Invariant: TLS is never optional. A server that does not offer it gets nothing, unless the channel says smtp+plain.
-Source: RFC 5321, 4.2.1 (what reply codes mean); RFC 3207 (STARTTLS); RFC 8314 (implicit TLS).
+Source: RFC 5321, 4.1.1.1 (EHLO) and 4.2.1 (reply codes); RFC 3207 (STARTTLS); RFC 8314 (implicit TLS).
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 import aiosmtplib
 
 from dwd.alerting.channels.core.channel import Channel, Secrets
+from dwd.alerting.channels.core.checks import DOMAIN
 from dwd.alerting.channels.core.exchange import NEW_SECRET, quoted
 from dwd.alerting.channels.core.notification import Delivered, Notification, Outcome, Refused, Retry
 from dwd.alerting.channels.core.vendors.letter import letter
@@ -36,7 +37,6 @@ async def send_mail(
             )
             client = aiosmtplib.SMTP(
                 hostname=server.hostname,
-                local_hostname=socket.gethostname(),
                 use_tls=server.scheme == "smtps",
                 start_tls=server.scheme == "smtp",
                 tls_context=tls,
@@ -45,7 +45,8 @@ async def send_mail(
                 timeout=None,
             )
             with closing(client):  # its transport owns the socket, and closes it
-                await client.connect(sock=await connected(server.hostname or "", server.port or 0, reach))
+                connection = await connected(server.hostname or "", server.port or 0, reach)
+                await client.connect(sock=connection, local_hostname=server.path[1:] or _own_name(connection))
                 refusals, _ = await client.sendmail(mail.sender, mail.recipients, message)
                 outcome = _of_refusals([(to, one.code, one.message) for to, one in refusals.items()], secrets)
                 with suppress(aiosmtplib.SMTPException):
@@ -53,6 +54,14 @@ async def send_mail(
     except (aiosmtplib.SMTPException, OSError, ValueError) as error:
         return outcome or _of_error(error, secrets, seconds)
     return outcome
+
+
+def _own_name(connection: socket.socket) -> str:
+    """Returns the host's name if it is a full domain name, and else an address literal."""
+    if DOMAIN.fullmatch(name := socket.gethostname()) and not name.endswith(".localdomain"):
+        return name
+    address = connection.getsockname()[0]
+    return f"[IPv6:{address}]" if ":" in address else f"[{address}]"
 
 
 def _of_refusals(refusals: list[tuple[str, int, str]], secrets: Secrets) -> Outcome:

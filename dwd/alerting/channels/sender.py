@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from importlib import import_module
 from ipaddress import ip_network
 from typing import assert_never
@@ -101,8 +100,8 @@ async def post(
             seconds=seconds,
         ) as reply:
             status, retry_after = reply.status, reply.headers.get("Retry-After", "")
-            # Where the status says yes, the body is not waited for: it may never end.
-            if status // 100 != 2 or not request.confirms(Answer(status=status)):
+            # A generic webhook confirms by its status, so its body is not waited for: it may never end.
+            if status // 100 != 2 or channel.kind is not Kind.WEBHOOK:
                 await _read(reply, body)
     except DwError as error:
         if not status:
@@ -118,9 +117,8 @@ def reach_of(channel: Channel) -> Reach:
 
 
 async def _read(reply: aiohttp.ClientResponse, body: bytearray) -> None:
-    with suppress(aiohttp.http.HttpProcessingError):
-        while (room := ANSWER_BYTES_MAX - len(body)) and (piece := await reply.content.read(room)):
-            body += piece
+    while (room := ANSWER_BYTES_MAX - len(body)) and (piece := await reply.content.read(room)):
+        body += piece
 
 
 async def _mail(channel: Channel, secrets: Secrets, notification: Notification, seconds: float) -> Outcome:

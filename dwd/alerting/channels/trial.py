@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 
 from dwd.alerting.channels.core.channel import Channel, Secrets
 from dwd.alerting.channels.core.notification import Action, Delivered, Notification, Outcome
-from dwd.alerting.channels.sender import deliver
+from dwd.alerting.channels.core.vendors import opsgenie
+from dwd.alerting.channels.sender import deliver, post
 from dwd.alerting.core.rule import Severity
 from dwd.base.clock import Clock
 
@@ -27,6 +29,21 @@ def trial_alert(*, key: str, cluster: str, severity: Severity, by: str, now_unix
 
 
 async def try_channel(
+    channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool, clock: Clock
+) -> Outcome:
+    """Sends the test alert, and pings the channel's heartbeat if it has one."""
+    alert = _try_alert(channel, secrets, trigger, leave_open=leave_open, clock=clock)
+    if not channel.genie.heartbeat:
+        return await alert
+    outcome, ping = await asyncio.gather(
+        alert, post(channel, secrets, opsgenie.heartbeat(channel, secrets), clock=clock)
+    )
+    if isinstance(outcome, Delivered) and not isinstance(ping, Delivered):
+        return replace(ping, reason=f"the test was delivered, but the heartbeat was not pinged: {ping.reason}")
+    return outcome
+
+
+async def _try_alert(
     channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool, clock: Clock
 ) -> Outcome:
     """Sends the trigger and then its resolution, each once. Returns the first outcome that is no delivery."""

@@ -57,7 +57,7 @@ class Channel:
     name: str
     kind: Kind
     endpoint: str = ""
-    """Scheme, host and port. The rest of a webhook's URL is among its secrets."""
+    """Scheme, host and port. OpsGenie and e-mail may have a path. That of a webhook is among its secrets."""
     severities: tuple[Severity, ...] = tuple(Severity)
     """Without any it gets only what names it, as a step of escalation does."""
     matchers: tuple[Matcher, ...] = ()

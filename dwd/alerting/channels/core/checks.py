@@ -17,6 +17,8 @@ from dwd.validation.names import NAME
 LIST_MAX = 16
 """The most recipients, teams, schedules, tags or networks of a channel, each."""
 SIGNING_KEY_MIN = 16
+DOMAIN = re.compile(r"(?=.{1,253}$)([A-Za-z0-9][A-Za-z0-9-]{0,62}\.)+[A-Za-z][A-Za-z0-9-]{0,62}")
+_API_PATH = re.compile(r"(/[A-Za-z0-9][A-Za-z0-9._-]{0,63}){0,8}")
 _WEB = {"https": 443, "http": 80}
 _SMTP = {"smtp": 587, "smtps": 465, "smtp+plain": 25}
 _VENDORS = {
@@ -80,8 +82,29 @@ def _endpoint(channel: Channel, secrets: Secrets, *, eu: bool) -> str:
     if secrets.url:
         raise _bad(f"{kind.value} takes no secret URL", "leave out --url-file; --endpoint names another server")
     if kind is Kind.EMAIL:
-        return _origin(channel.endpoint, _SMTP, example="--endpoint smtp://mail.example.com:587", path=False)
+        return _mail_endpoint(channel.endpoint)
+    if kind is Kind.OPSGENIE and channel.endpoint:
+        return _genie_endpoint(channel.endpoint, secrets)
     return _origin(channel.endpoint or _VENDORS[kind][eu], _WEB, example=_VENDORS[kind][0], path=False)
+
+
+def _mail_endpoint(url: str) -> str:
+    """The path, if there is one, is the name that dwd gives in EHLO."""
+    origin = _origin(url, _SMTP, example="--endpoint smtp://mail.example.com:587", path=True)
+    name = urlsplit(url).path.strip("/")
+    if "?" in url or (name and not DOMAIN.fullmatch(name)):
+        hint = "write it like smtp://mail.example.com:587/dwd.example.com, or leave it out"
+        raise _bad("only the full domain name for EHLO may follow the mail server", hint)
+    return f"{origin}/{name}" if name else origin
+
+
+def _genie_endpoint(url: str, secrets: Secrets) -> str:
+    """Keeps the path below which the API lies. The whole address of its alerts is accepted too."""
+    origin = _origin(url, _WEB, example=opsgenie.ENDPOINT_JSM, path=True)
+    path = urlsplit(url).path.rstrip("/").removesuffix("/v2/alerts")
+    if "?" in url or secrets.key in path or not _API_PATH.fullmatch(path):
+        raise _bad("the address is malformed", f"write it like {opsgenie.ENDPOINT_JSM}, without a key or a query")
+    return origin + path
 
 
 def _origin(url: str, ports: dict[str, int], *, example: str, path: bool) -> str:

@@ -32,10 +32,11 @@ REQUEST = Request(url=URL.url, body=b"", confirms=lambda _: True)
         (Kind.PAGERDUTY, KEY, {}, "https://events.pagerduty.com"),
         (Kind.OPSGENIE, KEY, {"endpoint": "https://[2001:db8::1]:8443/"}, "https://[2001:db8::1]:8443"),
         (Kind.SLACK, URL, {}, "https://hooks.example.com"),
+        (Kind.EMAIL, Secrets(), {"endpoint": "smtp://m/a.example", "mail": MAIL}, "smtp://m:587/a.example"),
         (Kind.EMAIL, Secrets(), {"endpoint": "smtps://mail.example.com", "mail": MAIL}, "smtps://mail.example.com:465"),
     ],
 )
-def test_endpoint_is_the_origin_alone(kind: Kind, secrets: Secrets, fields: dict[str, Any], endpoint: str) -> None:
+def test_endpoint_is_kept_in_one_form(kind: Kind, secrets: Secrets, fields: dict[str, Any], endpoint: str) -> None:
     assert checked(Channel(name="c", kind=kind, **fields), secrets).endpoint == endpoint
 
 
@@ -51,6 +52,9 @@ def test_eu_chooses_the_european_hosts() -> None:
         (Kind.PAGERDUTY, Secrets(key="SECRET"), {}),
         (Kind.PAGERDUTY, replace(KEY, url=URL.url), {}),
         (Kind.PAGERDUTY, KEY, {"endpoint": "https://pd.example.com/SECRET"}),
+        (Kind.OPSGENIE, KEY, {"endpoint": "https://genie.example.com/a?apiKey=SECRET"}),
+        (Kind.OPSGENIE, KEY, {"endpoint": f"https://genie.example.com/{KEY.key}"}),
+        (Kind.EMAIL, Secrets(), {"endpoint": "smtp://m/SECRET", "mail": MAIL}),
         (Kind.PAGERDUTY, KEY, {"genie": Genie(teams=("a",))}),
         (Kind.PAGERDUTY, KEY, {"networks": ("10.0.0.1/8",)}),
         (Kind.OPSGENIE, Secrets(key=KEY.key + "\r\nX: y"), {}),

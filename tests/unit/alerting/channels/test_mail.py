@@ -121,3 +121,15 @@ async def test_broken_server_asks_for_another_attempt(said: bytes | None) -> Non
         channel = replace(CHANNEL, endpoint=f"smtp://127.0.0.1:{broken.sockets[0].getsockname()[1]}")
         seconds = 0.1 if said is None else 3.0
         assert isinstance(await deliver(channel, Secrets(key="k"), DOWN, clock=ManualClock(), seconds=seconds), Retry)
+
+
+@pytest.mark.parametrize(
+    ("host", "path", "greeting"),
+    [("n1", "", "[127.0.0.1]"), ("n1.x.example", "", "n1.x.example"), ("n1", "/dwd.x.example", "dwd.x.example")],
+)
+async def test_greeting_is_a_full_name_or_an_address(
+    server: MailServer, monkeypatch: pytest.MonkeyPatch, host: str, path: str, greeting: str
+) -> None:
+    monkeypatch.setattr("socket.gethostname", lambda: host)
+    assert await send(server, DOWN, endpoint=server.endpoint + path) == Delivered()
+    assert set(server.greetings) == {greeting}

@@ -13,10 +13,23 @@ import pytest
 from dwd.alerting.channels.core.channel import Genie
 from dwd.alerting.channels.core.notification import Action, Delivered, Refused, Retry
 from dwd.alerting.channels.sender import deliver
+from dwd.alerting.channels.trial import try_channel
 from dwd.alerting.core.rule import Severity
 from tests.s3.certificate import self_signed
 from tests.twins.manual_clock import EPOCH_MS, ManualClock
-from tests.twins.vendors import RETRY_AFTER_SECONDS, Discord, Fault, Hook, OpsGenie, PagerDuty, Slack, Teams, Vendor
+from tests.twins.vendors import (
+    RETRY_AFTER_SECONDS,
+    Discord,
+    Fault,
+    Hook,
+    JiraServiceManagement,
+    OpsGenie,
+    PagerDuty,
+    Slack,
+    Teams,
+    Vendor,
+    bytewise_answers,
+)
 from tests.unit.alerting.channels.samples import (
     ACKNOWLEDGED,
     DOWN,
@@ -81,15 +94,16 @@ async def test_reset_and_silence_ask_for_another_attempt(vendor: Vendor) -> None
     assert await send(vendor, DOWN, seconds=0.02) == Retry(reason="it did not answer within 0.02 s")
 
 
-async def test_page_of_a_proxy_is_not_taken_for_a_delivery(vendor: Vendor) -> None:
-    vendor.fail(Fault.LOGIN_PAGE)
+@pytest.mark.parametrize("page", [Fault.LOGIN_PAGE, Fault.CHALLENGE_PAGE])
+async def test_page_of_a_proxy_is_not_taken_for_a_delivery(vendor: Vendor, page: Fault) -> None:
+    vendor.fail(page)
     any_2xx_will_do = vendor.kind == "webhook"
     assert isinstance(await send(vendor, DOWN), Delivered if any_2xx_will_do else Retry)
 
 
 async def test_endless_body_of_a_success_is_not_read_to_its_end(vendor: Vendor) -> None:
     vendor.fail(Fault.ENDLESS_SUCCESS)
-    confirms_in_the_body = vendor.kind in {"slack", "discord"}
+    confirms_in_the_body = vendor.kind not in {"teams", "webhook"}
     assert isinstance(await send(vendor, DOWN), Retry if confirms_in_the_body else Delivered)
 
 
@@ -183,3 +197,25 @@ async def test_certificate_must_come_from_a_trusted_authority(tmp_path: Path) ->
         assert "certificate is not trusted" in outcome.reason
         assert await send(slack, DOWN, authority=certificate.read_bytes()) == Delivered()
     assert len(slack.calls) == 1
+
+
+@pytest.mark.parametrize("ending", ["", "/", "/v2/alerts"])
+async def test_alerts_reach_the_successor_of_opsgenie_below_its_path(ending: str) -> None:
+    with JiraServiceManagement() as vendor:
+        vendor.endpoint += vendor.base + ending
+        assert [await send(vendor, one) for one in (DOWN, ACKNOWLEDGED, RESOLVED)] == [Delivered()] * 3
+    assert [one.state for one in vendor.incidents] == ["resolved"]
+
+
+async def test_trial_fails_when_only_the_heartbeat_is_refused() -> None:
+    with JiraServiceManagement() as vendor:
+        vendor.endpoint += vendor.base
+        channel, secrets = channel_to(vendor, genie=Genie(heartbeat="dwd"))
+        outcome = await try_channel(channel, secrets, DOWN, leave_open=False, clock=ManualClock())
+    assert isinstance(outcome, Refused)
+    assert "the heartbeat was not pinged: it answered 404" in outcome.reason
+
+
+async def test_confirmation_counts_when_it_arrives_in_pieces(vendor: Vendor) -> None:
+    with bytewise_answers():
+        assert await send(vendor, DOWN) == Delivered()

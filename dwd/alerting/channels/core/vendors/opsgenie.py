@@ -18,6 +18,8 @@ from dwd.alerting.channels.core.wording import fitted, one_line
 
 ENDPOINT = "https://api.opsgenie.com"
 ENDPOINT_EU = "https://api.eu.opsgenie.com"
+ENDPOINT_JSM = "https://api.atlassian.com/jsm/ops/integration"
+"""Jira Service Management, the successor of OpsGenie, serves the same API for alerts here."""
 PRIORITIES = {"critical": "P1", "warning": "P3", "info": "P5"}
 MESSAGE_MAX = 130
 DESCRIPTION_MAX = 15_000
@@ -51,7 +53,7 @@ def _request(channel: Channel, secrets: Secrets, path: str, document: object) ->
         url=channel.endpoint + path,
         body=encoded(document),
         headers={"Authorization": f"GenieKey {secrets.key}"},
-        confirms=lambda answer: answer.status == 202,
+        confirms=lambda answer: answer.status == 202 and bool(answer.member("requestId") or answer.member("result")),
     )
 
 

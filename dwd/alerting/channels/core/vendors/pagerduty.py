@@ -33,7 +33,11 @@ def request(channel: Channel, secrets: Secrets, notification: Notification) -> R
         event |= {"event_action": notification.action.value, "dedup_key": _dedup_key(notification.dedup_key)}
     if notification.action is Action.TRIGGER:
         event |= {"client": "dwd", "payload": _payload(notification) | _classified(notification)}
-    return Request(url=channel.endpoint + path, body=encoded(event), confirms=lambda answer: answer.status == 202)
+    return Request(
+        url=channel.endpoint + path,
+        body=encoded(event),
+        confirms=lambda answer: answer.status == 202 and answer.member("status") == "success",
+    )
 
 
 def _payload(notification: Notification) -> dict[str, object]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dwd.alerting.channels.core import wording
 from dwd.alerting.channels.core.channel import Secrets
-from dwd.alerting.channels.core.exchange import Request, encoded
+from dwd.alerting.channels.core.exchange import Answer, Request, encoded
 from dwd.alerting.channels.core.notification import Action, Notification
 from dwd.alerting.channels.core.wording import fitted
 from dwd.alerting.core.rule import Severity
@@ -35,9 +35,14 @@ def request(secrets: Secrets, notification: Notification) -> Request:
     return Request(
         url=secrets.url,
         body=encoded({"type": "message", "attachments": [attachment]}),
-        # A workflow answers 202. The connectors that came before workflows answer "1".
-        confirms=lambda answer: answer.status == 202 or answer.body.strip() == b"1",
+        confirms=_confirms,
     )
+
+
+def _confirms(answer: Answer) -> bool:
+    """A workflow answers 202, and never with a page. The connectors that came before workflows answer "1"."""
+    body = answer.body.strip()
+    return body == b"1" or (answer.status == 202 and not body.startswith(b"<"))
 
 
 def _line(text: str, **style: object) -> dict[str, object]:
