@@ -15,11 +15,17 @@ from tests.twins.vendors import Call, Fault, Reply, Vendor
 
 
 class Splunk(Vendor):
-    """Stops at the first event that has `poison` in it, as a collector does."""
+    """Stops at the first event that has `poison` in it, as a collector does.
+
+    Source: Splunk, "Troubleshoot HTTP Event Collector": the statuses and codes. They were read in quotations, those
+    of a nearly full queue in github.com/open-telemetry/opentelemetry-collector-contrib/issues/51393.
+    Assumed: the events before `invalid-event-number` are taken. Tests count it both from 0 and from 1.
+    """
 
     key = "1c9d2a6e-token-of-the-collector"
     poison = "\0"
     counts_from = 0
+    success_code = 0
 
     def answer(self, call: Call) -> Reply:
         if call.headers["authorization"] != f"Splunk {self.key}" or self.revoked:
@@ -28,13 +34,22 @@ class Splunk(Vendor):
             if self.poison in line:
                 return 400, {"text": "Invalid data format", "code": 6, "invalid-event-number": number}
             self.taken.append(json.loads(line)["event"])
-        return 200, {"text": "Success", "code": 0}
+        return 200, {"text": "Success", "code": self.success_code}
 
 
 class Elastic(Vendor):
-    """Judges each item by itself. It has no room for the sequence numbers in `full`, once for each."""
+    """Judges each item by itself. It has no room for the sequence numbers in `full`, once for each.
+
+    Sources:
+    * github.com/elastic/elasticsearch-specification, _global/bulk/types.ts: the status and the error of each item;
+    * elastic.co/docs/manage-data/data-store/data-streams/failure-store: a document that does not fit is answered as
+      a success, while conflicts and backpressure stay errors;
+    * github.com/elastic/elasticsearch/pull/112816: the member `failure_store`.
+    Assumed: the names of the errors, and 401 for a wrong key.
+    """
 
     key = "dGhlLWFwaS1rZXk="
+    has_failure_store = False
     poison = "\0"
 
     def __init__(self, tls: tuple[Path, Path] | None = None) -> None:
@@ -46,12 +61,16 @@ class Elastic(Vendor):
         if call.headers["authorization"] != f"ApiKey {self.key}" or self.revoked:
             return 401, {"error": {"type": "security_exception"}}
         lines = call.body.decode().splitlines()
-        return 200, {"items": [{"create": self._create(*pair)} for pair in zip(lines[::2], lines[1::2], strict=True)]}
+        items = [self._create(*pair) for pair in zip(lines[::2], lines[1::2], strict=True)]
+        filtered = ({name: one[name] for name in one if f"items.*.{name}" in call.path} for one in items)
+        return 200, {"items": [{"create": one} for one in filtered]}
 
     def _create(self, action: str, line: str) -> dict[str, object]:
         name, event = json.loads(action)["create"]["_id"], json.loads(line)
         if name in self._ids:
             return {"status": 409, "error": {"type": "version_conflict_engine_exception"}}
+        if self.poison in line and self.has_failure_store:
+            return {"status": 201, "failure_store": "used"}
         if self.poison in line:
             return {"status": 400, "error": {"type": "document_parsing_exception"}}
         if event["event"]["sequence"] in self.full:
@@ -63,7 +82,10 @@ class Elastic(Vendor):
 
 
 class Syslog:
-    """Takes messages as RFC 5425 frames them. With `clients` it wants a certificate of that authority."""
+    """Takes messages as RFC 5425 frames them. With `clients` it wants a certificate of that authority.
+
+    tests/integration/test_rsyslog.py sends to a real receiver.
+    """
 
     def __init__(self, tls: tuple[Path, Path], *, clients: Path | None = None) -> None:
         self.taken: list[str] = []

@@ -1,6 +1,6 @@
 """The bulk API of Elasticsearch. A record's hash is its document's id, so a repeat is refused and does no harm.
 
-Source: Elasticsearch Guide, "Bulk API".
+Source: Elasticsearch Guide, "Bulk API" and "Failure store".
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _HAS_IT = (200, 201, 409)
 
 
 def path(sink: Sink) -> str:
-    return f"/{sink.index}/_bulk?filter_path=items.*.status,items.*.error.type"
+    return f"/{sink.index}/_bulk?filter_path=items.*.status,items.*.error.type,items.*.failure_store"
 
 
 def headers(sink: Sink, secret: str) -> dict[str, str]:
@@ -42,6 +42,8 @@ def receipt(status: int, answer: bytes, count: int) -> Receipt:
         return Receipt(taken=0, failure="it answered 200, and not as Elasticsearch does")
     for taken, item in enumerate(items):
         match item:
+            case {"create": {"failure_store": "used"}}:  # the status is 201, but no search finds the event
+                return Receipt(taken=taken, failure="it put an event into its failure store", blames_event=True)
             case {"create": {"status": int(said)}} if said in _HAS_IT:
                 continue
             case {"create": {"status": int(said), "error": {"type": str(why)}}} if re.fullmatch("[a-z_]{1,64}", why):

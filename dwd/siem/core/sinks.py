@@ -120,4 +120,5 @@ def _endpoint(sink: Sink) -> str:
     if found is None or found[1] not in schemes or int(found[3] or usual) > 65_535:
         hint = f"write it like {schemes[0]}://siem.example.com:{usual}, without a user or a path"
         raise bad_sink("the address is missing or malformed", hint)
-    return f"{found[1]}://{found[2]}:{found[3] or usual}"
+    port = found[3] or (443 if found[1] == "https" else usual)
+    return f"{found[1]}://{found[2]}:{port}"

@@ -12,6 +12,8 @@ from dwd.base.audit.records import Record
 from dwd.siem.core.events import ecs_event, json_line, json_object
 from dwd.siem.core.sinks import Receipt, Sink
 
+_TAKEN = (0, 24, 25)
+"""The last two warn that a queue is nearly full. The collector has the events all the same."""
 _OF_EVENT = (6, 12, 13, 15)
 _MEANINGS = {
     1: "the token is disabled",
@@ -45,7 +47,7 @@ def receipt(status: int, answer: bytes, count: int) -> Receipt:
     if type(code) is not int:
         failure = f"it answered {status}, and not as a collector does"
         return Receipt(taken=0, failure=failure, blames_event=status == 413)
-    if status == 200 and code == 0:
+    if status == 200 and code in _TAKEN:
         return Receipt(taken=count)
     # Collectors count the event at which they stopped from 0 or from 1. To send one twice is the lesser harm.
     taken = number - 1 if type(number) is int and 0 < number <= count else 0

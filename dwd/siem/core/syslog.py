@@ -7,10 +7,11 @@ Source: RFC 5424, sections 6 and 7.3.1; RFC 5425, section 4.3.
 
 from __future__ import annotations
 
-from codecs import BOM_UTF8
 from collections.abc import Sequence
+from dataclasses import asdict, replace
+from typing import Any
 
-from dwd.base.audit.acts import Outcome
+from dwd.base.audit.acts import Outcome, encode_act
 from dwd.base.audit.cef import cef_line
 from dwd.base.audit.records import Record
 from dwd.base.ids import hex_id
@@ -18,6 +19,9 @@ from dwd.s3protocol.dates import iso_date
 from dwd.siem.core.events import ecs_event, is_finding, json_line
 from dwd.siem.core.sinks import Sink, SinkKind
 
+MESSAGE_BYTES_MAX = 8_000
+"""By default rsyslog splits a message of about 8 KiB or more, and reads the rest as further messages."""
+CUT = "...[cut]"
 _LOG_AUDIT = 13
 _WARNING, _NOTICE, _INFORMATIONAL = 4, 5, 6
 _SEVERITIES = {Outcome.REFUSED: _WARNING, Outcome.FAILED: _NOTICE}
@@ -25,8 +29,19 @@ _SEQUENCE_MAX = 2**31 - 1
 
 
 def frames(sink: Sink, records: Sequence[Record], cluster: str) -> bytes:
-    messages = (_message(sink, one, cluster) for one in records)
+    messages = (_fitted(sink, one, cluster) for one in records)
     return b"".join(b"%d %s" % (len(message), message) for message in messages)
+
+
+def _fitted(sink: Sink, record: Record, cluster: str) -> bytes:
+    """Cuts the longest texts of a record until its message fits, so that it stays valid JSON or CEF."""
+    message, length = _message(sink, record, cluster), MESSAGE_BYTES_MAX
+    while len(message) > MESSAGE_BYTES_MAX and length:
+        length = length * 3 // 4
+        texts = ((name, text) for name, text in asdict(record.act).items() if type(text) is str)
+        cut: dict[str, Any] = {name: text[:length] + CUT for name, text in texts if len(text) > length + len(CUT)}
+        message = _message(sink, replace(record, body=encode_act(replace(record.act, **cut))), cluster)
+    return message
 
 
 def _message(sink: Sink, record: Record, cluster: str) -> bytes:
@@ -37,7 +52,6 @@ def _message(sink: Sink, record: Record, cluster: str) -> bytes:
         f'[meta sequenceId="{(record.sequence - 1) % _SEQUENCE_MAX + 1}"] '
     )
     if sink.kind is SinkKind.CEF:
-        line = cef_line(record)
-        # Readers of CEF expect no byte order mark, so it stands only where the RFC needs it.
-        return head.encode() + (b"" if line.isascii() else BOM_UTF8) + line.encode()
+        # There is no byte order mark: rsyslog would pass it on, and readers of CEF expect "CEF:" first.
+        return (head + cef_line(record)).encode()
     return head.encode() + json_line(ecs_event(record, cluster))[:-1]

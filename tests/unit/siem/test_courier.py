@@ -102,10 +102,11 @@ async def test_nothing_is_lost_when_a_sink_is_down_for_a_day(alerts: Bench, rig:
     assert numbers(splunk) == [one.sequence for one in rig.trail.records]
 
 
-@pytest.mark.parametrize("kind", ["elastic", "splunk from 0", "splunk from 1"])
+@pytest.mark.parametrize("kind", ["elastic", "elastic with a failure store", "splunk from 0", "splunk from 1"])
 async def test_event_that_a_sink_objects_to_is_sent_shortened(rig: Rig, kind: str) -> None:
-    with Elastic() if kind == "elastic" else Splunk() as vendor:
+    with Elastic() if kind.startswith("elastic") else Splunk() as vendor:
         vendor.poison = "hemlock"
+        vendor.has_failure_store = "failure store" in kind
         if isinstance(vendor, Splunk):
             vendor.counts_from = int(kind[-1])
         await rig.add(vendor)

@@ -4,23 +4,23 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import replace
+from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from dwd.base.audit.acts import Outcome
+from dwd.base.audit.acts import Act, Outcome
 from dwd.base.audit.records import Record
 from dwd.base.errors import InvalidArgument
-from dwd.siem.core import elastic, splunk
+from dwd.siem.core import elastic, splunk, syslog
 from dwd.siem.core.sinks import Receipt, Sink, SinkKind, checked
 from dwd.siem.delivery import deliver
 from tests.s3.certificate import self_signed
 from tests.twins.memory_trail import MemoryTrail
 from tests.twins.sinks import Elastic, Splunk, Syslog
 from tests.twins.trail_nodes import act
-from tests.twins.vendors import Fault
+from tests.twins.vendors import Fault, bytewise_answers
 
 HEAD = re.compile(
     r'<(\d+)>1 \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z prod dwd [0-9a-f]{16} write \[meta sequenceId="(\d+)"\] '
@@ -42,7 +42,7 @@ def sink_at(kind: SinkKind, endpoint: str, **more: Any) -> Sink:
 @pytest.mark.parametrize("kind", VENDORS)
 async def test_events_arrive_with_the_fields_of_ecs(kind: SinkKind, tmp_path: Path) -> None:
     tls = self_signed(tmp_path)
-    with VENDORS[kind](tls) as vendor:
+    with VENDORS[kind](tls) as vendor, bytewise_answers():
         sink = checked(sink_at(kind, vendor.endpoint, authority=tls[0].read_bytes()), vendor.key)
         assert await deliver(sink, vendor.key, records(), "prod") == Receipt(taken=2)
         assert "not trusted" in (await deliver(replace(sink, authority=b""), vendor.key, records(), "prod")).failure
@@ -100,7 +100,7 @@ async def test_syslog_and_cef_are_framed_as_the_rfcs_say(tmp_path: Path) -> None
     assert [HEAD.findall(one) for one in server.taken] == [[("110", "1")], [("108", "2")]] * 2
     texts = [HEAD.sub("", one) for one in server.taken]
     assert json.loads(texts[0])["dwd"]["target"] == 'ü\n"k'
-    assert (texts[2][:7], texts[3][:6]) == ("\ufeffCEF:0|", "CEF:0|")
+    assert (texts[2][:6], texts[3][:6]) == ("CEF:0|", "CEF:0|")
 
 
 async def test_syslog_has_nothing_unless_it_read_to_the_end(tmp_path: Path) -> None:
@@ -133,8 +133,25 @@ async def test_syslog_has_nothing_unless_it_read_to_the_end(tmp_path: Path) -> N
 )
 def test_bad_sink_is_refused_without_quoting_it(wrong: dict[str, Any]) -> None:
     good = sink_at(SinkKind.SPLUNK, "https://SIEM/")
-    assert checked(good, "token").endpoint == "https://siem:8088"
+    assert checked(good, "token").endpoint == "https://siem:443"
     with pytest.raises(InvalidArgument) as caught:
         checked(replace(good, **wrong), "token")
     assert caught.value.hint
     assert "hush" not in caught.value.message + caught.value.hint
+
+
+@pytest.mark.parametrize("code", [24, 25])
+async def test_events_count_as_taken_when_splunk_is_nearly_full(code: int) -> None:
+    with Splunk() as vendor:
+        vendor.success_code = code
+        got = await deliver(sink_at(SinkKind.SPLUNK, vendor.endpoint), vendor.key, records(), "prod")
+    assert got == Receipt(taken=2)
+
+
+@pytest.mark.parametrize("kind", [SinkKind.SYSLOG, SinkKind.CEF])
+def test_syslog_message_fits_when_every_text_is_huge(kind: SinkKind) -> None:
+    trail = MemoryTrail()
+    trail.note(replace(act(1), **{one.name: "😀=" * 3_000 for one in fields(Act) if one.type == "str"}))
+    message = syslog.frames(sink_at(kind, ""), trail.records, "prod").partition(b" ")[2]
+    assert 4_000 < len(message) <= 8_000
+    assert trail.records[0].hash.hex().encode() in message
