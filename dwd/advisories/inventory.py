@@ -17,6 +17,7 @@ from importlib import metadata
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
+from dwd.advisories.core.products import KNOWN
 from dwd.advisories.core.values import PYPI, Component, merged, tamed
 from dwd.advisories.core.versions import normal
 
@@ -24,16 +25,7 @@ INSTALLED = "installed"
 SYSTEM = "system"
 OWN_NAME = "dwd"
 """It is not on the package index, so an advisory under this name would be about a stranger's package."""
-PRODUCTS = {
-    "expat": "libexpat_project:libexpat",
-    "libxml2": "xmlsoft:libxml2",
-    "libxslt": "xmlsoft:libxslt",
-    "openssl": "openssl:openssl",
-    "python": "python:python",
-    "sqlite": "sqlite:sqlite",
-    "zlib": "zlib:zlib",
-    "zstd": "facebook:zstandard",
-}
+PRODUCTS = {one.name: one.cpe for one in KNOWN}
 """The native libraries, and what NVD calls them."""
 
 

@@ -24,6 +24,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, StorageFailed
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import DAY_SECONDS, first_few
+from dwd.base.version import VERSION
 from dwd.meta.core.control.events import commands
 from dwd.meta.core.since import TOO_EARLY
 from dwd.meta.events import Proposing
@@ -131,7 +132,7 @@ class ScanWatch:
             ignores, trouble = ignores_of(plan.ignore, now), Knowledge()
         except InvalidArgument as error:
             ignores, trouble = (), Knowledge(doubts=(error.message,))
-        inputs: list[object] = [plan, components, trouble, [one for one in ignores if one.until >= today]]
+        inputs: list[object] = [VERSION, plan, components, trouble, [one for one in ignores if one.until >= today]]
         if isinstance(plan.source, Offline):
             with suppress(OSError):
                 stat = plan.source.path.stat()

@@ -1,9 +1,18 @@
-"""Stands in for OSV, NVD and a package index, and makes records and databases as they would."""
+"""Stands in for OSV, NVD and a package index, and makes records and databases as they would.
+
+Sources:
+* github.com/google/osv.dev, docs/api/post-v1-query.md: the query, and the records in its answer;
+* nvd.nist.gov/developers/vulnerabilities: pages, `cveId`, `virtualMatchString`, `keywordSearch`, `sourceIdentifier`;
+* NVD's records CVE-2026-6100 and CVE-2026-6732: `affected` from a project and from a distribution;
+* the PyPA's "Simple repository API": `data-yanked`.
+Assumed: OSV answers `{}` where it knows nothing, and 404 for an unknown id.
+"""
 
 from __future__ import annotations
 
 import io
 import json
+import re
 import threading
 import zipfile
 from collections.abc import Iterator
@@ -55,6 +64,16 @@ def cve(name: str, product: str, version: str = "*", *, vector: str = HIGH, **ma
     }
 
 
+def cve_without_cpe(name: str, *affected: dict[str, Any], text: str = "A flaw", cna: str = "") -> dict[str, Any]:
+    """Returns a record that NVD has not analysed."""
+    return {
+        "id": name,
+        "sourceIdentifier": cna or "cve@mitre.org",
+        "descriptions": [{"lang": "en", "value": text}],
+        "affected": [{"affectedData": affected}],
+    }
+
+
 def advisories(*records: dict[str, Any]) -> tuple[Advisory, ...]:
     return tuple(one for record in records for one in read(OsvRecord, record, "it").advisories())
 
@@ -90,8 +109,8 @@ class Sources(ThreadingHTTPServer):
             case ["osv", "vulns", name]:
                 return next((_json(one) for one in self.records if one["id"] == name), None)
             case ["nvd"]:
-                product, start = query.get("virtualMatchString", "?"), int(query["startIndex"])
-                about = [one for one in self.cves if one["id"] == query.get("cveId") or product in json.dumps(one)]
+                start = int(query["startIndex"])
+                about = [one for one in self.cves if _fits(one, query)]
                 page = [{"cve": one} for one in about[start : start + 2]]
                 return _json({"startIndex": start, "totalResults": len(about), "vulnerabilities": page})
             case ["index", name, ""]:
@@ -141,6 +160,16 @@ def serving() -> Iterator[Sources]:
             server.closing.set()
             server.shutdown()
             thread.join()
+
+
+def _fits(record: dict[str, Any], query: dict[str, str]) -> bool:
+    if product := query.get("virtualMatchString"):
+        return product in json.dumps(record.get("configurations"))
+    if keyword := query.get("keywordSearch"):
+        return bool(re.search(rf"\b{keyword}", record["descriptions"][0]["value"], re.IGNORECASE))
+    if source := query.get("sourceIdentifier"):
+        return record.get("sourceIdentifier") == source
+    return record["id"] == query.get("cveId")
 
 
 def _json(document: Any) -> tuple[str, bytes]:

@@ -1,7 +1,7 @@
 """The offline database: a text file that is signed once and read in one pass.
 
     dwd advisories 1
-    {"as_of_unix_ms": ..., "products": [...], "count": ..., "sha256": "..."}    the head
+    {"as_of_unix_ms": ..., "products": [...], "count": ..., "sha256": "...", "by_cpe_only": false}    the head
     SIGNATURE                  Ed25519 of the two lines above, in hex
     SUBJECT <tab> ADVISORY     one line of JSON for each advisory; `sha256` is that of all these lines
 
@@ -37,6 +37,8 @@ class Head:
     """The native libraries that NVD was asked about."""
     count: int
     sha256: str
+    by_cpe_only: bool = True
+    """Releases before 1.2 did not ask for the CVEs to which NVD has added no CPE."""
 
 
 def public_key(text: str) -> Ed25519PublicKey:
@@ -54,7 +56,13 @@ def encode(
     """Returns the whole file. The same advisories always give the same bytes."""
     body = b"".join(sorted(b"%s\t%s\n" % (one.subject.encode(), to_json(one)) for one in advisories))
     digest = hashlib.sha256(body).hexdigest()
-    head = Head(as_of_unix_ms=as_of_unix_ms, products=tuple(sorted(products)), count=len(advisories), sha256=digest)
+    head = Head(
+        as_of_unix_ms=as_of_unix_ms,
+        products=tuple(sorted(products)),
+        count=len(advisories),
+        sha256=digest,
+        by_cpe_only=False,
+    )
     signed = MAGIC + to_json(head) + b"\n"
     return signed + sign(signed).hex().encode() + b"\n" + body
 
@@ -83,6 +91,8 @@ def consult(
         doubts.append("the database is dated in the future, so a clock is wrong")
     if lacking := sorted({one.name for one in components if one.cpe and one.cpe not in head.products}):
         doubts.append(f"the database was built without NVD, so it knows nothing of {first_few(lacking, 10)}")
+    if head.by_cpe_only and any(one.cpe in head.products for one in components):
+        doubts.append("the database lacks the CVEs that have no CPE: build it again with this release")
     return Knowledge(
         advisories=tuple(from_json(Advisory, one) for one in kept),
         sources=(f"a database of {head.count:,} advisories as of {format_time(head.as_of_unix_ms)}, {age} old",),

@@ -21,6 +21,8 @@ from dwd.base.units import format_time
 
 _PREFERRED = ("CVE-", "GHSA-")
 """A finding is known by the first of these names that it has."""
+_OPAQUE = frozenset({"grpcio", "pillow", "pyeclib"})
+"""These packages carry native libraries that the inventory does not list."""
 
 
 def day_of(unix_ms: int) -> date:
@@ -68,7 +70,7 @@ def judge(
         gone=() if doubts else tuple(one for one in earlier if not _among(one, findings)),
         sources=knowledge.sources,
         doubts=doubts,
-        notes=tuple(_about_ignores(ignores, findings, today, is_complete=not doubts)),
+        notes=(*_about_ignores(ignores, findings, today, is_complete=not doubts), *_about_unlisted(components)),
         newest_database_unix_ms=newest,
     )
 
@@ -116,6 +118,11 @@ def _among(finding: Finding, others: Iterable[Finding]) -> bool:
 def _weighed(finding: Finding, fail_on: Severity, ignores: Iterable[Ignore]) -> Finding:
     ignored = next((f"until {one.until}: {tamed(one.reason)}" for one in ignores if one.covers(finding)), "")
     return replace(finding, ignored=ignored, fails=not ignored and finding.reaches(fail_on))
+
+
+def _about_unlisted(components: Iterable[Component]) -> Iterator[str]:
+    if carriers := sorted(_OPAQUE.intersection(one.name for one in components)):
+        yield f"the native libraries inside {', '.join(carriers)} were not checked, only the packages themselves"
 
 
 def _about_ignores(

@@ -1,20 +1,27 @@
 """Reads the answers of NVD, which knows native libraries and has scores for most CVEs.
 
+Many CVEs never get a CPE. Those are judged by what their authors say, and count for every version if that is unclear.
+
 Source: NIST, "CVE API" 2.0; NIST IR 7695 for the names of products (CPE).
 Hazard: conditions such as "only on Windows" are not weighed, so such a CVE is reported on every system.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from pydantic import Field
 
+from dwd.advisories.core.affected import Affected
 from dwd.advisories.core.foreign import Foreign, Word
+from dwd.advisories.core.products import Product, product_of
 from dwd.advisories.core.ratings import rating_of
-from dwd.advisories.core.values import CPE, Advisory, Rating, Span, tamed
+from dwd.advisories.core.values import CPE, VERSIONS_UNKNOWN, Advisory, Rating, Span, tamed
 
 _ANY = frozenset({"*", "-"})
+_NAMESAKES = frozenset({"ruby"})
+"""These vendors name their bindings after the libraries, and number them differently."""
 
 
 def cpe_name(product: str, version: str = "*") -> str:
@@ -52,9 +59,15 @@ class _Description(Foreign):
     value: str
 
 
+class _Statement(Foreign):
+    entries: tuple[Affected, ...] = Field(alias="affectedData")
+
+
 class Cve(Foreign):
     id: Word
     status: str = Field("", alias="vulnStatus")
+    cna: str = Field("", alias="sourceIdentifier")
+    affected: tuple[_Statement, ...] = ()
     descriptions: tuple[_Description, ...] = ()
     metrics: dict[str, tuple[_Metric, ...]] = Field(default_factory=dict)
     configurations: tuple[_Configuration, ...] = ()
@@ -71,16 +84,39 @@ class Cve(Foreign):
                 spans.append(Span(**bounds))
             elif version != "-":
                 versions.append(tamed(version))
+        summary = self._description()
+        if not (spans or versions):
+            stated = self._stated_spans(product_of(product))
+            spans, summary = ([Span()], VERSIONS_UNKNOWN + summary) if stated is None else (stated, summary)
         if self.status == "Rejected" or not (spans or versions):
             return None
         return Advisory(
             id=self.id,
             subject=f"{CPE}/{product}",
-            summary=tamed(next((one.value for one in self.descriptions if one.lang == "en"), "")),
+            summary=tamed(summary),
             rating=self.rating(),
             spans=tuple(spans),
             versions=tuple(dict.fromkeys(versions)),
         )
+
+    def _description(self) -> str:
+        return next((one.value for one in self.descriptions if one.lang == "en"), "")
+
+    def _stated_spans(self, product: Product) -> list[Span] | None:
+        """Goes by the authors of the CVE. Returns None where it may concern the product, in unknown versions."""
+        named = [one for statement in self.affected for one in statement.entries if one.name]
+        own = [one.spans() for one in named if product.is_called(one.name) and one.vendor.lower() not in _NAMESAKES]
+        spans = [span for some in own for span in some or ()]
+        if self.configurations:  # NVD has analysed it and names other products, so only definite versions count
+            return spans
+        if own:
+            return None if None in own else spans
+        if named:  # the versions of a distribution's package are not those of the library
+            concerns = any(product.is_called(one.package) and one.package != one.name for one in named)
+        else:
+            words = re.findall(r"\w+", self._description().lower())
+            concerns = bool(self.cna and self.cna == product.cna) or any(word in words for word in product.keywords)
+        return None if concerns else []
 
     def _matches(self, product: str) -> Iterator[tuple[_Match, str]]:
         """Leaves out alphas and betas, and namesakes that are made for other software, such as an editor's plug-in."""

@@ -13,7 +13,7 @@ from pydantic import AwareDatetime, StringConstraints
 
 from dwd.advisories.core.foreign import Foreign, Word
 from dwd.advisories.core.ratings import rating_of
-from dwd.advisories.core.values import PYPI, Advisory, Rating, Span, tamed
+from dwd.advisories.core.values import PYPI, VERSIONS_UNKNOWN, Advisory, Rating, Span, tamed
 from dwd.advisories.core.versions import ordered, within
 from dwd.base.advisories import Severity
 
@@ -74,11 +74,14 @@ class OsvRecord(Foreign):
                 continue
             subject = f"{PYPI}/{canonicalize_name(tamed(one.package.name))}"
             spans, versions = _affected(one, subject)
+            summary = self.summary or self.details
+            if not spans and not one.versions:
+                spans, summary = (Span(),), VERSIONS_UNKNOWN + summary
             yield Advisory(
                 id=self.id,
                 subject=subject,
                 aliases=self.aliases or (),
-                summary=tamed(self.summary or self.details),
+                summary=tamed(summary),
                 rating=rating,
                 spans=spans,
                 versions=versions,

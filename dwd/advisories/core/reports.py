@@ -69,13 +69,17 @@ def html(scan: Scan) -> bytes:
 
 
 def sarif(scan: Scan) -> bytes:
-    """A scan with a doubt is a run that did not succeed, so that no reader closes its alerts because of it."""
+    """A scan with a doubt is a run that did not succeed, so that no reader closes its alerts because of it.
+
+    Ignored findings are no results, because GitHub opens an alert even for a result that is suppressed.
+    """
     rules = list({one.id: _rule(one) for one in scan.findings}.values())
     doubts = [{"level": "error", "message": {"text": one}} for one in scan.doubts]
     run = {
         "tool": {"driver": {"name": "dwctl security scan", "version": VERSION, "rules": rules}},
         "invocations": [{"executionSuccessful": not doubts, "toolExecutionNotifications": doubts}],
-        "results": [_result(one) for one in scan.findings],
+        "results": [_result(one) for one in scan.findings if not one.ignored],
+        "properties": {"ignored": [_result(one) for one in scan.findings if one.ignored]},
     }
     return json.dumps({"version": "2.1.0", "runs": [run]}, indent=1).encode()
 

@@ -15,6 +15,8 @@ from dwd.base.advisories import Severity
 PYPI = "pypi"
 CPE = "cpe"
 TEXT_CHARS_MAX = 200
+VERSIONS_UNKNOWN = "Affected versions unknown: "
+"""Begins the summary of an advisory that counts for every version, because it names none that can be compared."""
 
 
 class Verdict(StrEnum):

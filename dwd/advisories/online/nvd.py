@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterable
 
 from dwd.advisories.core.foreign import read
 from dwd.advisories.core.nvd import Cve, NvdPage
+from dwd.advisories.core.products import product_of
 from dwd.advisories.core.values import Advisory, Rating
 from dwd.advisories.online.web import Patience, fetch
 from dwd.base.errors import Corrupt, Unavailable
@@ -14,7 +15,7 @@ from dwd.base.errors import Corrupt, Unavailable
 PAGE_CVES = 50
 """One CVE may list hundreds of products."""
 CVES_MAX = 5_000
-"""Of one product."""
+"""Of one query."""
 
 
 class Nvd:
@@ -24,18 +25,25 @@ class Nvd:
         self._url, self._patience = url, patience
 
     async def about(self, products: Iterable[str]) -> list[Advisory]:
-        """Returns the advisories of all versions of the products."""
+        """Returns the advisories of all versions of the products, also those to which NVD has added no CPE."""
         found: list[Advisory] = []
         for product in sorted(products):
-            query = {"virtualMatchString": f"cpe:2.3:a:{product}"}
-            told = [advisory async for cve in self._cves(query) if (advisory := cve.advisory(product))]
+            told = await self._advisories(product, {"virtualMatchString": f"cpe:2.3:a:{product}"})
             if not told:  # each of them has had a CVE, so NVD has renamed it or has lost its data
                 raise Corrupt("advisories.malformed", f"it knows nothing of {product}")
-            found += told
+            known = product_of(product)
+            if known.cna:
+                told |= await self._advisories(product, {"sourceIdentifier": known.cna})
+            for keyword in known.keywords:
+                told |= await self._advisories(product, {"keywordSearch": keyword})
+            found += told.values()
         return found
 
     async def rating(self, cve: str) -> Rating | None:
         return next(iter([one.rating() async for one in self._cves({"cveId": cve})]), None)
+
+    async def _advisories(self, product: str, query: dict[str, str]) -> dict[str, Advisory]:
+        return {cve.id: advisory async for cve in self._cves(query) if (advisory := cve.advisory(product))}
 
     async def _cves(self, query: dict[str, str]) -> AsyncIterator[Cve]:
         start, total = 0, 1
@@ -44,7 +52,8 @@ class Nvd:
             if (body := await fetch(self._url, query | paging, self._patience)) is None:
                 raise Unavailable("advisories.unreachable", "it answered with the status 404")
             page = await asyncio.to_thread(read, NvdPage, body, "its answer")
-            if page.start != start or page.total > CVES_MAX or (start < page.total and not page.entries):
+            shrank = start > 0 and page.total < total  # later records have moved to pages that were read already
+            if page.start != start or page.total > CVES_MAX or shrank or (start < page.total and not page.entries):
                 raise Corrupt("advisories.malformed", "its pages do not add up")
             start, total = start + len(page.entries), page.total
             for entry in page.entries:

@@ -34,6 +34,11 @@ def test_first_format_is_still_read() -> None:
     assert (found.advisories, found.doubts) == (RECORDS[:1], ())
 
 
+def test_native_library_is_in_doubt_when_an_earlier_release_built_the_database() -> None:
+    (doubt,) = consulted(GOLDEN.read_bytes(), Component(name="sqlite", version="1", cpe="sqlite:sqlite")).doubts
+    assert "build it again" in doubt
+
+
 def test_every_altered_byte_and_every_cut_is_found() -> None:
     for at in range(len(CONTENT)):
         for harmed in (CONTENT[:at] + bytes([CONTENT[at] ^ 0x20]) + CONTENT[at + 1 :], CONTENT[:at]):

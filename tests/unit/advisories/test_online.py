@@ -18,7 +18,7 @@ from dwd.advisories.online import web
 from dwd.advisories.online.asking import Online, ask
 from dwd.base.advisories import Severity
 from dwd.base.errors import Unavailable
-from tests.twins.advisory_sources import CRITICAL, LOW, Sources, cve, osv, serving
+from tests.twins.advisory_sources import CRITICAL, LOW, Sources, cve, cve_without_cpe, osv, serving
 from tests.twins.waiting import until
 
 REAL = Path(__file__).resolve().parents[3] / ".venv-security" / "bin" / "pip-audit"
@@ -67,6 +67,24 @@ async def test_nvd_is_read_to_its_last_page_though_it_throttles(sources: Sources
     sources.faults["nvd"] += [403, 503]
     found = await scanned(sources, programs(tmp_path), KIT, SQLITE)
     assert ([one.id for one in found.findings], found.doubts) == (["CVE-2", "CVE-3"], ())
+
+
+async def test_cves_without_a_cpe_are_found_by_their_source_or_description(sources: Sources, tmp_path: Path) -> None:
+    versions = [{"version": "0", "lessThan": "3.50", "status": "affected"}]
+    sources.cves += [
+        cve_without_cpe("CVE-1", {"product": "CPython", "versions": versions}, cna="cna@python.org"),
+        cve_without_cpe("CVE-2", {"product": "pip", "versions": versions}, cna="cna@python.org"),
+        cve_without_cpe("CVE-3", {"product": "SQLite", "versions": versions}, text="A flaw in SQLite"),
+    ]
+    python = Component(name="python", version="3.11.2", cpe="python:python")
+    found = await scanned(sources, programs(tmp_path), python, SQLITE)
+    assert [(one.id, one.fixed_in) for one in found.findings] == [("CVE-1", "3.50"), ("CVE-3", "3.50")]
+
+
+async def test_scan_is_unknown_when_results_shrink_between_pages(sources: Sources, tmp_path: Path) -> None:
+    first = {"startIndex": 0, "totalResults": 2, "vulnerabilities": [{"cve": cve("CVE-1", "sqlite:sqlite", "1")}]}
+    sources.faults["nvd"] += [json.dumps(first).encode(), page(1, 1)]
+    assert (await scanned(sources, programs(tmp_path), SQLITE)).verdict == "unknown"
 
 
 def page(start: int, total: int) -> bytes:

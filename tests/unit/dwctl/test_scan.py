@@ -13,6 +13,7 @@ from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
 
 from dwctl.papers import now_unix_ms
+from dwd.advisories.core.judging import day_of
 from dwd.base.units import DAY_MS
 from dwd.pb.admin.v1 import advisories_pb2 as pb
 from tests.twins.advisory_sources import HIGH, LOW, PUBLIC_KEY, cve, osv, serving, write_database
@@ -77,6 +78,14 @@ def test_reports_point_at_the_lock_and_escape_what_advisories_say(dwctl: Dwctl) 
     assert run["tool"]["driver"]["rules"][0]["properties"]["security-severity"] == "7.5"
     page = Path("scan.html").read_text()
     assert ("&lt;script&gt;" in page, "<script>" in page, "counts again" in page) == (True, False, True)
+
+
+def test_ignored_finding_is_no_result_in_sarif(dwctl: Dwctl) -> None:
+    Path("ignore.toml").write_text(f'[[ignore]]\nid = "X-2"\nreason = "r"\nuntil = {day_of(now_unix_ms() + DAY_MS)}')
+    dwctl(*LOCKED, *OFFLINE, "--ignore", "ignore.toml", "--out", "scan.sarif")
+    (run,) = json.loads(Path("scan.sarif").read_text())["runs"]
+    assert [one["ruleId"] for one in run["results"]] == ["CVE-1"]
+    assert [one["ruleId"] for one in run["properties"]["ignored"]] == ["X-2"]
 
 
 @pytest.mark.slow

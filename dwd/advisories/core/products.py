@@ -1,0 +1,37 @@
+"""The native libraries that a scan knows, and how their CVEs are recognised with and without a CPE."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Product:
+    name: str
+    cpe: str
+    """The vendor and the product, as NVD calls them."""
+    keywords: tuple[str, ...] = ()
+    """Descriptions are searched for these words."""
+    cna: str = ""
+    """NVD's identifier of the project's own CVE Numbering Authority, whose descriptions seldom name the product."""
+
+    def is_called(self, name: str) -> bool:
+        return name.strip().lower() in {self.name, *self.keywords}
+
+
+KNOWN = (
+    Product(name="expat", cpe="libexpat_project:libexpat", keywords=("expat", "libexpat")),
+    Product(name="libxml2", cpe="xmlsoft:libxml2", keywords=("libxml2",)),
+    Product(name="libxslt", cpe="xmlsoft:libxslt", keywords=("libxslt",)),
+    Product(name="openssl", cpe="openssl:openssl", keywords=("openssl",), cna="openssl-security@openssl.org"),
+    Product(name="python", cpe="python:python", keywords=("cpython",), cna="cna@python.org"),
+    Product(name="sqlite", cpe="sqlite:sqlite", keywords=("sqlite",)),
+    Product(name="zlib", cpe="zlib:zlib", keywords=("zlib",)),
+    Product(name="zstd", cpe="facebook:zstandard", keywords=("zstd", "zstandard")),
+)
+
+
+def product_of(cpe: str) -> Product:
+    """A node of a later release may run a library that is not known here. It is searched for by its name."""
+    name = cpe.partition(":")[2]
+    return next((one for one in KNOWN if one.cpe == cpe), Product(name=name, cpe=cpe, keywords=(name,)))
