@@ -18,7 +18,7 @@ import aiohttp
 from yarl import URL
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
-from dwd.connections.outgoing import failure_of
+from dwd.connections.outgoing import HTTP_FAILURES, failure_of
 from dwd.connections.tls import client_context
 from dwd.kubernetes.core.objects import Document, Resource
 
@@ -68,12 +68,12 @@ class PodApi:
                 ) as answer,
             ):
                 status, document = answer.status, await _document_of(answer)
-        except (aiohttp.ClientError, OSError, ValueError) as error:
+        except HTTP_FAILURES as error:
             # The cause is dropped: aiohttp's errors hold the headers, and so the token.
             raise _unreachable(failure_of(error, CALL_SECONDS)) from None
         if status >= 300:
             raise _refusal(status, resource, name, document)
-        if not document:
+        if not _is_result(document, method, name):
             raise _unreachable("its answer cannot be read")
         return document
 
@@ -97,10 +97,21 @@ async def _document_of(answer: aiohttp.ClientResponse) -> Document:
         content += piece
         if len(content) > ANSWER_BYTES_MAX:
             return {}
-    with suppress(ValueError):
+    with suppress(ValueError, RecursionError):
         if isinstance(document := json.loads(content), dict):
             return document
     return {}
+
+
+def _is_result(document: Document, method: str, name: str) -> bool:
+    """A call that succeeds returns the object. A deletion may return a Status instead."""
+    match document:
+        case {"kind": "Status", "status": "Success"}:
+            return method == "DELETE"
+        case {"metadata": {"name": str(named)}}:
+            return named == name
+        case _:
+            return False
 
 
 def _unreachable(why: str) -> Unavailable:
@@ -112,6 +123,8 @@ def _unreachable(why: str) -> Unavailable:
 
 
 def _refusal(status: int, resource: Resource, name: str, answer: Document) -> DwError:
+    if answer.get("kind") != "Status":  # a proxy's 404 does not say that the object is gone
+        return _unreachable(f"it answers with status {status}, and not as an API server does")
     what = f"{resource.kind} {name}"
     # The API server may quote a patch that it refuses.
     told = answer.get("reason" if resource is Resource.SECRET else "message", status)

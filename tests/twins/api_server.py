@@ -1,4 +1,7 @@
-"""Keeps Secrets and machines as the API server of Kubernetes does. tests/kubernetes has the real one."""
+"""Keeps Secrets and machines as the API server of Kubernetes does. tests/kubernetes has the real one.
+
+Source: Kubernetes, "API Conventions", under "Concurrency Control and Consistency": resource versions and conflicts.
+"""
 
 from __future__ import annotations
 
