@@ -1,4 +1,7 @@
-"""An OpenTelemetry collector on loopback that keeps what it is sent."""
+"""An OpenTelemetry collector on loopback that keeps what it is sent.
+
+Source: opentelemetry-proto, collector/trace/v1/trace_service.proto: `Export`, and `partial_success` in its answer.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +37,8 @@ class Collector:
     spans: list[tuple[str, Any]] = field(default_factory=list)
     metrics: dict[tuple[str, str], Any] = field(default_factory=dict)
     """The newest of each node and name."""
+    rejected: int = 0
+    """Its answers say that it dropped so many spans or points."""
     answers: Event = field(default_factory=Event)
 
     def trace(self, request_id: str) -> list[Seen]:
@@ -60,12 +65,15 @@ class Collector:
         groups = trace_pb.ExportTraceServiceRequest.FromString(request).resource_spans
         self.answers.wait()
         self.spans += [(_node(one), span) for one in groups for scope in one.scope_spans for span in scope.spans]
-        return b""
+        return trace_pb.ExportTraceServiceResponse(
+            partial_success={"rejected_spans": self.rejected}
+        ).SerializeToString()
 
     def take_metrics(self, request: bytes, _context: object) -> bytes:
         for one in metrics_pb.ExportMetricsServiceRequest.FromString(request).resource_metrics:
             self.metrics |= {(_node(one), found.name): found for scope in one.scope_metrics for found in scope.metrics}
-        return b""
+        partial = {"rejected_data_points": self.rejected}
+        return metrics_pb.ExportMetricsServiceResponse(partial_success=partial).SerializeToString()
 
 
 @contextmanager

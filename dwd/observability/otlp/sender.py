@@ -10,12 +10,11 @@ from collections.abc import Callable, Mapping
 from threading import Condition, Thread
 
 import structlog
-from opentelemetry.exporter.otlp.proto.grpc.metric_exporter import OTLPMetricExporter
-from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
 from opentelemetry.sdk.metrics.export import MetricExportResult, MetricsData
 from opentelemetry.sdk.trace.export import SpanExportResult
 
 from dwd.base.units import KIB, MIB
+from dwd.observability.otlp.exporters import MetricExporter, Rejected, SpanExporter
 from dwd.observability.otlp.spans import spans_of
 from dwd.observability.sampling import EXPORTS, Kept
 
@@ -36,8 +35,8 @@ class Sender:
         # The exporters log every attempt, with the endpoint, which may hold a password.
         logging.getLogger("opentelemetry.exporter.otlp").setLevel(logging.CRITICAL)
         insecure = endpoint.startswith("http://")
-        self._spans = OTLPSpanExporter(endpoint=endpoint, insecure=insecure, timeout=EXPORT_SECONDS)
-        self._points = OTLPMetricExporter(endpoint=endpoint, insecure=insecure, timeout=EXPORT_SECONDS)
+        self._spans = SpanExporter(endpoint=endpoint, insecure=insecure, timeout=EXPORT_SECONDS)
+        self._points = MetricExporter(endpoint=endpoint, insecure=insecure, timeout=EXPORT_SECONDS)
         self._node = node
         self._names: Mapping[int, str] = {}
         self._changed = Condition()
@@ -103,6 +102,8 @@ class Sender:
         """Logs the first failure of a run, and its end."""
         try:
             taken = export()
+        except Rejected:
+            taken = False
         except Exception:  # noqa: BLE001 - one batch that cannot be encoded must not end all exports
             _log.exception("telemetry cannot be encoded", signal=signal)
             taken = False

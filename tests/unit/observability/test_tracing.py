@@ -6,8 +6,10 @@ import asyncio
 import contextvars
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from unittest.mock import call, patch
 
 import pytest
+from opentelemetry.sdk.metrics.export import MetricsData
 
 from dwd.base.errors import Unavailable
 from dwd.base.units import GIB, MIB
@@ -19,6 +21,7 @@ from dwd.observability.otlp.spans import spans_of
 from dwd.observability.sampling import KEPT_PER_SECOND_MAX, Kept, Sampler
 from tests.twins.collector import collecting
 from tests.twins.manual_clock import EPOCH_MS, ManualClock
+from tests.twins.waiting import until
 
 
 class Gateway:
@@ -181,3 +184,15 @@ def test_traces_are_dropped_at_once_when_the_collector_hangs() -> None:
         collector.answers.set()
         sender.close()
     assert QUEUE_BYTES_MAX // size <= taken < 200
+
+
+@pytest.mark.parametrize(("rejected", "outcome"), [(0, "sent"), (1, "failed")])
+async def test_export_counts_as_sent_only_when_the_collector_rejects_nothing(rejected: int, outcome: str) -> None:
+    with collecting() as collector, patch("dwd.observability.otlp.sender.EXPORTS") as exports:
+        collector.rejected = rejected
+        sender = Sender(collector.endpoint, node="n1")
+        sender.send_trace(Kept(trace_id="1", began_unix_ns=1, encoded=tracing.took("x", 1)), {})
+        sender.send_metrics(MetricsData(resource_metrics=[]))
+        await until(lambda: exports.add.call_count == 2)
+        sender.close()
+    assert exports.add.mock_calls == [call(signal=signal, outcome=outcome) for signal in ("traces", "metrics")]
