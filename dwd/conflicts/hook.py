@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Sequence
 
-from dwd.base.errors import InvariantViolation, NotFound
+from dwd.base.errors import Conflict, InvariantViolation, NotFound
 from dwd.base.ids import stamp_ms
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.regions import Charter
@@ -23,6 +24,10 @@ from dwd.notifying.webhook import HttpPoster, Webhook
 from dwd.objects.core.headers import decode_headers
 
 MERGED_BYTES_MAX = BLOCK_BYTES
+_PROXY_FORMS = {
+    "a page of HTML": re.compile(rb"(\xef\xbb\xbf)?\s*<(!doctype html|html)", re.IGNORECASE),
+    "gzip": re.compile(rb"\x1f\x8b\x08"),
+}
 
 Webhooks = Callable[[str], Webhook | None]
 
@@ -44,8 +49,11 @@ async def merge_by(webhooks: Webhooks, name: str, case: Case, charter: Charter, 
     if record.current is None or record.current_object is None:
         raise InvariantViolation("a deletion is to be merged", bucket=case.row.name)
 
+    bodies: list[bytes] = []
+
     async def side(register: Register, row: ObjectRow) -> dict[str, object]:
         data = await read_side(case.context, case.row, row, SIDE_BYTES_MAX, deadline=deadline)
+        bodies.append(data)
         headers = decode_headers(row.headers)
         return {
             "region": writer_of(register, charter).name,
@@ -65,4 +73,13 @@ async def merge_by(webhooks: Webhooks, name: str, case: Case, charter: Charter, 
         "loser": await side(record.loser, record.loser_row),
     }
     merged = await HttpPoster().ask(webhook, json.dumps(question).encode(), bytes_max=MERGED_BYTES_MAX)
+    _require_merge(webhook, merged, bodies)
     await case.keep_merged(merged, record.current_object, deadline=deadline)
+
+
+def _require_merge(webhook: Webhook, answer: bytes, sides: Sequence[bytes]) -> None:
+    """Keeps a proxy's login page, or an answer that was compressed on the way, from replacing the object."""
+    for form, start in _PROXY_FORMS.items():
+        if start.match(answer) and not any(map(start.match, sides)):
+            message = f"webhook {webhook.name} answered with {form}, which neither side is"
+            raise Conflict("notifying.webhook_declined", message, hint="check the proxies in front of the hook")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import gzip
 import hmac
 import json
 from dataclasses import replace
@@ -14,13 +15,13 @@ from aiohttp import test_utils, web
 
 from dwd.access.keeping import BLOCK, POLICY, encode_block
 from dwd.access.public import NOTHING_BLOCKED
-from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.regions import Charter, RegionState
 from dwd.conflicts import hook, strategies
 from dwd.geo import lanes
 from dwd.meta.core.control.remote_commands import SetRemote
 from dwd.meta.core.control.remote_rows import KeySource
-from dwd.notifying.webhook import SIGNATURE, HttpPoster
+from dwd.notifying.webhook import SIGNATURE, HttpPoster, Webhook
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.security.remote_keys import seal_remote_keys
@@ -134,6 +135,7 @@ async def test_deletion_is_remembered_for_as_long_as_its_key_has_a_record(world:
 @pytest.mark.slow
 async def test_hook_merges_three_writers_after_it_has_failed(tmp_path: Path) -> None:
     failures = [web.Response(status=204), web.Response(body=bytes(hook.MERGED_BYTES_MAX + 1))]
+    failures += [web.Response(text="<!DOCTYPE html>Please sign in")]
 
     async def union(request: web.Request) -> web.Response:
         body = await request.read()
@@ -275,3 +277,11 @@ async def test_keep_all_does_not_bring_back_a_deleted_loser(tmp_path: Path, dele
         await world.converge()
         await call(eu, "SetConflictStrategy", strategy="keep-all")
         assert str(await call(eu, "ListConflicts")).count("it was deleted or has expired") == 1
+
+
+@pytest.mark.parametrize("answer", [b"\n<HTML>", gzip.compress(b"a b")], ids=["page", "gzip"])
+def test_page_or_gzip_is_a_merge_only_when_a_side_is_one_too(answer: bytes) -> None:
+    webhook = Webhook(name="shop", url="")
+    hook._require_merge(webhook, answer, [b"a", answer])
+    with pytest.raises(Conflict, match="neither side"):
+        hook._require_merge(webhook, answer, [b"a", b"b"])
