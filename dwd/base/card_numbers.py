@@ -3,7 +3,7 @@
 A number counts when an issuer uses its range and length, its Luhn digit is right, and it is written as cards are:
 plain, or in the usual groups with spaces or hyphens.
 
-Source: ISO/IEC 7812-1 (Luhn digit); PCI DSS 4.0, 3.4.1 (at most the issuer's digits and the last four are shown).
+Source: ISO/IEC 7812-1 (Luhn digit); PCI DSS 4.0.1, 3.4.1 (at most the issuer's digits and the last four are shown).
 Hazard: some 2 in 100 random numbers of 16 digits pass for a card's.
 """
 

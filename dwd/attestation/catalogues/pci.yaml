@@ -1,6 +1,6 @@
 # Every section of the twelve requirements, without the appendices. A section is split into its requirements where
 # dwd's share differs among them. Titles and texts are our own summaries, not the PCI SSC's words.
-standard: PCI-DSS 4.0, requirements 1 to 12
+standard: PCI-DSS 4.0.1, requirements 1 to 12
 other_numbering: ""
 applies: The cluster stores account data, or can affect its security.
 groups:
