@@ -159,10 +159,9 @@ class Lookout:
             return ()
         policy = policies.policy_for(alert, policies.in_order(ledger.policies))
         routed = policies.route(policy, alert, scene.channels, waited_ms)
+        repeat_seconds = policies.repeat_seconds(policy)
         for one in scene.channels:
-            if one.kind.keeps_incidents and now - sending.delivered.get(one.name, now) >= policies.repeat_seconds(
-                policy
-            ):
+            if one.kind.keeps_incidents and now - sending.delivered.get(one.name, now) >= repeat_seconds:
                 del sending.delivered[one.name], sending.due[one.name]
         waiting = [one for one in scene.channels if one.name in routed and sending.due.get(one.name, 0.0) <= now]
         if waiting and not sending.speaker and now - sending.asked >= SPEAKER_SECONDS:

@@ -4,6 +4,7 @@ Invariants:
 * a channel that is sent the trigger of an incident is sent its resolution, whatever is muted or changed meanwhile;
 * an incident that is acknowledged, or that a pager was told of, takes no new alerts. They open another one: a pager
   stays quiet about a dedup key that it knows, and dwd does not hear of an acknowledgement made there.
+  Only in a storm do they join the latest one that paged.
 """
 
 from __future__ import annotations
@@ -26,6 +27,9 @@ PER_RULE_MAX = 5
 UPDATE_MS_MIN = 30 * 1000
 UPDATE_MS_MAX = 5 * 60 * 1000
 """Later alerts of a group are told after a wait that doubles with each update or incident, between these bounds."""
+STORM_INCIDENTS = 5
+STORM_PAGE_MS = 60 * 60 * 1000
+"""A group with STORM_INCIDENTS open incidents pages only so often. Alerts in between are told as updates."""
 INCIDENT_BYTES = 800
 PIECE = 100
 
@@ -128,7 +132,10 @@ def _incident_for(draft: Draft, scene: Scene, group: Group, earlier: Sequence[In
     if latest := max(earlier, key=lambda one: one.number, default=None):
         if not any(channel.kind.keeps_incidents and channel.name in latest.told for channel in scene.channels):
             return latest
-        if draft.steady_ms - latest.opened_steady_ms < _update_wait_ms(len(earlier) - 1):
+        age_ms = draft.steady_ms - latest.opened_steady_ms
+        if len(earlier) >= STORM_INCIDENTS and age_ms < STORM_PAGE_MS:
+            return latest
+        if age_ms < _update_wait_ms(len(earlier) - 1):
             return None
     return _opened(draft, scene, group)
 
