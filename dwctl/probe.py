@@ -159,9 +159,9 @@ _WRONG_PORT = (
 def _not_grpc(address: str) -> Finding | None:
     """Whether it speaks HTTP without TLS: the S3 or the admin listener, by mistake."""
     try:
-        with _connect(address) as spoken:
+        with _connect(address) as spoken, spoken.makefile("rb") as answer:
             spoken.sendall(b"HEAD / HTTP/1.0\r\n\r\n")
-            if not spoken.recv(5).startswith(b"HTTP"):
+            if answer.read(4) != b"HTTP":
                 return None
     except OSError:
         return None

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from contextlib import closing
 
 import pytest
 from aiohttp.http_parser import HttpResponseParserPy
 
+from dwctl import probe
 from dwd.base.errors import Unavailable
 from dwd.connections.outgoing import PRIVATE, Reach, posted
 
@@ -31,3 +33,12 @@ async def test_exchange_fails_when_a_chunk_is_malformed(monkeypatch: pytest.Monk
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         with pytest.raises(Unavailable, match="cannot be read"):
             await ask(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
+
+
+def test_http_port_is_recognised_when_its_answer_comes_in_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
+    client, server = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    with client, server:
+        server.send(b"H")
+        server.send(b"TTP/1.1")
+        monkeypatch.setattr(probe, "_connect", lambda _: client)
+        assert probe._not_grpc("node:1")
