@@ -91,6 +91,7 @@ class ScanWatch:
             findings=scan.findings,
             sources=scan.sources,
             doubts=doubts,
+            notes=scan.notes,
         )
 
     async def work(self) -> Progress:

@@ -52,12 +52,12 @@ def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
             for one in found.findings
         )
         sink.page([], [findings_table(rows)], {})
-    doubting = defaultdict(list)
+    remarks = defaultdict(list)
     for one in found.scans:
-        for doubt in one.doubts:
-            doubting[doubt].append(one.node)
-    for doubt, nodes in doubting.items():
-        sink.note(f"{first_few(nodes)}: {doubt}")
+        for remark in (*one.doubts, *one.notes):
+            remarks[remark].append(one.node)
+    for remark, nodes in remarks.items():
+        sink.note(f"{first_few(nodes)}: {remark}")
     if not all(one.configured for one in found.scans):
         sink.note("next: `dwctl security scan --nodes` scans what they run from this machine")
     exit_by([one.verdict for one in found.scans])

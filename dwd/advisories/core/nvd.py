@@ -8,7 +8,6 @@ Hazard: conditions such as "only on Windows" are not weighed, so such a CVE is r
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
 from pydantic import Field
@@ -112,10 +111,11 @@ class Cve(Foreign):
         if own:
             return None if None in own else spans
         if named:  # the versions of a distribution's package are not those of the library
-            concerns = any(product.is_called(one.package) and one.package != one.name for one in named)
+            has_other_upstream = any(one.versions and not (one.vendor or one.product) for one in named)
+            packaged = (one for one in named if product.is_called(one.package) and one.package != one.name)
+            concerns = not has_other_upstream and any(one.spans() != () for one in packaged)
         else:
-            words = re.findall(r"\w+", self._description().lower())
-            concerns = bool(self.cna and self.cna == product.cna) or any(word in words for word in product.keywords)
+            concerns = bool(self.cna and self.cna == product.cna) or product.is_named_in(self._description())
         return None if concerns else []
 
     def _matches(self, product: str) -> Iterator[tuple[_Match, str]]:

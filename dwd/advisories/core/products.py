@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
+
+_NAME = re.compile(r"\w+(?:(?:-|::)[a-z]\w*)*")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -17,6 +20,10 @@ class Product:
 
     def is_called(self, name: str) -> bool:
         return name.strip().lower() in {self.name, *self.keywords}
+
+    def is_named_in(self, text: str) -> bool:
+        """A part of a longer name, as in "sqlite-vec", does not count."""
+        return any(name in self.keywords for name in _NAME.findall(text.lower()))
 
 
 KNOWN = (

@@ -75,9 +75,10 @@ def sarif(scan: Scan) -> bytes:
     """
     rules = list({one.id: _rule(one) for one in scan.findings}.values())
     doubts = [{"level": "error", "message": {"text": one}} for one in scan.doubts]
+    notes = [{"level": "note", "message": {"text": one}} for one in scan.notes]
     run = {
         "tool": {"driver": {"name": "dwctl security scan", "version": VERSION, "rules": rules}},
-        "invocations": [{"executionSuccessful": not doubts, "toolExecutionNotifications": doubts}],
+        "invocations": [{"executionSuccessful": not doubts, "toolExecutionNotifications": doubts + notes}],
         "results": [_result(one) for one in scan.findings if not one.ignored],
         "properties": {"ignored": [_result(one) for one in scan.findings if one.ignored]},
     }

@@ -160,6 +160,7 @@ class NodeScan:
     findings: tuple[Finding, ...] = ()
     sources: tuple[str, ...] = ()
     doubts: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 def merged(components: Iterable[Component]) -> tuple[Component, ...]:

@@ -33,6 +33,7 @@ def scans_message(scans: Iterable[NodeScan]) -> pb.ListScansReply:
             scanned_unix_ms=scan.scanned_unix_ms,
             sources=scan.sources,
             doubts=scan.doubts,
+            notes=scan.notes,
         )
         for one in scan.findings:
             nodes[replace(one, is_new=False, component=replace(one.component, places=(), needs=()))].append(scan.node)
@@ -62,6 +63,7 @@ def scans_of(reply: pb.ListScansReply) -> Iterator[NodeScan]:
             findings=tuple(_finding(one) for one in reply.findings if told.node in one.component.places),
             sources=tuple(told.sources),
             doubts=tuple(told.doubts),
+            notes=tuple(told.notes),
         )
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from dwd.advisories.core.values import Knowledge
 from dwd.advisories.online.asking import Online
+from dwd.advisories.rpc.messages import scans_message, scans_of
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.units import DAY_SECONDS
 from dwd.meta.core.since import TOO_EARLY
@@ -112,3 +113,12 @@ async def test_database_dated_in_the_future_does_not_outdate_the_next_one(tmp_pa
     assert await rig.verdict_after() == "unknown"
     rig.publish()
     assert await rig.verdict_after(1) == "clean"
+
+
+async def test_clean_node_tells_others_what_was_not_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dwd.advisories.core.judging._OPAQUE", frozenset({"kit"}))
+    rig = Rig(tmp_path, ManualClock())
+    rig.publish()
+    assert await rig.verdict_after() == "clean"
+    (told,) = scans_of(scans_message([rig.watch.standing()]))
+    assert "inside kit were not checked" in told.notes[0]

@@ -9,11 +9,13 @@ import pytest
 from dwd.advisories.core.foreign import read
 from dwd.advisories.core.judging import judge
 from dwd.advisories.core.nvd import Cve
+from dwd.advisories.core.reports import sarif
 from dwd.advisories.core.values import Advisory, Component, Knowledge, Scan
 from dwd.base.advisories import Severity
 from tests.twins.advisory_sources import advisories, cve, cve_without_cpe, osv
 
 UNKNOWN = "Affected versions unknown"
+PACKAGED = {"product": "Some Linux 9", "packageName": "openssl"}
 
 
 def scan(advisory: Advisory | None, *components: Component) -> Scan:
@@ -60,10 +62,14 @@ def test_versions_are_those_that_the_authors_name(versions: list[dict[str, Any]]
     [
         (cve_without_cpe("CVE-1", cna="openssl-security@openssl.org"), "1234?"),
         (cve_without_cpe("CVE-1", {"product": "n/a"}, text="A flaw in OpenSSL."), "1234?"),
-        (cve_without_cpe("CVE-1", {"product": "Some Linux 9", "packageName": "openssl"}), "1234?"),
+        (cve_without_cpe("CVE-1", PACKAGED), "1234?"),
         (cve_without_cpe("CVE-1", {"product": "Shop"}, text="Shop misuses OpenSSL."), ""),
         (cve_without_cpe("CVE-1", {"vendor": "ruby", "product": "openssl"}), ""),
         (cve_without_cpe("CVE-1", text="A flaw in OpenSSLite."), ""),
+        (cve_without_cpe("CVE-1", text="A flaw in openssl-kit, lua-openssl and Crypt::OpenSSL."), ""),
+        (cve_without_cpe("CVE-1", text="A flaw in openssl-3.1."), "1234?"),
+        (cve_without_cpe("CVE-1", PACKAGED | {"defaultStatus": "unaffected"}), ""),
+        (cve_without_cpe("CVE-1", {"packageName": "rust-openssl", "versions": [{"version": "1"}]}, PACKAGED), ""),
         (cve_without_cpe("CVE-1", {"product": "OpenSSL"}) | {"vulnStatus": "Rejected"}, ""),
         (cve("CVE-1", "shop:shop") | cve_without_cpe("CVE-1", text="Shop misuses OpenSSL."), ""),
         (cve("CVE-1", "openssl:openssl", "2") | cve_without_cpe("CVE-1", {"product": "OpenSSL"}), "2"),
@@ -81,5 +87,7 @@ def test_package_is_not_clean_when_osv_names_only_commits() -> None:
 
 
 def test_scan_names_the_packages_whose_libraries_it_cannot_see() -> None:
-    (note,) = scan(None, Component(name="grpcio", version="1")).notes
+    found = scan(None, Component(name="grpcio", version="1"))
+    (note,) = found.notes
+    assert note.encode() in sarif(found)
     assert "inside grpcio were not checked" in note

@@ -138,6 +138,7 @@ class NodeScan(_message.Message):
     SCANNED_UNIX_MS_FIELD_NUMBER: _builtins.int
     SOURCES_FIELD_NUMBER: _builtins.int
     DOUBTS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """its name"""
     verdict: _builtins.str
@@ -152,6 +153,10 @@ class NodeScan(_message.Message):
     def doubts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """why the findings may not be all"""
 
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """what does not change the verdict, such as libraries that no scan can check"""
+
     def __init__(
         self,
         *,
@@ -161,10 +166,11 @@ class NodeScan(_message.Message):
         scanned_unix_ms: _builtins.int = ...,
         sources: _abc.Iterable[_builtins.str] | None = ...,
         doubts: _abc.Iterable[_builtins.str] | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configured", b"configured", "doubts", b"doubts", "node", b"node", "scanned_unix_ms", b"scanned_unix_ms", "sources", b"sources", "verdict", b"verdict"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configured", b"configured", "doubts", b"doubts", "node", b"node", "notes", b"notes", "scanned_unix_ms", b"scanned_unix_ms", "sources", b"sources", "verdict", b"verdict"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
