@@ -26,11 +26,15 @@ def cluster_name(view: ControlView) -> str:
     return cluster.name if cluster else ""
 
 
+def reach_of(sink: Sink) -> Reach:
+    return Reach(networks=tuple(map(ip_network, sink.networks)), public=not sink.endpoint.startswith("http://"))
+
+
 async def deliver(
     sink: Sink, secret: str, records: Sequence[Record], cluster: str, *, seconds: float = SEND_SECONDS
 ) -> Receipt:
     """Raises nothing for what a sink does. `cluster` is the name by which the events go."""
-    reach = Reach(networks=tuple(map(ip_network, sink.networks)), public=not sink.endpoint.startswith("http://"))
+    reach = reach_of(sink)
     try:
         if sink.kind not in OVER_SYSLOG:
             return await _post(sink, secret, records, cluster, reach, seconds)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import socket
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
@@ -137,3 +139,14 @@ def test_workers_and_tokens_are_recorded_once(tmp_path: Path) -> None:
         assert [(one["user"], one["outcome"]) for one in by_token] == [("", "refused"), (f"token/{token['id']}", "ok")]
     finally:
         cluster.down()
+
+
+def test_replaced_syslog_sink_keeps_its_message_size(cluster: Cluster) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        add = ("security", "siem", "add", "sized", "cef", f"tls://127.0.0.1:{closed.getsockname()[1]}", "--replace")
+        try:
+            runs = [cluster.dwctl(*add, *more, "--json").good() for more in ((), ("--max-message-bytes", "0"), ())]
+        finally:
+            cluster.dwctl("security", "siem", "remove", "sized", "--yes").good()
+    assert [json.loads(one.out)["message_bytes_max"] for one in runs] == [8_000, 0, 0]

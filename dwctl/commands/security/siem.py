@@ -27,6 +27,10 @@ SecretFileOption = Annotated[
         "and key in PEM; - is standard input."
     ),
 ]
+MessageBytesOption = Annotated[
+    int | None,
+    typer.Option(min=0, max=2**30, help="Syslog and cef: cut longer messages; 0 cuts none. A new sink has 8000."),
+]
 NetworkOption = Annotated[
     list[str] | None, typer.Option(help="Its address may lie in this private network, like 10.1.0.0/16.")
 ]
@@ -46,6 +50,7 @@ def add(
     from_start: Annotated[
         bool, typer.Option("--from-start", help="Begin with the oldest record at hand, and not with the next one.")
     ] = False,
+    max_message_bytes: MessageBytesOption = None,
     allow_network: NetworkOption = None,
     ca: AuthorityOption = None,
     replace: Annotated[
@@ -68,6 +73,7 @@ def add(
             index=index,
             security_only=security_only,
             from_start=from_start,
+            message_bytes_max=max_message_bytes,
             networks=allow_network,
             authority=read_authority(ca),
             replace=replace,
@@ -75,6 +81,8 @@ def add(
         made = client.change(client.siem.AddSink, request)
     said = f"sink {made.name} at {made.endpoint} is sent {_takes(made)} records from number {made.next_sequence} on"
     output(as_json).value(as_document(made), f"{said}\nnext: dwctl security siem test {made.name}")
+    if made.message_bytes_max:
+        output(as_json).note(f"messages are cut to {made.message_bytes_max:,} bytes: see --max-message-bytes")
     if kind in {"syslog", "cef"}:
         output(as_json).note(
             "syslog confirms nothing: after a crash of the receiver, fill gaps with `dwctl audit export`"

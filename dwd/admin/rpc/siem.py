@@ -15,11 +15,12 @@ from dwd.admin.remotes import check_authority
 from dwd.base.audit.acts import Act, Kind, Outcome, encode_act
 from dwd.base.audit.records import GENESIS, chained
 from dwd.base.errors import Unavailable
-from dwd.base.ids import stamp_of
+from dwd.base.ids import CONTROL_GROUP, stamp_of
 from dwd.pb.admin.v1 import siem_pb2 as pb
 from dwd.pb.admin.v1 import siem_pb2_grpc
 from dwd.rpc.guard import peer_of
-from dwd.siem.core.sinks import OVER_SYSLOG, Cursor, Sink, bad_sink, checked, parse_kind
+from dwd.siem.core.sinks import OVER_SYSLOG, Cursor, Sink, bad_sink, checked, parse_kind, vendor_port
+from dwd.siem.defaults import with_message_size, with_port
 from dwd.siem.delivery import cluster_name, deliver
 from dwd.siem.store import SinkStore
 from dwd.siem.tls_stream import client_context
@@ -47,6 +48,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
             user=request.user,
             index=request.index,
             security_only=request.security_only,
+            message_bytes_max=request.message_bytes_max,
             networks=tuple(request.networks),
             authority=request.authority,
             changed_unix_ms=self._context.clock.unix_ms(),
@@ -57,6 +59,11 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
         check_authority(sink.authority)
         if sink.kind in OVER_SYSLOG and request.secret:
             await _check_identity(request.secret)
+        old = next((one for one in await self._store.all() if one.name == sink.name), None)
+        version = self._context.meta.version(CONTROL_GROUP)
+        sink = with_message_size(sink, old, is_given=request.HasField("message_bytes_max"), active_version=version)
+        if port := vendor_port(wished):
+            sink = await with_port(sink, port, old)
         keeps_cursor = not request.from_start
         kept = await self._store.add(sink, request.secret, replacing=request.replace, keeps_cursor=keeps_cursor)
         return _info(kept, head.last)
@@ -97,6 +104,7 @@ def _info(sink: Sink, last: int | None) -> pb.Sink:
         endpoint=sink.endpoint,
         index=sink.index,
         security_only=sink.security_only,
+        message_bytes_max=sink.message_bytes_max,
         networks=sink.networks,
         next_sequence=sink.cursor.next,
         behind=None if last is None else max(0, last + 1 - sink.cursor.next),

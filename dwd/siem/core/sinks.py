@@ -13,6 +13,8 @@ from dwd.validation.names import NAME
 
 NETWORKS_MAX = 16
 PEM_BYTES_MAX = 16_384
+MESSAGE_BYTES_MIN = 2_048
+"""Every receiver must take so much (RFC 5425, section 4.3.1)."""
 ELASTIC_INDEX = "logs-dwd.audit-default"
 """Elastic's own template makes a data stream of a name like this."""
 _ENDPOINT = re.compile(r"([a-z]+)://([a-z0-9_][a-z0-9_.-]{0,252}|\[[0-9a-f:.]{2,45}\])(?::([1-9][0-9]{0,4}))?/?")
@@ -56,6 +58,8 @@ class Sink:
     user: str = ""
     index: str = ""
     security_only: bool = False
+    message_bytes_max: int = 0
+    """Longer syslog messages are cut. 0 sends them whole, as releases before 1.2 did."""
     networks: tuple[str, ...] = ()
     authority: bytes = b""
     changed_unix_ms: int = 0
@@ -106,8 +110,17 @@ def checked(sink: Sink, secret: str) -> Sink:
         raise bad_sink("only Elastic takes a user, whose name has no space and no colon", "leave out --user")
     if sink.index and (sink.kind in OVER_SYSLOG or re.fullmatch(r"[a-z0-9][a-z0-9._-]{0,99}", sink.index) is None):
         raise bad_sink("only Splunk and Elastic take an index", "its name has a-z, 0-9, dots, dashes and underscores")
+    if sink.message_bytes_max and (sink.kind not in OVER_SYSLOG or sink.message_bytes_max < MESSAGE_BYTES_MIN):
+        message = f"only syslog and cef take a message size, of {MESSAGE_BYTES_MIN} bytes or more"
+        raise bad_sink(message, "correct --max-message-bytes, or leave it out")
     index = sink.index or (ELASTIC_INDEX if sink.kind is SinkKind.ELASTIC else "")
     return replace(sink, endpoint=endpoint, networks=networks, index=index)
+
+
+def vendor_port(sink: Sink) -> int | None:
+    """Returns the port that an https address without one may mean, beside 443."""
+    found = _ENDPOINT.fullmatch(sink.endpoint.lower())
+    return _PORTS[sink.kind] if found and found[1] == "https" and not found[3] else None
 
 
 def bad_sink(message: str, hint: str) -> InvalidArgument:

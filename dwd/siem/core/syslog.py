@@ -19,7 +19,7 @@ from dwd.s3protocol.dates import iso_date
 from dwd.siem.core.events import ecs_event, is_finding, json_line
 from dwd.siem.core.sinks import Sink, SinkKind
 
-MESSAGE_BYTES_MAX = 8_000
+MESSAGE_BYTES_DEFAULT = 8_000
 """By default rsyslog splits a message of about 8 KiB or more, and reads the rest as further messages."""
 CUT = "...[cut]"
 _LOG_AUDIT = 13
@@ -35,8 +35,8 @@ def frames(sink: Sink, records: Sequence[Record], cluster: str) -> bytes:
 
 def _fitted(sink: Sink, record: Record, cluster: str) -> bytes:
     """Cuts the longest texts of a record until its message fits, so that it stays valid JSON or CEF."""
-    message, length = _message(sink, record, cluster), MESSAGE_BYTES_MAX
-    while len(message) > MESSAGE_BYTES_MAX and length:
+    message, length = _message(sink, record, cluster), sink.message_bytes_max
+    while length and len(message) > sink.message_bytes_max:
         length = length * 3 // 4
         texts = ((name, text) for name, text in asdict(record.act).items() if type(text) is str)
         cut: dict[str, Any] = {name: text[:length] + CUT for name, text in texts if len(text) > length + len(CUT)}

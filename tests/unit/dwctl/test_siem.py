@@ -23,6 +23,14 @@ def test_add_reads_a_token_or_a_whole_certificate_from_a_file(dwctl: Dwctl, node
     assert [request.secret for _, request in node.asked] == ["FIRST", "FIRST\nSECOND"]
 
 
+def test_add_tells_no_message_size_from_no_limit(dwctl: Dwctl, node: Node) -> None:
+    node.answers["AddSink"] = pb.Sink(name="soc", message_bytes_max=8_000)
+    ran = dwctl(*SIEM, "add", "soc", "cef", "tls://h")
+    assert "cut to 8,000 bytes" in ran.out + ran.err
+    dwctl(*SIEM, "add", "soc", "cef", "tls://h", "--max-message-bytes", "0")
+    assert [request.HasField("message_bytes_max") for _, request in node.asked] == [False, True]
+
+
 def test_secret_in_the_wrong_place_is_not_repeated(dwctl: Dwctl, node: Node) -> None:
     for words in (("https://ann:HUSH@h",), ("https://h", "--secret-file", "HUSH")):
         ran = dwctl(*SIEM, "add", "soc", "splunk", *words)

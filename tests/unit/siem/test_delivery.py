@@ -149,9 +149,10 @@ async def test_events_count_as_taken_when_splunk_is_nearly_full(code: int) -> No
 
 
 @pytest.mark.parametrize("kind", [SinkKind.SYSLOG, SinkKind.CEF])
-def test_syslog_message_fits_when_every_text_is_huge(kind: SinkKind) -> None:
+@pytest.mark.parametrize("size", [2_048, 8_000, 64_000])
+def test_syslog_message_fits_when_every_text_is_huge(kind: SinkKind, size: int) -> None:
     trail = MemoryTrail()
     trail.note(replace(act(1), **{one.name: "😀=" * 3_000 for one in fields(Act) if one.type == "str"}))
-    message = syslog.frames(sink_at(kind, ""), trail.records, "prod").partition(b" ")[2]
-    assert 4_000 < len(message) <= 8_000
+    message = syslog.frames(sink_at(kind, "", message_bytes_max=size), trail.records, "prod").partition(b" ")[2]
+    assert size / 2 < len(message) <= size
     assert trail.records[0].hash.hex().encode() in message

@@ -33,6 +33,7 @@ class AddSinkRequest(_message.Message):
     NETWORKS_FIELD_NUMBER: _builtins.int
     AUTHORITY_FIELD_NUMBER: _builtins.int
     REPLACE_FIELD_NUMBER: _builtins.int
+    MESSAGE_BYTES_MAX_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     kind: _builtins.str
     """"splunk", "elastic", "syslog" or "cef" """
@@ -52,6 +53,8 @@ class AddSinkRequest(_message.Message):
     """PEM; it replaces the system's authorities"""
     replace: _builtins.bool
     """the new sink goes on where the one of this name has got to"""
+    message_bytes_max: _builtins.int
+    """syslog and cef; 0: no limit; unset: 8000, or that of the replaced sink"""
     @_builtins.property
     def networks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """private networks in which its address may lie"""
@@ -70,12 +73,15 @@ class AddSinkRequest(_message.Message):
         networks: _abc.Iterable[_builtins.str] | None = ...,
         authority: _builtins.bytes = ...,
         replace: _builtins.bool = ...,
+        message_bytes_max: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_message_bytes_max", b"_message_bytes_max", "message_bytes_max", b"message_bytes_max"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "endpoint", b"endpoint", "from_start", b"from_start", "index", b"index", "kind", b"kind", "name", b"name", "networks", b"networks", "replace", b"replace", "secret", b"secret", "security_only", b"security_only", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_message_bytes_max", b"_message_bytes_max", "authority", b"authority", "endpoint", b"endpoint", "from_start", b"from_start", "index", b"index", "kind", b"kind", "message_bytes_max", b"message_bytes_max", "name", b"name", "networks", b"networks", "replace", b"replace", "secret", b"secret", "security_only", b"security_only", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__message_bytes_max: _TypeAlias = _typing.Literal["message_bytes_max"]  # noqa: Y015
+    _WhichOneofArgType__message_bytes_max: _TypeAlias = _typing.Literal["_message_bytes_max", b"_message_bytes_max"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__message_bytes_max) -> _WhichOneofReturnType__message_bytes_max | None: ...
 
 Global___AddSinkRequest: _TypeAlias = AddSinkRequest  # noqa: Y015
 
@@ -95,6 +101,7 @@ class Sink(_message.Message):
     FAILING_SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
     CHANGED_UNIX_MS_FIELD_NUMBER: _builtins.int
     CHANGED_BY_FIELD_NUMBER: _builtins.int
+    MESSAGE_BYTES_MAX_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     kind: _builtins.str
     endpoint: _builtins.str
@@ -109,6 +116,8 @@ class Sink(_message.Message):
     failing_since_unix_ms: _builtins.int
     changed_unix_ms: _builtins.int
     changed_by: _builtins.str
+    message_bytes_max: _builtins.int
+    """longer syslog messages are cut; 0: no limit"""
     @_builtins.property
     def networks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -126,10 +135,11 @@ class Sink(_message.Message):
         failing_since_unix_ms: _builtins.int = ...,
         changed_unix_ms: _builtins.int = ...,
         changed_by: _builtins.str = ...,
+        message_bytes_max: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_behind", b"_behind", "behind", b"behind"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_behind", b"_behind", "behind", b"behind", "changed_by", b"changed_by", "changed_unix_ms", b"changed_unix_ms", "endpoint", b"endpoint", "failing_since_unix_ms", b"failing_since_unix_ms", "failure", b"failure", "index", b"index", "kind", b"kind", "name", b"name", "networks", b"networks", "next_sequence", b"next_sequence", "security_only", b"security_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_behind", b"_behind", "behind", b"behind", "changed_by", b"changed_by", "changed_unix_ms", b"changed_unix_ms", "endpoint", b"endpoint", "failing_since_unix_ms", b"failing_since_unix_ms", "failure", b"failure", "index", b"index", "kind", b"kind", "message_bytes_max", b"message_bytes_max", "name", b"name", "networks", b"networks", "next_sequence", b"next_sequence", "security_only", b"security_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__behind: _TypeAlias = _typing.Literal["behind"]  # noqa: Y015
     _WhichOneofArgType__behind: _TypeAlias = _typing.Literal["_behind", b"_behind"]  # noqa: Y015
