@@ -23,7 +23,8 @@ def redirection(exchange: Exchange, error: DwError) -> Conflict | None:
     if not (url := exchange.objects.serving_url(head.bucket)):
         return None
     path = quote(f"/{head.bucket}/{head.key}" if head.key else f"/{head.bucket}")
-    query = urlencode([pair for pair in head.pairs if pair[0] not in _SIGNATURES], quote_via=quote)
+    public = [one for one in head.pairs if one[0] not in _SIGNATURES and not one[0].lower().endswith("customer-key")]
+    query = urlencode(public, quote_via=quote)
     return Conflict(
         "s3.temporary_redirect",
         error.message,

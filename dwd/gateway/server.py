@@ -36,6 +36,7 @@ from dwd.gateway.authentication import Authenticator, Identity
 from dwd.gateway.body import BodySource
 from dwd.gateway.core.head import RequestHead, check_headers, parse_head
 from dwd.gateway.core.object_headers import check_offered
+from dwd.gateway.core.query_headers import with_query_headers
 from dwd.gateway.core.routing import Operation, route
 from dwd.gateway.cross_origin import preflight, told
 from dwd.gateway.errors import error_document, error_headers, s3_error
@@ -255,6 +256,8 @@ class S3Server:
     async def _handle(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
         head = parse_head(record.method, target, headers, self._options.domains)
         record.bucket, record.key = head.bucket[:64], head.key
+        if head.pairs:
+            head = with_query_headers(head)
         operation = route(head)
         record.head, record.operation = head, operation.value
         if self._main_server is not None and self._main_server.is_needed(head, operation):

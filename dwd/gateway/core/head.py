@@ -34,6 +34,8 @@ class RequestHead:
     """The same by name; the first of a repeated name counts."""
     headers: Mapping[str, str]
     """Lower-case names; values of a repeated header joined by commas, as signatures want them."""
+    sent_headers: Mapping[str, str] | None = None
+    """The headers as they came, if `headers` also holds those of the query."""
 
 
 def parse_head(method: str, target: str, headers: Mapping[str, str], domains: tuple[str, ...] = ()) -> RequestHead:

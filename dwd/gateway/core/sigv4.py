@@ -3,8 +3,8 @@
 A request is judged in three steps, because the middle one is a look-up: `read_claim` (what does the request say of
 itself), then the secret of `claim.access_key`, then `verify`.
 
-Invariants: host and every x-amz-* header sent must be signed; signatures are compared in constant time; nothing here
-ever puts a secret, a signing key or an expected signature into an error.
+Invariants: the signature covers host and every x-amz-* header: as a signed header, in the query, or as the payload
+hash. Signatures are compared in constant time. No error holds a secret, a signing key or an expected signature.
 Source: AWS "Authenticating Requests: Using the Authorization Header" and "... Using Query Parameters"; for S3 the
 path is encoded once and never normalised.
 """
@@ -18,6 +18,7 @@ from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.numbers import parse_number
 from dwd.base.passing import passing
 from dwd.gateway.core.head import RequestHead
+from dwd.gateway.core.query_headers import PAYLOAD_HASH, query_headers
 from dwd.s3protocol.dates import basic, parse_basic, parse_http_date
 from dwd.s3protocol.encoding import decode, encode
 from dwd.s3protocol.signing import (
@@ -87,7 +88,7 @@ def read_claim(head: RequestHead, *, now_seconds: int, region: str) -> Claim:
             f"The authorization header is malformed; the region '{claim.region[:64]}' is wrong; expecting '{region}'",
             region=region,
         )
-    _check_signed_headers(claim, head.headers)
+    _check_signed_headers(claim, head)
     return claim
 
 
@@ -224,15 +225,19 @@ def _check_expiry(claim: Claim, expires: str, now_seconds: int) -> None:
         raise Unauthenticated("s3.access_denied", "Request has expired", expires=seconds)
 
 
-def _check_signed_headers(claim: Claim, headers: Mapping[str, str]) -> None:
+def _check_signed_headers(claim: Claim, head: RequestHead) -> None:
     signed = frozenset(claim.signed_headers)
     if "host" not in signed:
         raise _malformed("the header 'host' is not signed", presigned=claim.presigned)
     if len(signed) < len(claim.signed_headers):
         # Each name stands for its header's whole value: 3,000 times the same one would make megabytes to be hashed.
         raise _malformed("a signed header is named twice", presigned=claim.presigned)
-    for name in headers:
-        if name not in signed and name.startswith("x-amz-"):
+    covered: dict[str, str] = {}
+    for name in head.sent_headers or head.headers:
+        if name in signed or not name.startswith("x-amz-"):
+            continue
+        covered = covered or {PAYLOAD_HASH: claim.payload, **query_headers(head)}
+        if covered.get(name) != head.headers[name]:
             raise Unauthenticated(
                 "s3.access_denied",
                 "There were headers present in the request which were not signed",

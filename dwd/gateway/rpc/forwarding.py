@@ -49,7 +49,7 @@ class Forwarding:
         request = pb.ForwardedRequest(
             method=head.method,
             target=_raw(f"{head.raw_path}?{head.raw_query}"),
-            headers=_packed(head.headers),
+            headers=_packed(head.sent_headers or head.headers),
             request_id=record.request_id,
             client_address=record.sender.address,
             tls_version=record.sender.tls_version,
