@@ -239,9 +239,11 @@ async def converted(made: Iterable[Item], piece: int = ROWS_A_PIECE) -> tuple[It
 
 
 def listed(row: ObjectRow) -> ObjectHeaders:
-    """What listings tell of what was said of an object: its storage class."""
-    storage_class = decode_more(row.headers).storage_class
-    return replace(DEFAULT, storage_class=storage_class) if storage_class else DEFAULT
+    """What listings tell of what was said of an object: its storage class, and until when it is restored."""
+    said = decode_more(row.headers)
+    if not said.storage_class:
+        return DEFAULT
+    return ObjectHeaders(storage_class=said.storage_class, restored_until_ms=said.restored_until_ms)
 
 
 def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "") -> ObjectRow:

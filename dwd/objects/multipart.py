@@ -315,6 +315,7 @@ async def list_parts(
     *,
     after: int = 0,
     limit: int = PARTS_PER_LOOK,
+    customer_key: bytes = b"",
     deadline: float,
 ) -> PartPage:
     """Raises NotFound objects.no_such_upload."""
@@ -327,6 +328,8 @@ async def list_parts(
         at.require_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, None)
         raise
     at.require_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, upload)
+    if customer_key:
+        Unsealer(context.keys, at.row, key, upload.sealing, customer_key)  # refuses a wrong key
     owner = at.owner_of(decode_headers(upload.headers))
     return PartPage(
         upload=upload_info(upload, owner), parts=tuple(_part_info(row) for row in rows), truncated=truncated

@@ -125,6 +125,7 @@ class Uploads(Protocol):
         *,
         after: int = 0,
         limit: int = 1_000,
+        customer_key: bytes = b"",
         deadline: float,
     ) -> PartPage: ...
 

@@ -141,7 +141,7 @@ class ObjectInfo:
     etag: str
     modified_unix_ms: int
     headers: ObjectHeaders
-    """Listings tell the storage class alone."""
+    """Listings tell only the storage class and `restored_until_ms`."""
     checksum: Checksum | None
     part_count: int
     """0 unless made by multipart."""

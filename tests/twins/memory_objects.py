@@ -480,6 +480,7 @@ class MemoryObjects:
         *,
         after: int = 0,
         limit: int = 1_000,
+        customer_key: bytes = b"",
         deadline: float,
     ) -> PartPage:
         upload = self._upload(caller, bucket, key, upload_id)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from dwd.base.work import Work
 from dwd.gateway.core.documents import checksum_tag, decode_token, encode_token, etag_element, owner
 from dwd.gateway.core.parameters import page_limit, wants_url_encoding
-from dwd.gateway.core.storage_classes import class_element
+from dwd.gateway.core.storage_classes import class_element, restore_element
 from dwd.objects.values import ListPage, ListRequest, ObjectInfo
 from dwd.s3protocol.dates import iso_date
 from dwd.s3protocol.encoding import encode
@@ -55,8 +55,8 @@ def read_list_query(bucket: str, query: Mapping[str, str], *, version: int) -> L
     )
 
 
-def list_document(query: ListQuery, page: ListPage, user: str) -> Work[bytes]:
-    """ListBucketResult; `user` owns the bucket."""
+def list_document(query: ListQuery, page: ListPage, user: str, *, restores: bool = False) -> Work[bytes]:
+    """ListBucketResult; `user` owns the bucket. `restores` adds the RestoreStatus of archives."""
     wanted = query.wanted
     text = name_writer(url_encoded=query.url_encoded)
     content = [
@@ -71,7 +71,7 @@ def list_document(query: ListQuery, page: ListPage, user: str) -> Work[bytes]:
         content.append("<EncodingType>url</EncodingType>")
     content += _position_v1(query, page, text) if query.version == 1 else _position_v2(query, page, text)
     owned = owner(user) if query.with_owner else ""
-    content += yield from rows(_object(info, text, owned) for info in page.objects)
+    content += yield from rows(_object(info, text, owned, restores=restores) for info in page.objects)
     content += yield from rows(prefixes(page.prefixes, text))
     return document("ListBucketResult", *content)
 
@@ -103,7 +103,7 @@ def _position_v2(query: ListQuery, page: ListPage, text: Callable[[str], str]) -
     return content
 
 
-def _object(info: ObjectInfo, text: Callable[[str], str], owned: str) -> str:
+def _object(info: ObjectInfo, text: Callable[[str], str], owned: str, *, restores: bool) -> str:
     checksum = info.checksum
     algorithm = (
         ""
@@ -114,7 +114,7 @@ def _object(info: ObjectInfo, text: Callable[[str], str], owned: str) -> str:
     return (
         f"<Contents><Key>{text(info.key)}</Key><LastModified>{iso_date(info.modified_unix_ms)}</LastModified>"
         f"{etag_element(info.etag)}{algorithm}<Size>{info.size}</Size>{owned}"
-        f"{class_element(info.headers.storage_class)}</Contents>"
+        f"{class_element(info.headers.storage_class)}{restore_element(info.headers) if restores else ''}</Contents>"
     )
 
 

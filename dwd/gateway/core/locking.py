@@ -12,7 +12,7 @@ from dwd.base.versions import Lock, LockMode
 from dwd.base.work import Work
 from dwd.objects.core.locking import LockRule
 from dwd.s3protocol.dates import iso_date, parse_iso_date
-from dwd.s3protocol.xml_read import children, malformed, parse_document, text_of
+from dwd.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
 from dwd.s3protocol.xml_write import document, element
 
 YEARS_MAX = 100
@@ -34,12 +34,18 @@ def read_rule(data: bytes) -> Work[LockRule]:
     defaults = children(rules[0], "DefaultRetention")
     if len(rules) != 1 or len(defaults) != 1:
         raise malformed("one Rule with one DefaultRetention is wanted")
+    _refuse_event_hold(defaults[0])
     mode = _MODES.get(text_of(defaults[0], "Mode") or "")
     periods = [(unit, text) for unit in _COUNTS_MAX if (text := text_of(defaults[0], unit)) is not None]
     if mode is None or len(periods) != 1:
         raise malformed("a DefaultRetention has a Mode and either Days or Years")
     unit, text = periods[0]
     return LockRule(mode=mode, count=_count(unit, text), unit=unit.lower())
+
+
+def _refuse_event_hold(retention: Element) -> None:
+    if any("EventHold" in one.name for one in retention.children):
+        raise InvalidArgument("s3.not_implemented", "Event holds are not offered. Use a legal hold or a retention.")
 
 
 def _count(unit: str, text: str) -> int:
@@ -65,6 +71,7 @@ def rule_document(rule: LockRule) -> bytes:
 def read_retention(data: bytes) -> Work[Lock]:
     """Of a Retention document; an empty one takes the retention away. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "Retention")
+    _refuse_event_hold(tree)
     mode, until = text_of(tree, "Mode"), text_of(tree, "RetainUntilDate")
     if not mode and not until:
         return Lock()

@@ -47,6 +47,7 @@ _NOT_OFFERED = (
     "x-amz-website-redirect-location",
     "x-amz-write-offset-bytes",
     "x-amz-rename-source",
+    "x-amz-object-lock-event-hold",
 )
 _OFFERED = ENCRYPTION
 """But for these."""

@@ -15,13 +15,14 @@ from dwd.base.work import Work
 from dwd.objects.core.lifecycle_judge import LATEST_MS
 from dwd.objects.values import ObjectHeaders
 from dwd.placement.core.classes import STANDARD, check_class
-from dwd.s3protocol.dates import http_date
+from dwd.s3protocol.dates import http_date, iso_date
 from dwd.s3protocol.xml_read import malformed, parse_document, text_of
 from dwd.s3protocol.xml_write import element
 
 HEADER = "x-amz-storage-class"
 ARCHIVES = frozenset({"GLACIER", "DEEP_ARCHIVE"})
 DAYS_DEFAULT = 1
+_OPTIONAL_ATTRIBUTES = "x-amz-optional-object-attributes"
 
 
 def wanted_class(headers: Mapping[str, str]) -> str:
@@ -44,6 +45,24 @@ def class_element(storage_class: str) -> str:
     return element("StorageClass", storage_class or STANDARD)
 
 
+def wants_restore_status(headers: Mapping[str, str]) -> bool:
+    """Returns whether a listing asks for RestoreStatus. Raises InvalidArgument for any other attribute."""
+    wanted = headers.get(_OPTIONAL_ATTRIBUTES)
+    if wanted and wanted != "RestoreStatus":
+        raise InvalidArgument(
+            "s3.invalid_argument", "The only optional attribute is RestoreStatus.", argument_name=_OPTIONAL_ATTRIBUTES
+        )
+    return bool(wanted)
+
+
+def restore_element(said: ObjectHeaders) -> str:
+    """Returns for a listing what x-amz-restore says of the object."""
+    if said.storage_class not in ARCHIVES:
+        return ""
+    ends = element("RestoreExpiryDate", iso_date(said.restored_until_ms or LATEST_MS))
+    return f"<RestoreStatus>{element('IsRestoreInProgress', value=False)}{ends}</RestoreStatus>"
+
+
 def read_restore(data: bytes) -> Work[int]:
     """For how many days a RestoreRequest wants a copy. Raises InvalidArgument s3.malformed_xml, s3.not_implemented
     (queries by it).
@@ -51,7 +70,7 @@ def read_restore(data: bytes) -> Work[int]:
     if not data:
         return DAYS_DEFAULT
     tree = yield from parse_document(data, "RestoreRequest")
-    if text_of(tree, "Type") is not None or text_of(tree, "SelectParameters") is not None:
+    if any(one.name in {"Type", "SelectParameters", "OutputLocation"} for one in tree.children):
         raise InvalidArgument("s3.not_implemented", "Restore requests that query objects are not offered")
     days = text_of(tree, "Days")
     if days is None:

@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, urlencode
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
-from dwd.s3protocol.xml_read import children, malformed, parse_document, text_of
+from dwd.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
 from dwd.s3protocol.xml_write import document, element
 
 OBJECT_TAGS_MAX = 10
@@ -25,8 +25,13 @@ def read_tags(data: bytes, tags_max: int) -> Work[dict[str, str]]:
     sets = children(tree, "TagSet")
     if len(sets) != 1:
         raise malformed("one TagSet is wanted")
+    return tags_of(sets[0], tags_max)
+
+
+def tags_of(parent: Element, tags_max: int) -> dict[str, str]:
+    """Reads the Tag elements under `parent`. Raises as `read_tags` does."""
     found = []
-    for one in children(sets[0], "Tag"):
+    for one in children(parent, "Tag"):
         key, value = text_of(one, "Key"), text_of(one, "Value")
         if key is None or value is None:
             raise malformed("a Tag has a Key and a Value")

@@ -14,7 +14,7 @@ from dwd.base.work import Work
 from dwd.gateway.core.documents import etag_element, owner
 from dwd.gateway.core.listing import name_writer, prefixes
 from dwd.gateway.core.parameters import page_limit, wants_url_encoding
-from dwd.gateway.core.storage_classes import class_element
+from dwd.gateway.core.storage_classes import class_element, restore_element
 from dwd.objects.values import VersionInfo, VersionPage, VersionRequest
 from dwd.s3protocol.dates import iso_date
 from dwd.s3protocol.xml_read import malformed, parse_document, text_of
@@ -90,8 +90,8 @@ def read_versions_query(bucket: str, query: Mapping[str, str]) -> VersionsQuery:
     )
 
 
-def versions_document(query: VersionsQuery, page: VersionPage, user: str) -> Work[bytes]:
-    """ListVersionsResult; `user` owns the bucket."""
+def versions_document(query: VersionsQuery, page: VersionPage, user: str, *, restores: bool = False) -> Work[bytes]:
+    """ListVersionsResult; `user` owns the bucket. `restores` adds the RestoreStatus of archives."""
     wanted = query.wanted
     text = name_writer(url_encoded=query.url_encoded)
     content = [
@@ -112,12 +112,12 @@ def versions_document(query: VersionsQuery, page: VersionPage, user: str) -> Wor
             element("NextVersionIdMarker", page.next_version),
         ]
     owned = owner(user)
-    content += yield from rows(_version(one, text, owned) for one in page.versions)
+    content += yield from rows(_version(one, text, owned, restores=restores) for one in page.versions)
     content += yield from rows(prefixes(page.prefixes, text))
     return document("ListVersionsResult", *content)
 
 
-def _version(one: VersionInfo, text: Callable[[str], str], owned: str) -> str:
+def _version(one: VersionInfo, text: Callable[[str], str], owned: str, *, restores: bool) -> str:
     info = one.object
     shared = (
         f"<Key>{text(info.key)}</Key>{element('VersionId', info.version or 'null')}"
@@ -127,5 +127,5 @@ def _version(one: VersionInfo, text: Callable[[str], str], owned: str) -> str:
         return f"<DeleteMarker>{shared}{owned}</DeleteMarker>"
     return (
         f"<Version>{shared}{etag_element(info.etag)}<Size>{info.size}</Size>{owned}"
-        f"{class_element(info.headers.storage_class)}</Version>"
+        f"{class_element(info.headers.storage_class)}{restore_element(info.headers) if restores else ''}</Version>"
     )

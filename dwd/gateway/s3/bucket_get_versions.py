@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dwd.access.actions import Action
+from dwd.gateway.core.storage_classes import wants_restore_status
 from dwd.gateway.core.versions import read_versions_query, versions_document
 from dwd.gateway.exchange import Exchange, Reply, xml_reply
 from dwd.objects.values import VersionPage
@@ -12,6 +13,7 @@ _NOTHING = VersionPage(versions=(), prefixes=(), truncated=False, next_key="", n
 
 
 async def handle(exchange: Exchange) -> Reply:
+    restores = wants_restore_status(exchange.head.headers)
     query = read_versions_query(exchange.head.bucket, exchange.head.query)
     info = await exchange.objects.bucket(
         exchange.caller, query.wanted.bucket, action=Action.LIST_BUCKET_VERSIONS, deadline=exchange.deadline()
@@ -19,4 +21,4 @@ async def handle(exchange: Exchange) -> Reply:
     page = _NOTHING
     if query.wanted.limit:
         page = await exchange.objects.list_versions(exchange.caller, query.wanted, deadline=exchange.deadline())
-    return xml_reply(await in_turns(versions_document(query, page, info.owner)))
+    return xml_reply(await in_turns(versions_document(query, page, info.owner, restores=restores)))

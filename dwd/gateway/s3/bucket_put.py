@@ -5,17 +5,19 @@ from __future__ import annotations
 from dwd.access.acl import Canned
 from dwd.access.wishes import AclWish
 from dwd.base.errors import AlreadyExists, InvalidArgument
-from dwd.base.units import KIB
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.gateway.core.access_lists import read_acl_headers
 from dwd.gateway.core.bucket_access import ownership_of_headers
+from dwd.gateway.core.tagging import BUCKET_TAGS_MAX, encode_tags, tags_of
 from dwd.gateway.exchange import Exchange, Reply
+from dwd.gateway.s3.bucket_put_tagging import DOCUMENT_BYTES_MAX
+from dwd.gateway.s3.bucket_put_tagging import KIND as TAGGING
 from dwd.meta.core.control.documents import OBJECT_LOCK
 from dwd.objects.core.locking import LockRule, encode_rule
-from dwd.s3protocol.xml_read import malformed, parse_document, text_of
+from dwd.s3protocol.xml_read import children, malformed, parse_document, text_of
 
-DOCUMENT_BYTES_MAX = 16 * KIB
+_NAMESPACE = "x-amz-bucket-namespace"
 FIRST_REGION = "us-east-1"
 """Here, and nowhere else, to make a bucket again that one has already succeeds. Clients do so after a failure, and what
 they ask for comes after the bucket: so what is missing of it is made up for.
@@ -24,7 +26,9 @@ they ask for comes after the bucket: so what is missing of it is made up for.
 
 async def handle(exchange: Exchange) -> Reply:
     bucket = exchange.head.bucket
-    location = await exchange.document(_read_location, DOCUMENT_BYTES_MAX)
+    if exchange.head.headers.get(_NAMESPACE, "global") != "global":
+        raise InvalidArgument("s3.not_implemented", "Only the global namespace is offered.", header=_NAMESPACE)
+    location, tags = await exchange.document(_read_configuration, DOCUMENT_BYTES_MAX)
     if location and location != exchange.options.region:
         raise InvalidArgument(
             "s3.illegal_location",
@@ -40,10 +44,14 @@ async def handle(exchange: Exchange) -> Reply:
         if error.code != "objects.bucket_owned_by_you" or exchange.options.region != FIRST_REGION:
             raise
         await _require_same_access(exchange, acl)
+        if tags and await exchange.kept_document(TAGGING) not in {b"", tags}:
+            raise
         if ownership is not None:
             await exchange.access.set_ownership(exchange.caller, bucket, ownership, deadline=exchange.deadline())
     if exchange.head.headers.get("x-amz-bucket-object-lock-enabled", "").lower() == "true":
         await _enable_locks(exchange)
+    if tags:
+        await exchange.keep_document(TAGGING, tags)
     return Reply(headers={"Location": f"/{bucket}"})
 
 
@@ -67,12 +75,13 @@ async def _require_same_access(exchange: Exchange, wanted: AclWish | None) -> No
         )
 
 
-def _read_location(data: bytes) -> Work[str]:
-    """The region asked for; empty for none. Raises InvalidArgument s3.malformed_xml."""
+def _read_configuration(data: bytes) -> Work[tuple[str, bytes]]:
+    """Returns the region and the encoded tags; either may be empty. Raises InvalidArgument."""
     if not data.strip():
-        return ""
+        return "", b""
     tree = yield from parse_document(data, "CreateBucketConfiguration")
-    location = text_of(tree, "LocationConstraint")
-    if location is None and any(child.children for child in tree.children):
-        raise malformed("only LocationConstraint is known")
-    return (location or "").strip()
+    sets = children(tree, "Tags")
+    if len(sets) > 1 or any(child.children and child.name != "Tags" for child in tree.children):
+        raise malformed("only LocationConstraint and one Tags are known; directory buckets are not offered")
+    tags = tags_of(sets[0], BUCKET_TAGS_MAX) if sets else {}
+    return (text_of(tree, "LocationConstraint") or "").strip(), encode_tags(tags)

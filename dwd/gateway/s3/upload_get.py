@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.gateway.core.encryption import customer_key
 from dwd.gateway.core.parameters import page_limit, whole_number
 from dwd.gateway.core.uploads import parts_document
 from dwd.gateway.exchange import Exchange, Reply, xml_reply
@@ -19,6 +20,7 @@ async def handle(exchange: Exchange) -> Reply:
         head.query["uploadId"],
         after=after,
         limit=max(limit, 1),
+        customer_key=customer_key(head.headers, secure=exchange.secure),
         deadline=exchange.deadline(),
     )
     told = parts_document(page, after=after, limit=limit)
