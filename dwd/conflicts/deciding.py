@@ -80,7 +80,7 @@ class Case:
         """Replaces both sides with at most one block of bytes, described and encrypted `like` one of them."""
         context, row, key = self.context, self.row, self.record.key
         said, encryption = decode_headers(like.headers), object_encryption(like.sealing)
-        headers = replace(as_copied(said), access=said.access)
+        headers = replace(as_copied(said), access=said.access, kms=said.kms)
         body = await judged(context, row, key, headers, GivenBody(data), deadline=deadline)
         protection = protect(context.keys, row, key, None if encryption == NOT_ENCRYPTED else encryption, headers)
         upload = Upload(context, Target(row, key), protection.packer, deadline=deadline)

@@ -150,9 +150,9 @@ async def visit(context: Context, caller: Caller, bucket: str, *, source: bool =
     owner of the bucket; Unavailable meta.control_stale, geo.region_removed.
     """
     row = await bucket_row(context, bucket, deadline=deadline)
-    expected = caller.facts.headers.get(EXPECTED_SOURCE_OWNER if source else EXPECTED_OWNER)
-    if expected is not None and expected != row.owner:
-        raise PermissionDenied("objects.access_denied", f"bucket {bucket} has another owner than the caller expects")
+    expectation = EXPECTED_SOURCE_OWNER if source else EXPECTED_OWNER
+    if expectation in caller.facts.headers:
+        require_expected_owner(caller, row, expectation)
     if caller.admin and not caller.user:
         return Visit(row=row, caller=caller, rules=None)
     require_member(context)
@@ -161,6 +161,12 @@ async def visit(context: Context, caller: Caller, bucket: str, *, source: bool =
         if not documents or (POLICY not in documents and OWNERSHIP not in documents):
             return Visit(row=row, caller=caller, rules=None)
     return Visit(row=row, caller=caller, rules=await context.rules.of(row))
+
+
+def require_expected_owner(caller: Caller, row: BucketRow, header: str = EXPECTED_OWNER) -> None:
+    """Raises PermissionDenied if the request names another owner in that header."""
+    if caller.facts.headers.get(header, row.owner) != row.owner:
+        raise PermissionDenied("objects.access_denied", f"bucket {row.name} has another owner than the caller expects")
 
 
 async def bucket_for(

@@ -27,7 +27,7 @@ from dwd.access.public import PublicAccessBlock, is_public_policy
 from dwd.access.wishes import AclWish
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.objects.access_port import OwnedAcl
-from dwd.objects.authorisation import visit
+from dwd.objects.authorisation import require_expected_owner, visit
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.documents import keep_document
 from dwd.objects.grantees import blocked, is_user, list_wanted
@@ -130,6 +130,7 @@ async def set_public_access_block(
 async def _require_keeper(context: Context, caller: Caller, bucket: str, action: Action, *, deadline: float) -> None:
     """The owner and administrators may always handle the policy, also one that locks them out or cannot be read."""
     row = await bucket_row(context, bucket, deadline=deadline)
+    require_expected_owner(caller, row)
     if not (caller.admin or caller.user == row.owner):
         (await visit(context, caller, bucket, deadline=deadline)).require(action)
 

@@ -8,7 +8,7 @@ from dwd.access.actions import Action
 from dwd.access.ownership import Ownership
 from dwd.access.wishes import AclWish
 from dwd.base.errors import Conflict, PermissionDenied
-from dwd.base.ids import stamp_ms
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.pacts import not_offered
 from dwd.base.policy import AUTO, Policy
 from dwd.doors.current import changed
@@ -16,10 +16,16 @@ from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import AtRest, BucketRow
 from dwd.objects.at_rest import at_rest_of, encryption_of
-from dwd.objects.authorisation import bucket_for
+from dwd.objects.authorisation import bucket_for, require_expected_owner
 from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket, require_member
+from dwd.objects.core.encryption_options import (
+    ENCRYPTION_OPTIONS,
+    OPTIONS_VERSION,
+    EncryptionOptions,
+    encode_options,
+)
 from dwd.objects.core.names import NEW_BUCKET_NAME
-from dwd.objects.documents import keep_document
+from dwd.objects.documents import keep_document, kept_document, require_known
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.new_buckets import access_documents
 from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
@@ -95,12 +101,15 @@ async def set_bucket_at_rest(
     compression: int | None = None,
     encryption: Encryption | None = None,
     to_default: bool = False,
+    options: EncryptionOptions | None = None,
     deadline: float,
 ) -> BucketInfo:
     """Acknowledged once every shard refuses who saw the bucket before. Raises NotFound objects.no_such_bucket,
     objects.no_such_named_key; InvalidArgument; PermissionDenied.
     """
     await bucket_for(context, caller, Action.PUT_ENCRYPTION_CONFIGURATION, bucket, deadline=deadline)
+    if options is not None and options.blocks_customer_keys:
+        require_known(context, OPTIONS_VERSION)
     chosen = default_encryption(context) if to_default else encryption
     while True:  # until the deadline; else a change of the compression could undo a concurrent one of the encryption
         row = await fresh_bucket(context, bucket, deadline=deadline)
@@ -115,6 +124,10 @@ async def set_bucket_at_rest(
             if error.code != "meta.bucket_changed":
                 raise
     changed("at-rest", _words(row.at_rest), _words(at_rest))
+    if options is not None and context.meta.version(CONTROL_GROUP) >= OPTIONS_VERSION:
+        document = encode_options(options)
+        if document != await kept_document(context, row.name, ENCRYPTION_OPTIONS, deadline=deadline):
+            await keep_document(context, row.name, ENCRYPTION_OPTIONS, document, deadline=deadline)
     return bucket_info(await fresh_bucket(context, row.name, deadline=deadline))
 
 
@@ -153,7 +166,9 @@ async def bucket(
 ) -> BucketInfo:
     """Raises NotFound objects.no_such_bucket, PermissionDenied."""
     if action is None:
-        return bucket_info(await bucket_row(context, name, deadline=deadline))
+        row = await bucket_row(context, name, deadline=deadline)
+        require_expected_owner(caller, row)
+        return bucket_info(row)
     return bucket_info(await bucket_for(context, caller, action, name, key, deadline=deadline))
 
 

@@ -104,10 +104,13 @@ async def copy(
     looked_at = await judge_copy(context, row, key, kept, reader.info.size, deadline=deadline)
     same_kind = checksum is None or (reader.info.checksum is not None and reader.info.checksum.kind is checksum)
     # Where nothing else changes, it is to be encrypted anew.
-    onto_itself = kept == as_copied(reader.info.headers) and (source.bucket, source.key) == (bucket, key)
+    onto_itself = replace(kept, kms=None) == as_copied(reader.info.headers) and (source.bucket, source.key) == (
+        bucket,
+        key,
+    )
     alike = same_kind and kept.storage_class == reader.info.headers.storage_class
     if alike and not (looked_at or onto_itself) and _shareable(context, source, row, key, reader, encryption):
-        admitted = await admit(context, at, key, kept, acl, deadline=deadline)
+        admitted = await admit(context, at, key, kept, acl, encryption, deadline=deadline)
         if shared := await _share(context, caller, row, key, source, reader, admitted, precondition, deadline=deadline):
             return shared
     whole = reader.info.checksum if same_kind and not _is_composite(reader.info.checksum) else None

@@ -20,6 +20,9 @@ from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
 from dwd.objects.authorisation import bucket_for
 from dwd.objects.context import Context, upgrade_under_way
+from dwd.objects.core.encryption_options import (
+    ENCRYPTION_OPTIONS,
+)
 from dwd.objects.strong_settings import hindrance
 from dwd.objects.values import Caller
 
@@ -37,6 +40,7 @@ READS = {
     OBJECT_LOCK: Action.GET_BUCKET_OBJECT_LOCK_CONFIGURATION,
     RULES: Action.GET_BUCKET_POLICY,
     REPLICATION: Action.GET_REPLICATION_CONFIGURATION,
+    ENCRYPTION_OPTIONS: Action.GET_ENCRYPTION_CONFIGURATION,
     "cors": Action.GET_BUCKET_CORS,
     "lifecycle": Action.GET_LIFECYCLE_CONFIGURATION,
     "logging": Action.GET_BUCKET_LOGGING,

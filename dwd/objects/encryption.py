@@ -27,4 +27,14 @@ class Encryption:
     """32 bytes, in requests only."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KmsOptions:
+    """What an object with SSE-KMS keeps and gives back. Neither option changes how it is encrypted."""
+
+    context: str = ""
+    """The encryption context as the client sent it: JSON in base64."""
+    bucket_key: bool | None = None
+    """None, in a request, leaves it to the bucket."""
+
+
 NOT_ENCRYPTED = Encryption()

@@ -74,7 +74,7 @@ async def create_upload(
     """
     NEW_KEY.check(key)
     at = await visit(context, caller, bucket, deadline=deadline)
-    row, headers = at.row, await admit(context, at, key, headers, acl, deadline=deadline)
+    row, headers = at.row, await admit(context, at, key, headers, acl, encryption, deadline=deadline)
     require_served(context, caller, row)
     judge = await judge_for(context, row, deadline=deadline)
     if judge is not None:
@@ -108,6 +108,7 @@ async def create_upload(
         checksum_kind=checksum_kind,
         checksum_composite=checksum_composite,
         encryption=protection.encryption(),
+        kms=headers.kms,
     )
 
 
@@ -329,7 +330,7 @@ async def list_parts(
         raise
     at.require_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, upload)
     if customer_key:
-        Unsealer(context.keys, at.row, key, upload.sealing, customer_key)  # refuses a wrong key
+        check_customer_key(context.keys, at.row, key, upload.sealing, customer_key)
     owner = at.owner_of(decode_headers(upload.headers))
     return PartPage(
         upload=upload_info(upload, owner), parts=tuple(_part_info(row) for row in rows), truncated=truncated

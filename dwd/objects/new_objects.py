@@ -14,15 +14,33 @@ from dwd.access.decide import BucketRules, ObjectRules
 from dwd.access.keeping import decode_object, encode_object
 from dwd.access.ownership import Ownership
 from dwd.access.wishes import AclWish
+from dwd.base.errors import InvalidArgument, PermissionDenied
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import LockMode
+from dwd.meta.core.control.rows import BucketRow
+from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.authorisation import Visit
 from dwd.objects.context import Context
+from dwd.objects.core.encryption_options import (
+    ENCRYPTION_OPTIONS,
+    OPTIONS_VERSION,
+    decode_options,
+)
+from dwd.objects.documents import known_document, require_known
+from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
 from dwd.objects.grantees import list_wanted
 from dwd.objects.values import Caller, ObjectHeaders
 
 
 async def admit(
-    context: Context, at: Visit, key: str, headers: ObjectHeaders, wish: AclWish | None, *, deadline: float
+    context: Context,
+    at: Visit,
+    key: str,
+    headers: ObjectHeaders,
+    wish: AclWish | None,
+    encryption: Encryption | None,
+    *,
+    deadline: float,
 ) -> ObjectHeaders:
     """The headers of an object that the caller may write at `key`; they say whose it is. Raises PermissionDenied, and
     as `list_wanted` does.
@@ -34,9 +52,29 @@ async def admit(
         at.require(Action.PUT_OBJECT_RETENTION, key)
     if headers.lock is not None and headers.lock.hold:
         at.require(Action.PUT_OBJECT_LEGAL_HOLD, key)
+    if encryption is not None or headers.kms is not None or at.row.at_rest.named_key:
+        kms = _admit_encryption(context, at.row, encryption or bucket_encryption(at.row), headers.kms or KmsOptions())
+        headers = headers if kms == headers.kms else replace(headers, kms=kms)
     if at.rules is None and wish is None:
         return replace(headers, access="") if headers.access else headers
     return await _owned(context, at, headers, wish, deadline=deadline)
+
+
+def _admit_encryption(context: Context, row: BucketRow, chosen: Encryption, asked: KmsOptions) -> KmsOptions | None:
+    """Returns the options that the object keeps. Raises PermissionDenied, InvalidArgument, Unavailable."""
+    options = decode_options(known_document(context, row.name, ENCRYPTION_OPTIONS))
+    if chosen.mode is EncryptionMode.CUSTOMER_KEY and options.blocks_customer_keys:
+        raise PermissionDenied("objects.access_denied", "the encryption configuration of the bucket blocks SSE-C")
+    if chosen.mode is not EncryptionMode.NAMED_KEY:
+        if asked.context:
+            raise InvalidArgument("s3.invalid_argument", "An encryption context needs encryption by aws:kms.")
+        return None
+    bucket_key = options.bucket_key if asked.bucket_key is None else asked.bucket_key
+    if asked.context:
+        require_known(context, OPTIONS_VERSION)
+    elif not bucket_key or context.meta.version(CONTROL_GROUP) < OPTIONS_VERSION:
+        return None  # release 1.1 accepts the flag without keeping it, and such writes must work during an upgrade
+    return KmsOptions(context=asked.context, bucket_key=bucket_key)
 
 
 async def _owned(

@@ -16,6 +16,9 @@ from dwd.base.policy import Policy
 from dwd.base.replication import Rule
 from dwd.base.versions import Lock, Versioning
 from dwd.objects.access_port import AccessControl
+from dwd.objects.core.encryption_options import (
+    EncryptionOptions,
+)
 from dwd.objects.core.lifecycle_judge import Due
 from dwd.objects.core.ranges import ByteRange, RangeRequest
 from dwd.objects.encryption import Encryption
@@ -112,6 +115,7 @@ class Objects(Uploads, Protocol):
         compression: int | None = None,
         encryption: Encryption | None = None,
         to_default: bool = False,
+        options: EncryptionOptions | None = None,
         deadline: float,
     ) -> BucketInfo:
         """For objects stored from the answer on. None leaves what it is; `to_default` gives up the bucket's own

@@ -42,7 +42,7 @@ async def put(
     deadline: float,
 ) -> ObjectInfo:
     """Raises InvalidArgument for a key S3 does not allow, and as the port says."""
-    row, headers = await _admitted(context, caller, bucket, key, headers, acl, deadline=deadline)
+    row, headers = await _admitted(context, caller, bucket, key, headers, acl, encryption, deadline=deadline)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
     body = await judged(context, row, key, headers, body, deadline=deadline)
     encoded = kept_headers(context, headers)
@@ -105,6 +105,7 @@ async def _admitted(
     key: str,
     headers: ObjectHeaders,
     acl: AclWish | None,
+    encryption: Encryption | None,
     *,
     deadline: float,
 ) -> tuple[BucketRow, ObjectHeaders]:
@@ -112,7 +113,7 @@ async def _admitted(
     NEW_KEY.check(key)
     context.gate.require_open()
     at = await visit(context, caller, bucket, deadline=deadline)
-    return at.row, await admit(context, at, key, headers, acl, deadline=deadline)
+    return at.row, await admit(context, at, key, headers, acl, encryption, deadline=deadline)
 
 
 def kept_headers(context: Context, headers: ObjectHeaders, *, initiator: str = "") -> bytes:

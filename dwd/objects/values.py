@@ -11,7 +11,7 @@ from dwd.base.header_format import CONTENT_TYPE_DEFAULT
 from dwd.base.passing import passing
 from dwd.base.policy import Policy
 from dwd.base.versions import UNLOCKED, Lock, Versioning
-from dwd.objects.encryption import NOT_ENCRYPTED, Encryption
+from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, KmsOptions
 
 ANY_POLICY = Policy(profile="")
 """Of a bucket whose maker says nothing: the cluster's."""
@@ -108,6 +108,7 @@ class ObjectHeaders:
     """Wanted for the new version; None: as the bucket says. What holds now is `ObjectInfo.lock`."""
     restored_until_ms: int = 0
     """Until when an archived object has a copy on this cluster; 0: it has none, or needs none."""
+    kms: KmsOptions | None = None
 
 
 def as_copied(source: ObjectHeaders) -> ObjectHeaders:
@@ -115,7 +116,7 @@ def as_copied(source: ObjectHeaders) -> ObjectHeaders:
     is.
     """
     user = {name: value for name, value in source.user.items() if name != SOURCE_ETAG}
-    return replace(source, user=user, storage_class="", access="", lock=None, restored_until_ms=0)
+    return replace(source, user=user, storage_class="", access="", lock=None, restored_until_ms=0, kms=None)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -229,6 +230,8 @@ class UploadInfo:
     """Who began it; told where `owner` is."""
     storage_class: str = ""
     """As in ObjectHeaders."""
+    kms: KmsOptions | None = None
+    """Set only by the call that begins the upload."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

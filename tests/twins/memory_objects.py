@@ -20,6 +20,11 @@ from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.policy import Policy
 from dwd.base.replication import Rule
+from dwd.objects.core.encryption_options import (
+    ENCRYPTION_OPTIONS,
+    EncryptionOptions,
+    encode_options,
+)
 from dwd.objects.core.names import NEW_KEY
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption
@@ -146,9 +151,12 @@ class MemoryObjects:
         compression: int | None = None,
         encryption: Encryption | None = None,
         to_default: bool = False,
+        options: EncryptionOptions | None = None,
         deadline: float,
     ) -> BucketInfo:
         found = self._bucket(caller, bucket)
+        if options is not None:
+            found.documents[ENCRYPTION_OPTIONS] = encode_options(options)
         chosen = NOT_ENCRYPTED if to_default else encryption
         found.info = replace(
             found.info,

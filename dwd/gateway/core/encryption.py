@@ -10,29 +10,37 @@ import base64
 import binascii
 import hashlib
 import hmac
+import json
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
-from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.core.encryption_options import (
+    EncryptionOptions,
+)
+from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
 from dwd.s3protocol.xml_read import children, malformed, parse_document, text_of
 from dwd.s3protocol.xml_write import document, element
 
 KEY_BYTES = 32
 KEY_NAME_CHARACTERS_MAX = 256
+CONTEXT_CHARACTERS_MAX = 4_096
 _SSE = "x-amz-server-side-encryption"
 _SOURCE = "x-amz-copy-source-server-side-encryption"
 _KMS_KEY = f"{_SSE}-aws-kms-key-id"
 _BUCKET_KEY = f"{_SSE}-bucket-key-enabled"
+_CONTEXT = f"{_SSE}-context"
 OFFERED = frozenset(
     {
         _SSE,
         _KMS_KEY,
         _BUCKET_KEY,
+        _CONTEXT,
         *(f"{side}-customer-{name}" for side in (_SSE, _SOURCE) for name in ("algorithm", "key", "key-md5")),
     }
 )
 _ALGORITHMS = {"AES256": EncryptionMode.CLUSTER, "aws:kms": EncryptionMode.NAMED_KEY}
+_FLAGS = {"true": True, "1": True, "false": False, "0": False}
 _NAMES = {mode: name for name, mode in _ALGORITHMS.items()}
 _CUSTOMER = {side: [f"{side}-customer-{name}" for name in ("algorithm", "key", "key-md5")] for side in (_SSE, _SOURCE)}
 
@@ -55,6 +63,20 @@ def wanted_encryption(headers: Mapping[str, str], *, secure: bool) -> Encryption
             raise _invalid(_KMS_KEY, f"{_KMS_KEY} needs {_SSE}: aws:kms beside it")
         return None
     return _encryption(algorithm, headers.get(_KMS_KEY, ""))
+
+
+def wanted_kms_options(headers: Mapping[str, str]) -> KmsOptions | None:
+    """Returns None if the request names no option. Raises InvalidArgument s3.invalid_argument."""
+    if _CONTEXT not in headers and _BUCKET_KEY not in headers:
+        return None
+    context, flag = headers.get(_CONTEXT, ""), headers.get(_BUCKET_KEY)
+    if context and (len(context) > CONTEXT_CHARACTERS_MAX or not _is_context(context)):
+        raise _invalid(
+            _CONTEXT,
+            "An encryption context is a JSON object of strings in base64, "
+            f"of at most {CONTEXT_CHARACTERS_MAX} characters.",
+        )
+    return KmsOptions(context=context, bucket_key=None if flag is None else _flag(_BUCKET_KEY, flag))
 
 
 def customer_key(headers: Mapping[str, str], *, secure: bool, source: bool = False) -> bytes:
@@ -90,12 +112,14 @@ def customer_key(headers: Mapping[str, str], *, secure: bool, source: bool = Fal
 
 def refuse_wish(headers: Mapping[str, str]) -> None:
     """Of requests that store nothing anew. Raises InvalidArgument s3.invalid_argument."""
-    for name in (_SSE, _KMS_KEY):
+    for name in (_SSE, _KMS_KEY, _CONTEXT):
         if name in headers:
             raise _invalid(name, f"{name} header is not supported for this operation.")
 
 
-def encryption_headers(encryption: Encryption, headers: Mapping[str, str]) -> dict[str, str]:
+def encryption_headers(
+    encryption: Encryption, headers: Mapping[str, str], kms: KmsOptions | None = None
+) -> dict[str, str]:
     """What the answer says of it; `headers` are the request's, which held the customer's key."""
     match encryption.mode:
         case EncryptionMode.NONE:
@@ -103,35 +127,72 @@ def encryption_headers(encryption: Encryption, headers: Mapping[str, str]) -> di
         case EncryptionMode.CLUSTER:
             return {_SSE: "AES256"}
         case EncryptionMode.NAMED_KEY:
-            return {_SSE: "aws:kms", _KMS_KEY: encryption.named_key}
+            told = {_SSE: "aws:kms", _KMS_KEY: encryption.named_key}
+            if kms is not None and kms.context:
+                told[_CONTEXT] = kms.context
+            if kms is not None and kms.bucket_key:
+                told[_BUCKET_KEY] = "true"
+            return told
         case EncryptionMode.CUSTOMER_KEY:
             digest = headers.get(f"{_SSE}-customer-key-md5")
             told = {f"{_SSE}-customer-algorithm": "AES256"}
             return told if digest is None else {**told, f"{_SSE}-customer-key-MD5": digest}
 
 
-def read_bucket_encryption(data: bytes) -> Work[Encryption]:
-    """A ServerSideEncryptionConfiguration. Raises InvalidArgument s3.malformed_xml, s3.invalid_argument,
-    s3.invalid_encryption_algorithm.
+def read_bucket_encryption(data: bytes) -> Work[tuple[Encryption | None, EncryptionOptions]]:
+    """Reads a ServerSideEncryptionConfiguration. The encryption is None if the rule only blocks or unblocks SSE-C.
+
+    Raises InvalidArgument s3.malformed_xml, s3.invalid_argument.
     """
     tree = yield from parse_document(data, "ServerSideEncryptionConfiguration")
     rules = children(tree, "Rule")
-    defaults = children(rules[0], "ApplyServerSideEncryptionByDefault") if len(rules) == 1 else []
-    if len(defaults) != 1:
+    if len(rules) != 1:
+        raise malformed("one Rule is wanted")
+    defaults = children(rules[0], "ApplyServerSideEncryptionByDefault")
+    blocked = {one.text.strip() for types in children(rules[0], "BlockedEncryptionTypes") for one in types.children}
+    if len(defaults) > 1 or not (defaults or blocked):
         raise malformed("one Rule with one ApplyServerSideEncryptionByDefault")
-    return _encryption(
-        (text_of(defaults[0], "SSEAlgorithm") or "").strip(), (text_of(defaults[0], "KMSMasterKeyID") or "").strip()
+    if len(blocked) > 1 or blocked - {"NONE", "SSE-C"}:
+        raise malformed("a blocked EncryptionType is either NONE or SSE-C")
+    encryption, key_id = None, ""
+    if defaults:
+        key_id = (text_of(defaults[0], "KMSMasterKeyID") or "").strip()
+        encryption = _encryption((text_of(defaults[0], "SSEAlgorithm") or "").strip(), key_id)
+    return encryption, EncryptionOptions(
+        key_id=key_id if "/" in key_id else "",
+        bucket_key=_flag("BucketKeyEnabled", text_of(rules[0], "BucketKeyEnabled") or "false"),
+        blocks_customer_keys="SSE-C" in blocked if blocked else None,
     )
 
 
-def bucket_encryption_document(encryption: Encryption) -> bytes:
-    content = element("SSEAlgorithm", _NAMES[encryption.mode])
-    if encryption.named_key:
-        content += element("KMSMasterKeyID", encryption.named_key)
-    rule = f"<ApplyServerSideEncryptionByDefault>{content}</ApplyServerSideEncryptionByDefault>"
-    return document(
-        "ServerSideEncryptionConfiguration", f"<Rule>{rule}{element('BucketKeyEnabled', value=False)}</Rule>"
-    )
+def bucket_encryption_document(encryption: Encryption, options: EncryptionOptions) -> bytes:
+    """Names the key as the client did, unless an operator has chosen another key since."""
+    rule = ""
+    if encryption.mode is not EncryptionMode.NONE:
+        content = element("SSEAlgorithm", _NAMES[encryption.mode])
+        if name := encryption.named_key:
+            content += element("KMSMasterKeyID", options.key_id if options.key_id.endswith(f"/{name}") else name)
+        rule = f"<ApplyServerSideEncryptionByDefault>{content}</ApplyServerSideEncryptionByDefault>"
+    rule += element("BucketKeyEnabled", options.bucket_key)
+    if options.blocks_customer_keys is not None:
+        blocked = element("EncryptionType", "SSE-C" if options.blocks_customer_keys else "NONE")
+        rule += f"<BlockedEncryptionTypes>{blocked}</BlockedEncryptionTypes>"
+    return document("ServerSideEncryptionConfiguration", f"<Rule>{rule}</Rule>")
+
+
+def _flag(name: str, text: str) -> bool:
+    flag = _FLAGS.get(text.strip().lower())
+    if flag is None:
+        raise _invalid(name, f"{name} must be true or false.")
+    return flag
+
+
+def _is_context(text: str) -> bool:
+    try:
+        pairs = json.loads(_decoded(text).decode())
+    except (ValueError, RecursionError):
+        return False
+    return isinstance(pairs, dict) and all(isinstance(value, str) for value in pairs.values())
 
 
 def _encryption(algorithm: str, key_id: str) -> Encryption:

@@ -5,10 +5,13 @@ DeleteBucketEncryption.
 from __future__ import annotations
 
 from dwd.gateway.exchange import Exchange, Reply
+from dwd.objects.core.encryption_options import (
+    NO_OPTIONS,
+)
 
 
 async def handle(exchange: Exchange) -> Reply:
     await exchange.objects.set_bucket_at_rest(
-        exchange.caller, exchange.head.bucket, to_default=True, deadline=exchange.deadline()
+        exchange.caller, exchange.head.bucket, to_default=True, options=NO_OPTIONS, deadline=exchange.deadline()
     )
     return Reply(status=204)

@@ -11,6 +11,10 @@ from dwd.gateway.core.encryption import bucket_encryption_document
 from dwd.gateway.core.routing import BUCKET_SETTINGS
 from dwd.gateway.core.versions import versioning_document
 from dwd.gateway.exchange import Exchange, Reply, xml_reply
+from dwd.objects.core.encryption_options import (
+    ENCRYPTION_OPTIONS,
+    decode_options,
+)
 from dwd.objects.encryption import EncryptionMode
 from dwd.s3protocol.xml_write import NAMESPACE, document, escape
 
@@ -53,11 +57,12 @@ async def handle(exchange: Exchange) -> Reply:
     if setting == "versioning":
         return xml_reply(versioning_document(info.versioning))
     if setting == "encryption":
-        if info.encryption.mode is EncryptionMode.NONE:
+        options = decode_options(await exchange.kept_document(ENCRYPTION_OPTIONS))
+        if info.encryption.mode is EncryptionMode.NONE and options.blocks_customer_keys is None:
             raise NotFound(
                 "s3.no_encryption", "The server side encryption configuration was not found", bucket=info.name
             )
-        return xml_reply(bucket_encryption_document(info.encryption))
+        return xml_reply(bucket_encryption_document(info.encryption, options))
     if setting in _ABSENT:
         code, message = _ABSENT[setting]
         raise NotFound(code, message, bucket=info.name)

@@ -10,8 +10,8 @@ DOCUMENT_BYTES_MAX = 16 * KIB
 
 
 async def handle(exchange: Exchange) -> Reply:
-    encryption = await exchange.document(read_bucket_encryption, DOCUMENT_BYTES_MAX)
+    encryption, options = await exchange.document(read_bucket_encryption, DOCUMENT_BYTES_MAX)
     await exchange.objects.set_bucket_at_rest(
-        exchange.caller, exchange.head.bucket, encryption=encryption, deadline=exchange.deadline()
+        exchange.caller, exchange.head.bucket, encryption=encryption, options=options, deadline=exchange.deadline()
     )
     return Reply()

@@ -8,7 +8,7 @@ from dataclasses import replace
 from dwd.access.actions import Action
 from dwd.base.errors import InvalidArgument
 from dwd.gateway.core.copying import replaces_metadata, replaces_tags
-from dwd.gateway.core.encryption import wanted_encryption
+from dwd.gateway.core.encryption import wanted_encryption, wanted_kms_options
 from dwd.gateway.core.locking import header_lock
 from dwd.gateway.core.object_headers import read_object_headers
 from dwd.gateway.core.storage_classes import wanted_class
@@ -22,8 +22,10 @@ def described(exchange: Exchange) -> ObjectHeaders:
     """Of an object whose bytes come with the request or after it. Raises InvalidArgument."""
     headers = exchange.head.headers
     said, tags, storage_class = read_object_headers(headers), header_tags(headers), wanted_class(headers)
-    lock = header_lock(headers, exchange.clock.unix_ms())
-    return replace(said, tags=tags, storage_class=storage_class, lock=lock) if tags or storage_class or lock else said
+    lock, kms = header_lock(headers, exchange.clock.unix_ms()), wanted_kms_options(headers)
+    if tags or storage_class or lock or kms:
+        return replace(said, tags=tags, storage_class=storage_class, lock=lock, kms=kms)
+    return said
 
 
 def described_copy(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeaders]:
@@ -35,7 +37,7 @@ def described_copy(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeader
         kept = as_copied(source)
         base = said if new_metadata else kept
         tags = said.tags if new_tags else kept.tags
-        return replace(base, tags=tags, lock=said.lock, storage_class=said.storage_class)
+        return replace(base, tags=tags, lock=said.lock, storage_class=said.storage_class, kms=said.kms)
 
     return describe
 

@@ -48,7 +48,7 @@ async def handle(exchange: Exchange) -> Reply:
     return xml_reply(
         copy_result("CopyObjectResult", info.etag, info.modified_unix_ms, info.checksum),
         {
-            **encryption_headers(info.encryption, head.headers),
+            **encryption_headers(info.encryption, head.headers, info.headers.kms),
             **written_headers(info.version),
             **expiry_headers(exchange.objects.expiry(info)),
             **({"x-amz-copy-source-version-id": source.version} if source.version else {}),

@@ -30,7 +30,7 @@ async def handle(exchange: Exchange) -> Reply:
     exchange.request.size, exchange.request.sample = info.size, body.sample
     headers = {
         "ETag": f'"{info.etag}"',
-        **encryption_headers(info.encryption, head.headers),
+        **encryption_headers(info.encryption, head.headers, info.headers.kms),
         **written_headers(info.version),
         **class_headers(info.headers),
         **expiry_headers(exchange.objects.expiry(info)),

@@ -47,7 +47,7 @@ def answer_headers(
     """All headers but the length. `checksum`: of what is sent."""
     headers = entity_headers(info)
     if info.encryption is not NOT_ENCRYPTED:
-        headers |= encryption_headers(info.encryption, exchange.head.headers)
+        headers |= encryption_headers(info.encryption, exchange.head.headers, info.headers.kms)
     if info.version:
         headers |= version_headers(info.version)
     if not selection.version and (due := exchange.objects.expiry(info)) is not None:

@@ -35,7 +35,7 @@ async def handle(exchange: Exchange) -> Reply:
     scheme = "http" if exchange.options.tls is None else "https"
     location = f"{scheme}://{head.headers.get('host', '')}/{head.bucket}/{encode(head.key, keep='/')}"
     headers = {
-        **encryption_headers(info.encryption, {}),
+        **encryption_headers(info.encryption, {}, info.headers.kms),
         **written_headers(info.version),
         **expiry_headers(exchange.objects.expiry(info)),
     }

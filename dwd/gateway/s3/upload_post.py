@@ -23,7 +23,7 @@ async def handle(exchange: Exchange) -> Reply:
         acl=read_acl_headers(head.headers),
         deadline=exchange.deadline(),
     )
-    headers = encryption_headers(info.encryption, head.headers)
+    headers = encryption_headers(info.encryption, head.headers, info.kms)
     if kind is not None:
         headers["x-amz-checksum-algorithm"] = kind.value
         headers["x-amz-checksum-type"] = "COMPOSITE" if composite else "FULL_OBJECT"

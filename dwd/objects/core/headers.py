@@ -1,8 +1,8 @@
 """Object headers as the bytes that metadata keeps (`dwd.base.header_format`).
 
-`more` has what is not at its default: tags, class, access, restored, and lock as [mode, until, hold]. For an upload
-it also names the initiator, where that is not the owner; the object that it becomes keeps the name, which means nothing
-there.
+`more` has what is not at its default: tags, class, access, restored, lock as [mode, until, hold], and kms as [context,
+bucket key]. For an upload it also names the initiator, where that is not the owner; the object that it becomes keeps
+the name, which means nothing there.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 from dwd.base.errors import InvalidArgument
 from dwd.base.header_format import FORMAT_WITH_MORE, HeaderParts, damaged_headers, join_headers, split_headers
 from dwd.base.versions import Lock, LockMode
+from dwd.objects.encryption import KmsOptions
 from dwd.objects.values import ObjectHeaders
 
 HEADERS_BYTES_MAX = 8 * 1024
@@ -46,6 +47,7 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
         return ObjectHeaders(content_type=content_type, system=system, user=user)
     try:
         mode, until, hold = more.get("lock", (0, 0, False))
+        context, bucket_key = more.get("kms", ("", False))
         return ObjectHeaders(
             content_type=content_type,
             system=system,
@@ -55,6 +57,7 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
             access=more.get("access", ""),
             lock=Lock(mode=LockMode(mode), until_unix_ms=until, hold=hold) if "lock" in more else None,
             restored_until_ms=int(more.get("restored", 0)),
+            kms=KmsOptions(context=context, bucket_key=bucket_key) if "kms" in more else None,
         )
     except (ValueError, TypeError) as error:
         raise damaged_headers() from error
@@ -77,7 +80,7 @@ def needs_version(headers: ObjectHeaders, initiator: str = "") -> bool:
 
 def _more(headers: ObjectHeaders, initiator: str) -> dict[str, object]:
     lock = headers.lock
-    more = {
+    more: dict[str, object] = {
         "tags": dict(headers.tags),
         "class": headers.storage_class,
         "access": headers.access,
@@ -85,4 +88,6 @@ def _more(headers: ObjectHeaders, initiator: str) -> dict[str, object]:
         "restored": headers.restored_until_ms,
         "initiator": initiator,
     }
+    if headers.kms is not None:
+        more["kms"] = [headers.kms.context, headers.kms.bucket_key]
     return {name: value for name, value in more.items() if value}

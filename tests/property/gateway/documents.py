@@ -22,6 +22,7 @@ from dwd.gateway.core.tagging import BUCKET_TAGS_MAX, read_tags, tags_document
 from dwd.gateway.core.uploads import read_completion
 from dwd.objects.core.lifecycle_judge import Aging, expiry
 from dwd.objects.core.lifecycle_rules import Rules
+from dwd.objects.encryption import NOT_ENCRYPTED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -119,7 +120,7 @@ DOCUMENTS = (
         resource="encryption",
         example=_ENCRYPTION,
         read=encryption.read_bucket_encryption,
-        write=encryption.bucket_encryption_document,
+        write=lambda rule: encryption.bucket_encryption_document(rule[0] or NOT_ENCRYPTED, rule[1]),
     ),
     Document(
         resource="publicAccessBlock",

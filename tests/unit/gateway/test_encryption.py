@@ -17,6 +17,9 @@ from dwd.gateway.core.encryption import (
     refuse_wish,
     wanted_encryption,
 )
+from dwd.objects.core.encryption_options import (
+    NO_OPTIONS,
+)
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 
 KEY = bytes(range(32))
@@ -91,7 +94,10 @@ def test_answers_tell_who_holds_the_key() -> None:
 
 @pytest.mark.parametrize("encryption", [CLUSTER, named("payroll")])
 def test_a_buckets_encryption_is_told_as_it_was_set(encryption: Encryption) -> None:
-    assert finish(read_bucket_encryption(bucket_encryption_document(encryption))) == encryption
+    assert finish(read_bucket_encryption(bucket_encryption_document(encryption, NO_OPTIONS))) == (
+        encryption,
+        NO_OPTIONS,
+    )
 
 
 @pytest.mark.parametrize("rules", ["", "<Rule/>", "<Rule><A/></Rule><Rule/>"])

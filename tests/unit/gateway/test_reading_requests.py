@@ -288,7 +288,7 @@ def test_object_headers_are_kept_when_the_client_sends_them() -> None:
 @pytest.mark.parametrize(
     ("name", "value", "code"),
     [
-        ("x-amz-server-side-encryption-context", "e30=", "s3.not_implemented"),
+        ("x-amz-object-lock-event-hold", "ON", "s3.not_implemented"),
         ("x-amz-website-redirect-location", "/elsewhere", "s3.not_implemented"),
     ],
 )

@@ -45,6 +45,9 @@ from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, EncryptionOptions, encode_options
+from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
+from dwd.objects.values import ObjectHeaders
 from dwd.security.access_keys import new_access_key, seal_secret
 from dwd.security.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.settings.frameworks import frameworks_of
@@ -282,6 +285,19 @@ async def test_drill_serves_by_no_saved_key_or_policy(lost: Site, new: Site) -> 
     await restored(new, drill="true")
     assert (new.meta.view.access_key(key.id).key, dict(new.meta.view.documents("photos"))) == (None, {})
     assert (await new.get("k"), await channels(new).all()) == (b"1", ())
+
+
+async def test_encryption_options_come_back(site: Site, new: Site) -> None:
+    sealed = OpenedKeys(site.parts.ring, purpose=NAMED_PURPOSE).seal("legal", new_key())
+    await site.meta.control(CreateNamedKey(name="legal", sealed_key=sealed), deadline=soon())
+    named, options = Encryption(mode=EncryptionMode.NAMED_KEY, named_key="legal"), EncryptionOptions(bucket_key=True)
+    await site.objects.set_bucket_at_rest(OWNER, "photos", encryption=named, options=options, deadline=soon())
+    await site.put("k", b"1", headers=ObjectHeaders(kms=KmsOptions(context="e30=")))
+    await site.back_up()
+    await restored(new)
+    found = await new.objects.head(OWNER, "photos", "k", deadline=soon())
+    assert found.headers.kms == KmsOptions(context="e30=", bucket_key=True)
+    assert new.objects.known_document("photos", ENCRYPTION_OPTIONS) == encode_options(options)
 
 
 async def test_named_key_stays_disabled_when_an_older_backup_is_restored(site: Site, new: Site) -> None:

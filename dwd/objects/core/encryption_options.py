@@ -1,0 +1,42 @@
+"""What PutBucketEncryption says besides the default encryption. A bucket keeps it as a JSON document."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass
+
+from dwd.base.errors import Corrupt
+
+ENCRYPTION_OPTIONS = "encryption-options"
+OPTIONS_VERSION = 19
+"""From this active version on, buckets keep this document and objects keep `KmsOptions`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EncryptionOptions:
+    key_id: str = ""
+    """The ARN or alias by which the client named the default key."""
+    bucket_key: bool = False
+    blocks_customer_keys: bool | None = None
+    """Whether new objects with SSE-C are refused. None means that the client did not say, and allows them."""
+
+
+NO_OPTIONS = EncryptionOptions()
+
+
+def encode_options(options: EncryptionOptions) -> bytes:
+    """Returns the document, which is empty for the defaults."""
+    return b"" if options == NO_OPTIONS else json.dumps(asdict(options)).encode()
+
+
+def decode_options(document: bytes) -> EncryptionOptions:
+    """Raises Corrupt."""
+    if not document:
+        return NO_OPTIONS
+    try:
+        kept = json.loads(document)
+        return EncryptionOptions(
+            key_id=kept["key_id"], bucket_key=kept["bucket_key"], blocks_customer_keys=kept["blocks_customer_keys"]
+        )
+    except (ValueError, TypeError, KeyError) as error:
+        raise Corrupt("objects.encryption_options", "the encryption options of a bucket cannot be read") from error
