@@ -104,10 +104,7 @@ async def copy(
     looked_at = await judge_copy(context, row, key, kept, reader.info.size, deadline=deadline)
     same_kind = checksum is None or (reader.info.checksum is not None and reader.info.checksum.kind is checksum)
     # Where nothing else changes, it is to be encrypted anew.
-    onto_itself = replace(kept, kms=None) == as_copied(reader.info.headers) and (source.bucket, source.key) == (
-        bucket,
-        key,
-    )
+    onto_itself = (source.bucket, source.key) == (bucket, key) and _says_the_same(kept, reader.info.headers)
     alike = same_kind and kept.storage_class == reader.info.headers.storage_class
     if alike and not (looked_at or onto_itself) and _shareable(context, source, row, key, reader, encryption):
         admitted = await admit(context, at, key, kept, acl, encryption, deadline=deadline)
@@ -187,6 +184,11 @@ def check_source(source: CopySource, info: ObjectInfo) -> None:
     failed |= until is not None and not wanted.if_match and modified > until // 1000
     if failed:
         raise Conflict("objects.precondition_failed", f"{info.bucket}/{info.key} is not as the copy wants it")
+
+
+def _says_the_same(wanted: ObjectHeaders, source: ObjectHeaders) -> bool:
+    """Returns whether a copy changes no header, apart from those of its encryption."""
+    return replace(wanted, kms=None) == as_copied(source)
 
 
 def _shareable(

@@ -55,7 +55,7 @@ async def test_no_member_is_dropped(tmp_path: Path, place: str, pytestconfig: py
         rows = await _try_on(node, [name for name in MEMBERS if "Replication" not in name], place)
     async with federation(tmp_path, "east", "west") as world:
         rows += await _try_on(world.sites[0].node, [name for name in MEMBERS if "Replication" in name], place)
-    print("", *_table(rows, each=pytestconfig.get_verbosity() > 0), sep="\n")
+    print("", *_table(rows, each=pytestconfig.get_verbosity() > 0), sep="\n")  # noqa: T201
     if dropped := [" ".join(row) for row in rows if row[2] == DROPPED]:
         pytest.fail("\n".join(dropped), pytrace=False)
 
