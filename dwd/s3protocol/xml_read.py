@@ -4,13 +4,14 @@ A document is read in slices, as work in pieces, and everything is counted befor
 is too large never becomes a tree.
 
 Invariants: a document with a DOCTYPE is refused before anything in it is expanded; namespaces are optional and
-ignored, as AWS does; a document is UTF-8 whatever it says of itself, or a DOCTYPE could hide in another encoding.
-Hazard: libxml2 parses a start tag whole, with however many attributes it has. "<" can stand in no tag and no text, so
-the bytes between two of them bound both.
+ignored, as AWS does; the parser gets the same UTF-8 that was checked, so no DOCTYPE hides in another encoding.
+Hazard: libxml2 parses a start tag whole, with however many attributes it has. "<" can stand in no tag, so the bytes
+between two of them bound it.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -20,6 +21,7 @@ from lxml import etree
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
 from dwd.base.work import Work
+from dwd.s3protocol.xml_spelling import ROOT_ALIASES, TYPED, as_utf8, canonical_value
 
 DEPTH_MAX = 8
 ELEMENTS_MAX = 100_000
@@ -27,6 +29,8 @@ RUN_BYTES_MAX = 16 * KIB
 """Between two "<": a tag with its attributes and the text behind it. A key of 1,024 characters needs 10 KiB at most."""
 SLICE_BYTES = 4 * KIB
 """What is parsed in one piece: a thousand elements at most."""
+_PROLOG = re.compile(rb"(?:\s+|<!--.*?-->|<\?.*?\?>)*+<[^!?]", re.DOTALL)
+"""Matches up to the root unless a DOCTYPE comes first. Anywhere else a DOCTYPE is not well-formed."""
 
 
 @dataclass(slots=True)
@@ -52,9 +56,11 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
     )
     run = 0
     try:
+        data = as_utf8(data).lstrip()
+        if not _PROLOG.match(data, 0, RUN_BYTES_MAX):
+            raise malformed("no root element at the start, or a DOCTYPE before it")
         for at in range(0, len(data), SLICE_BYTES):
             part = data[at : at + SLICE_BYTES]
-            _check_markup(data, at, first=at == 0)
             head, *behind = part.split(b"<")
             run += len(head)
             if behind:
@@ -67,7 +73,7 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
             if at + SLICE_BYTES < len(data):
                 yield
         found: Element = parser.close()
-    except (etree.XMLSyntaxError, ValueError):
+    except (etree.XMLSyntaxError, ValueError, LookupError):
         raise malformed("not well-formed") from None
     return found
 
@@ -100,17 +106,6 @@ def malformed(why: str) -> InvalidArgument:
     )
 
 
-def _check_markup(data: bytes, at: int, *, first: bool) -> None:
-    """Refuses what begins with "<!" or "<?" in the slice at `at` and has no place in a request."""
-    end = at + SLICE_BYTES + 1
-    if data.find(b"<!", at, end) >= 0:
-        # The only uses of "<!" are DOCTYPE, comments and CDATA.
-        raise malformed("no DOCTYPE, comment or CDATA is allowed")
-    found = data.find(b"<?", at, end)
-    if found >= 0 and not (first and data.startswith(b"<?xml ", found) and data.find(b"<?", found + 1, end) < 0):
-        raise malformed("no processing instruction is allowed")
-
-
 class _Tree:
     """What lxml's parser calls while it reads: builds elements and counts them."""
 
@@ -126,7 +121,7 @@ class _Tree:
         element = Element(tag.rpartition("}")[2])
         if self._open:
             self._open[-1][1].append(element)
-        elif self._root and element.name != self._root:
+        elif self._root and self._root not in {element.name, ROOT_ALIASES.get(element.name)}:
             raise malformed(f"the root must be {self._root}")
         self._open.append((element, []))
         if len(self._open) > DEPTH_MAX or self._count > ELEMENTS_MAX:
@@ -136,11 +131,15 @@ class _Tree:
         element, inside = self._open[-1]
         if not inside:
             element.text += text
+            if len(element.text) > RUN_BYTES_MAX:
+                raise malformed("a text is too long")
 
     def end(self, tag: str) -> None:
         del tag
         element, inside = self._open.pop()
         element.children = inside
+        if element.name in TYPED:
+            element.text = canonical_value(element.name, element.text)
         if not self._open:
             self._found = element
 

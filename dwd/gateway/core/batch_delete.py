@@ -64,7 +64,7 @@ def read_batch(data: bytes) -> Work[Batch]:
         if modified is not None or size is not None or (version and etag):
             seen = sighting(etag or None, modified, size)
         items.append(DeleteItem(key=key, etag=etag, version=version, seen=seen))
-    return Batch(items=tuple(items), quiet=(text_of(tree, "Quiet") or "").strip().lower() == "true")
+    return Batch(items=tuple(items), quiet=text_of(tree, "Quiet") == "true")
 
 
 def batch_document(outcomes: Iterable[Outcome], *, quiet: bool) -> Work[bytes]:

@@ -16,7 +16,7 @@ from dwd.s3protocol.xml_read import children, malformed, parse_document, text_of
 from dwd.s3protocol.xml_write import document, element
 
 DOCUMENT_BYTES_MAX = 16 * KIB
-_BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
+_BOOLEANS = {"true": True, "false": False}
 _OWNERSHIP = "x-amz-object-ownership"
 
 
@@ -52,7 +52,7 @@ def ownership_document(ownership: Ownership) -> bytes:
 def read_public_access_block(data: bytes) -> Work[PublicAccessBlock]:
     """What is not named is off. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "PublicAccessBlockConfiguration")
-    said = {name: _BOOLEANS.get(text.strip().lower()) for name, text in texts_of(tree).items()}
+    said = {name: _BOOLEANS.get(text) for name, text in texts_of(tree).items()}
     if not said.keys() <= BLOCK_NAMES.keys() or None in said.values():
         raise malformed(f"only {', '.join(BLOCK_NAMES)}, each true or false")
     return PublicAccessBlock(**{BLOCK_NAMES[name]: bool(value) for name, value in said.items()})

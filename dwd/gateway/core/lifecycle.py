@@ -154,9 +154,9 @@ def _sweeps_markers(found: Element) -> bool | None:
     text = text_of(found, "ExpiredObjectDeleteMarker")
     if text is None:
         return None
-    if text.strip().lower() not in _FLAG:
+    if text not in _FLAG:
         raise malformed("ExpiredObjectDeleteMarker is true or false")
-    return _FLAG[text.strip().lower()]
+    return _FLAG[text]
 
 
 def _move(found: Element) -> Move:
